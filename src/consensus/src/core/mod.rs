@@ -206,10 +206,20 @@ impl Core {
                 return Ok(());
             }
             self.check_read_request(&message)?;
+            if self.is_confirmed_by_sender(&message) {
+                self.heard_of(message.from);
+                self.grant_read(message);
+                self.settle();
+                return Ok(());
+            }
         }
         let from = message.from;
         self.heard_of(from);
         if self.is_stale_rejection(&message) {
+            return Ok(());
+        }
+        if self.take_commit_notice(&message) {
+            self.settle();
             return Ok(());
         }
         match self.raw.step(message) {

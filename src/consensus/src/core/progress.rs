@@ -114,6 +114,22 @@ impl Core {
         self.raw.raft.lead_transferee.is_some()
     }
 
+    /// Takes an append that says no more than that the newest entry is committed; false for any other message.
+    ///
+    /// raft-rs would acknowledge that entry a second time, which is one message in four. Should the first
+    /// acknowledgement be lost, the leader asks again with its next heartbeat; that brings no news and is answered.
+    pub(super) fn take_commit_notice(&mut self, message: &Message) -> bool {
+        let raft = &mut self.raw.raft;
+        let is_notice = message.msg_type == MessageType::MsgAppend as i32
+            && message.entries.is_empty()
+            && message.from == raft.leader_id
+            && message.term == raft.term
+            // An entry of this term came from this leader, and was acknowledged to it.
+            && message.log_term == raft.term
+            && message.commit == message.index;
+        is_notice && raft.raft_log.maybe_commit(message.commit, message.term)
+    }
+
     /// Whether a message refuses entries that the member is known to hold: it was overtaken by its own
     /// acknowledgement. raft-rs 0.7 believes it while it probes, goes back behind the known match (its issue
     /// 555) and may then send a snapshot to a member that lacks nothing.

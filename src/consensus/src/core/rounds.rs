@@ -47,6 +47,48 @@ impl Core {
         Ok(())
     }
 
+    /// Whether a member's read request is all the proof that this leader needs.
+    ///
+    /// A round of heartbeats shows that a majority was still in the leader's term after the read began. The request
+    /// says so of its sender, and the leader knows it of itself. Where these two are a majority, as among three voters,
+    /// nobody else has to be asked. No clock is involved.
+    pub(super) fn is_confirmed_by_sender(&self, request: &raft::eraftpb::Message) -> bool {
+        let raft = &self.raw.raft;
+        let witnesses = [raft.id, request.from].into_iter().collect();
+        let is_majority = raft.prs().has_quorum(&witnesses);
+        #[cfg(feature = "mutants")]
+        let is_majority = is_majority || mutation::is_planted(mutation::Mutation::AnyAskerConfirms);
+        // Before that, its commit index may be behind what an earlier leader acknowledged.
+        is_majority && request.log_term == raft.term && raft.commit_to_current_term()
+    }
+
+    /// Tells the sender of a confirmed request its read index.
+    pub(super) fn grant_read(&mut self, request: raft::eraftpb::Message) {
+        let raft = &mut self.raw.raft;
+        let answer = raft::eraftpb::Message {
+            msg_type: MessageType::MsgReadIndexResp as i32,
+            from: raft.id,
+            to: request.from,
+            term: raft.term,
+            index: raft.raft_log.committed,
+            entries: request.entries,
+            ..Default::default()
+        };
+        raft.msgs.push(answer);
+    }
+
+    /// Hands a request to raft-rs. One that goes to the leader names the term of its sender: in `log_term`, because
+    /// raft-rs wants none in `term`. A leader that does not look there makes a round, as does one that finds none.
+    fn request_read(&mut self, context: Vec<u8>) {
+        let (term, queued) = (self.term(), self.raw.raft.msgs.len());
+        self.raw.read_index(context);
+        for message in &mut self.raw.raft.msgs[queued..] {
+            if message.msg_type == MessageType::MsgReadIndex as i32 {
+                message.log_term = term;
+            }
+        }
+    }
+
     /// Makes the requests that are due; returns whether one was taken.
     ///
     /// raft-rs drops a request in silence while no leader is known, or while a leader has committed
@@ -63,7 +105,7 @@ impl Core {
             };
             let before = count(&self.raw);
             let (counter, context) = self.reads.next_context();
-            self.raw.read_index(context);
+            self.request_read(context);
             let taken = self.raw.raft.state != StateRole::Leader || count(&self.raw) > before;
             if !taken {
                 break;

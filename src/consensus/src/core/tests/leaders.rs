@@ -238,3 +238,19 @@ fn the_next_leader_is_found_at_the_first_attempt() {
         );
     }
 }
+
+#[test]
+fn an_entry_is_acknowledged_once_and_again_if_that_was_lost() {
+    let mut cluster = Cluster::led_by_one();
+    cluster.hold = |message| message.from() == 3;
+    let index = cluster.member(1).propose("x").index;
+    cluster.rest();
+    assert_eq!(cluster.member(3).core.committed_index(), index);
+    assert_eq!(cluster.held.len(), 1, "{:?}", cluster.held);
+
+    cluster.hold = |_| false;
+    cluster.tick_all();
+    cluster.rest();
+    let progress = cluster.member(1).core.progress();
+    assert!(progress.iter().all(|peer| peer.matched == index));
+}

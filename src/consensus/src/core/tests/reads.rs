@@ -36,6 +36,54 @@ fn a_follower_asks_the_leader() {
     );
 }
 
+/// Whether node 1 answers the read request of a member, changed on its way, before it has heard anybody else.
+fn is_granted_at_once(
+    cluster: &mut Cluster,
+    asker: u64,
+    change: impl FnOnce(&mut Message),
+) -> bool {
+    cluster.member(asker).read();
+    let mut request = cluster.member(asker).outgoing.pop().expect("a request");
+    change(&mut request);
+    let leader = cluster.member(1);
+    leader.core.step(request).expect("such messages exist");
+    leader.take();
+    let mut sent = leader.outgoing.iter();
+    sent.any(|message| message.0.msg_type == MessageType::MsgReadIndexResp as i32)
+}
+
+#[test]
+fn a_request_confirms_the_leader_only_where_the_two_are_a_majority() {
+    assert!(is_granted_at_once(&mut Cluster::led_by_one(), 3, |_| ()));
+
+    let mut five = Cluster::new(&[1, 2, 3, 4, 5]);
+    five.elect(1);
+    assert!(!is_granted_at_once(&mut five, 3, |_| ()));
+
+    let mut with_learner = Cluster::led_by_one();
+    let leader = &mut with_learner.member(1).core;
+    let demoted = leader.propose_members(&[MemberChange::Demote(3)], &[]);
+    demoted.expect("no change is pending");
+    with_learner.rest();
+    assert!(!is_granted_at_once(&mut with_learner, 3, |_| ()));
+}
+
+#[test]
+fn a_request_of_another_term_or_of_none_confirms_nothing() {
+    for term in [0, 99] {
+        let of_term = |request: &mut Message| request.0.log_term = term;
+        assert!(!is_granted_at_once(&mut Cluster::led_by_one(), 3, of_term));
+    }
+}
+
+#[test]
+fn a_leader_that_has_committed_nothing_of_its_term_grants_no_read() {
+    let mut cluster = Cluster::new(&[1, 2, 3]);
+    cluster.hold = |message| message.0.msg_type == MessageType::MsgAppendResponse as i32;
+    cluster.elect(1);
+    assert!(!is_granted_at_once(&mut cluster, 3, |_| ()));
+}
+
 #[test]
 fn a_request_dropped_in_silence_is_made_again() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
