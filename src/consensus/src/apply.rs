@@ -6,6 +6,7 @@ use crate::clock::Stopwatch;
 use crate::core::{Committed, CommittedKind, Position};
 use crate::error::{FatalError, ProposeError};
 use crate::handle::{Shared, Waiter};
+use crate::idle;
 use crate::machine::{ApplyContext, StateMachine};
 use crate::payload::{Decoder, PayloadError};
 use bytes::Bytes;
@@ -111,9 +112,9 @@ impl<S: StateMachine> Apply<S> {
                     Err(crossbeam_channel::TryRecvError::Disconnected) => return Ok(()),
                 }
             } else {
-                match self.work_rx.recv() {
-                    Ok(work) => Some(work),
-                    Err(_) => return Ok(()),
+                match idle::next(&self.work_rx) {
+                    Some(work) => Some(work),
+                    None => return Ok(()),
                 }
             };
             match next {

@@ -98,6 +98,7 @@ mod forced;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod identity;
+mod idle;
 mod log_time;
 pub mod payload;
 mod peers;

@@ -8,6 +8,7 @@ use crate::driver::Report;
 use crate::error::FatalError;
 use crate::handle::Shared;
 use crate::identity::Keeper;
+use crate::idle;
 use crate::log::codec;
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender};
@@ -96,7 +97,7 @@ impl Group {
 impl<R> Writer<R> {
     /// Works until the driver is gone and the queue is empty.
     pub(crate) fn run(self) -> Result<(), FatalError> {
-        while let Ok(first) = self.jobs_rx.recv() {
+        while let Some(first) = idle::next(&self.jobs_rx) {
             let mut group = Group::default();
             // At most what the queue holds: the driver cannot keep this loop from writing.
             for job in std::iter::once(first).chain(self.jobs_rx.try_iter().take(JOBS_MAX)) {

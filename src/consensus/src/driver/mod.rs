@@ -4,6 +4,7 @@
 
 mod control;
 mod duties;
+mod gathering;
 mod inbound;
 mod outbox;
 mod pending;
@@ -25,6 +26,7 @@ use crate::status::{PeerProgress, Role};
 use crate::writer::Job;
 use control::Controls;
 use duties::Duties;
+use gathering::PROPOSALS_PER_TURN_MAX;
 use inbound::Refusals;
 use outbox::Outbox;
 use pending::Pending;
@@ -40,14 +42,8 @@ use strain::{Figures, Strain};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Interval;
 
-/// Writes of proposals under way at once. With one, everything that arrives during a sync shares the
-/// next: measured at 64 clients, a second in flight halves the groups and costs a quarter more CPU
-/// per command, and gains no throughput.
-const WRITES_IN_FLIGHT_MAX: usize = 1;
 /// Applied batches waiting for the driver; the apply thread waits when it is that far ahead.
 pub(crate) const APPLIED_MAX: usize = 64;
-/// Commands taken into one turn: about what one sync takes along at full speed.
-const PROPOSALS_PER_TURN_MAX: usize = 8192;
 /// Readers taken into one turn; they share one round anyway.
 const READS_PER_TURN_MAX: usize = 8192;
 /// Batches of peers taken into one turn; what they bring shares a write.
@@ -119,7 +115,7 @@ enum Event<R> {
     Inbound,
     Control(Control),
     Stop(Option<Stop>),
-    /// The time to stop is over.
+    /// The time to stop is over, or that to hold commands back.
     Deadline,
 }
 
@@ -150,6 +146,8 @@ pub(crate) struct Driver<R> {
     unresolved_ticks_max: u32,
     proposals: Vec<Proposal<R>>,
     proposals_open: bool,
+    /// Since when `proposals` wait for the entry before them.
+    held_since: Option<Stopwatch>,
     readers_in: Vec<ReadTx>,
     pending: Pending<R>,
     readers: Readers,
@@ -204,6 +202,7 @@ impl<R: Send + 'static> Driver<R> {
             shared,
             proposals: Vec::new(),
             proposals_open: true,
+            held_since: None,
             readers_in: Vec::new(),
             pending: Pending::default(),
             readers: Readers::default(),
@@ -217,6 +216,10 @@ impl<R: Send + 'static> Driver<R> {
         self.finish_turn();
         while !self.is_done() {
             let event = self.next_event().await;
+            if matches!(event, Event::Reads) && !self.readers.has_round() {
+                // A woken task runs next. Those that are ready, too, may bring readers for the same round.
+                tokio::task::yield_now().await;
+            }
             self.handle(event)?;
             // What the threads reported meanwhile belongs to the same turn; bounded by the queue.
             for _ in 0..REPORTS_MAX {
@@ -246,12 +249,14 @@ impl<R: Send + 'static> Driver<R> {
     }
 
     async fn next_event(&mut self) -> Event<R> {
-        let takes_proposals = self.proposals_open && self.may_propose();
-        let stop_by = self.stopping;
+        let takes_proposals =
+            self.proposals_open && self.proposals.is_empty() && self.may_propose();
+        let (stop_by, held_until) = (self.stopping, self.held_until());
         tokio::select! {
             biased;
             // Not left to the ticks, which may be far apart.
             () = clock::passed(stop_by) => Event::Deadline,
+            () = clock::passed(held_until) => Event::Deadline,
             _ = self.ticker.tick() => Event::Tick,
             stop = &mut self.stop_rx, if self.stopping.is_none() => Event::Stop(stop.ok()),
             Some(report) = self.reports_rx.recv() => Event::Report(report),
@@ -271,13 +276,12 @@ impl<R: Send + 'static> Driver<R> {
             Event::Tick => self.tick(),
             Event::Report(report) => self.report(report)?,
             Event::Applied(batch) => self.applied(batch),
-            Event::Proposals { open } => {
-                self.proposals_open = open;
-                let time_ms = self.shared.log_clock.now_ms();
-                self.pending
-                    .propose(&mut self.core, &mut self.proposals, time_ms);
+            Event::Proposals { open } => self.proposals_open = open,
+            Event::Reads => {
+                let since = std::iter::from_fn(|| self.inbox.reads_rx.try_recv().ok());
+                self.readers_in.extend(since.take(READS_PER_TURN_MAX));
+                self.readers.join(&mut self.core, &mut self.readers_in);
             }
-            Event::Reads => self.readers.join(&mut self.core, &mut self.readers_in),
             Event::Inbound => {
                 for inbound in std::mem::take(&mut self.inbound) {
                     self.take_inbound(inbound);
@@ -288,7 +292,7 @@ impl<R: Send + 'static> Driver<R> {
             Event::Stop(stop) => self.stop(stop.unwrap_or(Stop {
                 deadline: Duration::ZERO,
             })),
-            // `is_done` sees it.
+            // The end of the turn sees it.
             Event::Deadline => {}
         }
         Ok(())
@@ -397,6 +401,7 @@ impl<R: Send + 'static> Driver<R> {
 
     /// Performs the effects and shows the new state.
     fn finish_turn(&mut self) {
+        self.propose_gathered();
         // Performing may open a read round for those who came during the last one; there is at most
         // one more per turn, because no reader arrives within it.
         loop {
@@ -460,12 +465,6 @@ impl<R: Send + 'static> Driver<R> {
         self.jobs.push(job);
     }
 
-    fn may_propose(&self) -> bool {
-        // Of a node that does not lead the queue is emptied in any case: each command is refused.
-        self.role != Role::Leader
-            || (self.writes.len() < WRITES_IN_FLIGHT_MAX && self.items.is_empty())
-    }
-
     fn watermark(&self) -> u64 {
         self.core.persisted_index().min(self.core.committed_index())
     }
@@ -484,7 +483,8 @@ impl<R: Send + 'static> Driver<R> {
 
     /// Commands that were admitted but never proposed.
     fn refuse_queued(&mut self) {
-        while let Ok(proposal) = self.inbox.proposals_rx.try_recv() {
+        let queued = std::iter::from_fn(|| self.inbox.proposals_rx.try_recv().ok());
+        for proposal in self.proposals.drain(..).chain(queued) {
             proposal.waiter.answer(Err(ProposeError::Stopping {
                 outcome_unknown: false,
             }));

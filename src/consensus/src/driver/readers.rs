@@ -24,6 +24,11 @@ impl Readers {
         self.round.is_none() && self.waiting.is_empty() && self.unapplied.is_empty()
     }
 
+    /// Whether a round is under way: who comes now waits for the next.
+    pub(super) fn has_round(&self) -> bool {
+        self.round.is_some()
+    }
+
     /// Whether more readers should be received.
     pub(super) fn takes_more(&self) -> bool {
         !self.closed && self.waiting.len() + self.unapplied.len() < WAITING_MAX

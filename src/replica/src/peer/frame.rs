@@ -5,7 +5,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use consensus::Message;
 use std::io;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
 /// Longest frame of a member: a batch of messages, or one request, each with room for what surrounds it.
 pub const FRAME_BYTES_MAX: usize = 16 << 20;
@@ -15,6 +15,8 @@ pub(super) const STRANGER_BYTES_MAX: usize = 4 << 10;
 pub(super) const BATCH_BYTES: usize = 2 << 20;
 /// Bytes of a frame taken on trust before they have arrived.
 const TRUSTED_BYTES: usize = 64 << 10;
+/// Bytes read from a member's socket at a time: a busy batch in one or two reads.
+const READ_BYTES: usize = 64 << 10;
 
 pub(super) const CHALLENGE: u8 = 1;
 pub(super) const HELLO: u8 = 2;
@@ -47,6 +49,11 @@ const NUMBER_BYTES: usize = 8;
 pub(super) struct Frame {
     pub(super) kind: u8,
     pub(super) body: Bytes,
+}
+
+/// A stream from which frames are read to its end. Without a buffer each of them takes two system calls.
+pub(super) fn buffered<R: AsyncRead>(stream: R) -> BufReader<R> {
+    BufReader::with_capacity(READ_BYTES, stream)
 }
 
 /// Reads a frame; `None` at the end of the stream. Not cancel-safe: see [`Partial`].

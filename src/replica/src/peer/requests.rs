@@ -105,13 +105,18 @@ impl Requests {
         in_flight: &mut InFlight,
     ) -> io::Error {
         let mut revoked = self.settings.revocation(stream);
-        let (mut incoming, mut outgoing) = stream.split();
+        let (incoming, mut outgoing) = stream.split();
+        let mut incoming = frame::buffered(incoming);
         let mut reader = Reader::default();
         let mut buffer = BytesMut::new();
         let mut is_sent = true;
         loop {
             if !calls.is_empty() {
-                for call in calls.drain(..) {
+                // A woken task runs next. Those that are ready, too, may bring requests for the same write.
+                tokio::task::yield_now().await;
+                let room = BATCH_MAX.saturating_sub(calls.len());
+                let since = std::iter::from_fn(|| self.calls_rx.try_recv().ok());
+                for call in calls.drain(..).chain(since.take(room)) {
                     in_flight.add(call, &mut buffer);
                 }
                 is_sent = false;

@@ -243,7 +243,7 @@ impl Shared {
     }
 
     async fn messages(&self, stream: &mut Socket, hello: &Hello) -> io::Result<()> {
-        let mut stream = tokio::io::BufReader::with_capacity(READ_BYTES, stream);
+        let mut stream = frame::buffered(stream);
         while let Some(frame) = frame::read(&mut stream, FRAME_BYTES_MAX).await? {
             if frame.kind != MESSAGES {
                 return Err(frame::malformed("a frame that holds no messages"));
@@ -257,7 +257,8 @@ impl Shared {
     }
 
     async fn requests(&self, stream: &mut Socket, hello: &Hello) -> io::Result<()> {
-        let (mut incoming, mut outgoing) = stream.split();
+        let (incoming, mut outgoing) = stream.split();
+        let mut incoming = frame::buffered(incoming);
         let mut partial = frame::Partial::default();
         let mut answering = FuturesUnordered::new();
         let mut buffer = BytesMut::new();
@@ -305,9 +306,6 @@ impl Shared {
 
 /// Why a member is let go whose certificate was good when it came.
 const REVOKED: &str = "its certificate was taken back";
-
-/// Bytes read from a member's socket at a time: a busy batch in one or two reads.
-const READ_BYTES: usize = 64 << 10;
 
 /// Waits for an answer. One that fits into no frame would end the connection, and with it whatever else is under way
 /// there, so it is left out: the member that asked reads that as "unknown".

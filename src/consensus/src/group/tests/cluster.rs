@@ -275,3 +275,35 @@ async fn a_leader_asked_to_remove_itself_hands_over_first() {
     assert!(!handle.status().voters.contains(&old));
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn a_crowd_waits_for_the_entry_before_it_but_not_for_ever() {
+    let patient = crate::Config {
+        election: Duration::from_secs(2),
+        ..config()
+    };
+    let cluster = Cluster::start_with(&[1, 2, 3], patient).await;
+    let leader = cluster.leader().await;
+    let handle = cluster.nodes[&leader].handle.clone();
+    handle.propose("first".into()).await.expect("it leads");
+    // From here on the followers are as good as far away.
+    cluster.cut(leader);
+    let mut replies = Vec::new();
+    let mut append = async |commands: usize| {
+        let (before, begun) = (handle.status().last_index, tokio::time::Instant::now());
+        for _ in 0..commands {
+            let command = format!("command {}", replies.len());
+            replies.push(handle.submit(command.into()).expect("there is room"));
+        }
+        until(|| handle.status().persisted_index > before).await;
+        begun.elapsed()
+    };
+    append(16).await;
+    let waited = append(1).await;
+    assert!(waited >= Duration::from_millis(10), "{waited:?}");
+    cluster.heal();
+    for (number, reply) in (2..).zip(replies) {
+        assert_eq!(reply.await, Ok(number));
+    }
+    cluster.stop().await;
+}
