@@ -7,6 +7,7 @@
 
 mod balancing;
 mod forwarded;
+mod pace;
 mod probe;
 mod proof;
 mod steering;

@@ -1,6 +1,7 @@
 //! Has done what the model asks for, on the leader of the center: one task that looks, proposes, and looks again.
 //! It remembers nothing of importance between two looks, so a new leader goes on where the old one stopped.
 
+use super::pace::Pace;
 use super::{Brokers, probe};
 use crate::machine::{self, Reply};
 use crate::placement::{Census, LogEnds, Verdict};
@@ -22,8 +23,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 const REST_MIN: Duration = Duration::from_millis(5);
 /// After a look through the model the task rests for this many times as long, because commands wait meanwhile.
 const REST_SHARE: u32 = 2;
-/// Commands under way at once. Elections are under way alone: what is proposed together is applied together, and
-/// everybody who writes meanwhile would wait for thousands of elections instead of a hundred.
+/// Commands under way at once. Elections have their own [`Pace`].
 const COMMANDS_MAX: usize = 128;
 /// Elections are proposed for so long before the next look: others may have fallen silent meanwhile.
 const ELECTIONS_TIME: Duration = Duration::from_millis(200);
@@ -83,6 +83,7 @@ impl Brokers {
             return Duration::ZERO;
         };
         let mut held = Duration::ZERO;
+        let mut pace = Pace::default();
         loop {
             let brokers = Arc::clone(self);
             let looking = tokio::task::spawn_blocking(move || brokers.look(term));
@@ -97,7 +98,7 @@ impl Brokers {
             let is_more = commands.len() > COMMANDS_PER_LOOK_MAX;
             commands.truncate(COMMANDS_PER_LOOK_MAX);
             let goes_on = is_more || commands.iter().any(is_election);
-            let changed = self.propose(term, commands).await;
+            let changed = self.propose(term, commands, &mut pace).await;
             if !(goes_on && changed) {
                 return held;
             }
@@ -194,19 +195,24 @@ impl Brokers {
     }
 
     /// Proposes in order, some at a time. Returns whether any changed something.
-    async fn propose(&self, term: u64, commands: Vec<Command>) -> bool {
+    async fn propose(&self, term: u64, commands: Vec<Command>, pace: &mut Pace) -> bool {
         let mut electing: Option<Instant> = None;
         let mut changed = false;
-        for alike in commands.chunk_by(|one, next| !elects(one) && !elects(next)) {
-            let elects = alike.iter().any(elects);
-            if elects && electing.get_or_insert_with(Instant::now).elapsed() > ELECTIONS_TIME {
-                break;
-            }
-            for commands in alike.chunks(COMMANDS_MAX) {
-                match self.propose_some(term, commands).await {
+        for mut alike in commands.chunk_by(|one, next| elects(one) == elects(next)) {
+            while let Some(first) = alike.first() {
+                let count = if !elects(first) {
+                    alike.len().min(COMMANDS_MAX)
+                } else if electing.get_or_insert_with(Instant::now).elapsed() <= ELECTIONS_TIME {
+                    pace.due(alike.len()).await
+                } else {
+                    return changed;
+                };
+                let (now, later) = alike.split_at(count);
+                match self.propose_some(term, now).await {
                     Some(some_changed) => changed |= some_changed,
                     None => return false,
                 }
+                alike = later;
             }
         }
         changed

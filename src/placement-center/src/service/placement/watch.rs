@@ -35,7 +35,7 @@ const NEWS_PAUSE: Duration = Duration::from_millis(5);
 const NEWS_PAUSE_STEP: Duration = Duration::from_micros(100);
 const NEWS_PAUSE_STEPS: u32 = 50;
 /// How many times as long the pause becomes.
-const NEWS_PAUSE_GROWTH: u32 = 8;
+const NEWS_PAUSE_GROWTH: u32 = 16;
 
 /// What a watcher wants.
 #[derive(Clone, Copy, Debug)]
