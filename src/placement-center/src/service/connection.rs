@@ -1,7 +1,9 @@
 //! One client connection: HTTP/2 or HTTP/1 with bounds on everything that a client may make the server keep.
 
+mod inline;
 mod streams;
 
+pub(super) use inline::own_task;
 pub(super) use streams::{RequestExecutor, Streams};
 
 use super::dispatch::Dispatch;
@@ -10,6 +12,7 @@ use crate::http::WriteDeadline;
 use crate::tls::Socket;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
+use inline::Inline;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -100,7 +103,7 @@ pub(super) enum Ended {
 /// began to drain.
 pub(super) async fn serve(
     stream: Socket,
-    (builder, streams): (Builder<RequestExecutor>, Arc<Streams>),
+    (builder, streams, inline): (Builder<RequestExecutor>, Arc<Streams>, Inline),
     dispatch: Dispatch,
     context: Arc<Context>,
 ) -> Ended {
@@ -111,7 +114,9 @@ pub(super) async fn serve(
             TokioIo::new(WriteDeadline::new(socket, WRITE_TIME)),
             dispatch,
         );
-        serve_until_end(pin!(connection), (&received, &streams), &context).await
+        let connection = pin!(connection);
+        let serving = serve_until_end(connection, (&received, &streams), &context);
+        inline.beside(pin!(serving)).await
     };
     if ended == Ended::Closed
         && let Ok(stream) = returned.try_recv()
@@ -193,6 +198,7 @@ async fn linger(mut stream: Socket, draining: &CancellationToken) {
 struct Counted {
     stream: Option<Socket>,
     received: Arc<AtomicUsize>,
+    has_written: bool,
     returned_tx: Option<oneshot::Sender<Socket>>,
 }
 
@@ -203,6 +209,7 @@ impl Counted {
         let counted = Counted {
             stream: Some(stream),
             received: Arc::new(AtomicUsize::new(0)),
+            has_written: false,
             returned_tx: Some(returned_tx),
         };
         (counted, returned_rx)
@@ -243,6 +250,7 @@ impl AsyncWrite for Counted {
         task: &mut TaskContext<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.has_written = true;
         self.stream().poll_write(task, bytes)
     }
 
@@ -262,10 +270,11 @@ impl AsyncWrite for Counted {
         self.stream().poll_write_vectored(task, bytes)
     }
 
+    /// Not at first. That is when h2 decides which answers it copies into one write: those below 1 KiB if it hears no,
+    /// else only those below 256 bytes, and each longer one is a system call. For long ones it asks again.
     fn is_write_vectored(&self) -> bool {
-        self.stream
-            .as_ref()
-            .is_some_and(AsyncWrite::is_write_vectored)
+        let stream = self.stream.as_ref();
+        self.has_written && stream.is_some_and(AsyncWrite::is_write_vectored)
     }
 }
 

@@ -4,7 +4,7 @@
 mod panics;
 
 use super::access::{self, OnBehalf};
-use super::connection::Streams;
+use super::connection::{Streams, own_task};
 use super::coordination::CoordinationService;
 use super::etcd::auth::AuthService;
 use super::etcd::cluster::ClusterService;
@@ -215,11 +215,17 @@ impl hyper::service::Service<Request<Incoming>> for Dispatch {
         self.streams.use_now();
         let request = request.map(Body::new);
         let answering = match is_grpc(&request) {
-            true => self.rpc(request),
-            false => self.plain(request),
+            true if ShortKv::has_short_way(request.uri().path()) => self.rpc(request),
+            true => apart(self.rpc(request)),
+            false => apart(self.plain(request)),
         };
         answering.map(Ok as fn(Response<Body>) -> Result<Response<Body>, Infallible>)
     }
+}
+
+/// Answers where the other requests of the connection do not wait for it.
+fn apart(answering: Answering) -> Answering {
+    Box::pin(own_task().then(|()| answering))
 }
 
 /// Answers on behalf of the user that the request is from, if it may come in.

@@ -146,7 +146,7 @@ impl Connections {
         };
         context.metrics.connections_accepted.fetch_add(1, Relaxed);
         context.metrics.connections.fetch_add(1, Relaxed);
-        let executor = RequestExecutor::new(self.requests.clone());
+        let (executor, inline) = RequestExecutor::new(self.requests.clone());
         let builder = connection::builder(&context, &executor);
         let (door, dispatch) = (self.door.clone(), self.dispatch.clone());
         self.running.spawn(async move {
@@ -167,8 +167,9 @@ impl Connections {
                         certificate_name: name,
                     };
                     let dispatch = dispatch.for_client(client, executor.streams());
+                    let http = (builder, executor.streams(), inline);
                     tokio::select! {
-                        ended = connection::serve(socket, (builder, executor.streams()), dispatch, context) => ended,
+                        ended = connection::serve(socket, http, dispatch, context) => ended,
                         () = standing.revoked() => {
                             log::info!(target: LOG_TARGET, "{address} is cut off: its certificate was taken back");
                             Ended::Closed

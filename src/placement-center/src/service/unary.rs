@@ -2,12 +2,14 @@
 //! one, so neither needs the buffers that the general codec makes for streams of any length. Whatever is not as usual
 //! (a message in pieces, compressed, damaged) goes the general way, frame by frame as it was received.
 
+use super::connection::own_task;
 use super::etcd::kv::KvService;
 use bytes::{Buf, BufMut, Bytes};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Frame};
 use prost::Message;
+use protocol::etcdserverpb::RangeRequest;
 use protocol::etcdserverpb::kv_server::{Kv, KvServer};
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -21,6 +23,8 @@ use tower::Service;
 const SHORT_BYTES_MAX: usize = 64 * 1024;
 /// Before each message: whether it is compressed, and its length in four bytes.
 const PREFIX_BYTES: usize = 5;
+const PUT_PATH: &str = "/etcdserverpb.KV/Put";
+const RANGE_PATH: &str = "/etcdserverpb.KV/Range";
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const GRPC_CONTENT: HeaderValue = HeaderValue::from_static("application/grpc");
 const STATUS_OK: HeaderValue = HeaderValue::from_static("0");
@@ -40,6 +44,11 @@ impl ShortKv {
     pub(super) fn new(service: KvService, general: KvServer<KvService>) -> ShortKv {
         ShortKv { service, general }
     }
+
+    /// Whether a method is usually little work. Such a call finds out by itself when it is not.
+    pub(super) fn has_short_way(path: &str) -> bool {
+        matches!(path, PUT_PATH | RANGE_PATH)
+    }
 }
 
 impl Service<Request<Body>> for ShortKv {
@@ -54,15 +63,22 @@ impl Service<Request<Body>> for ShortKv {
     fn call(&mut self, request: Request<Body>) -> Answering {
         let (service, general) = (self.service.clone(), self.general.clone());
         match request.uri().path() {
-            "/etcdserverpb.KV/Put" => Box::pin(answer(general, request, async move |request| {
+            PUT_PATH => Box::pin(answer(general, request, async move |request| {
                 service.put(request).await
             })),
-            "/etcdserverpb.KV/Range" => Box::pin(answer(general, request, async move |request| {
+            RANGE_PATH => Box::pin(answer(general, request, async move |request| {
+                if is_of_many_keys(&request) {
+                    own_task().await;
+                }
                 service.range(request).await
             })),
             _ => self.general.call(request),
         }
     }
+}
+
+fn is_of_many_keys(request: &tonic::Request<RangeRequest>) -> bool {
+    !request.get_ref().range_end.is_empty()
 }
 
 async fn answer<Q, A, F>(
@@ -84,6 +100,7 @@ where
         false => None,
     };
     let Some(message) = message.filter(|_| is_end(&second)) else {
+        own_task().await;
         let body = Body::new(Replayed {
             received: [first, second].into_iter().flatten(),
             rest: body,

@@ -1,8 +1,11 @@
 //! The requests of one connection: runs them where the server can wait for them, and knows whether there were any.
 
+use super::inline::{Inline, Request};
+use futures::FutureExt;
 use hyper::rt::Executor;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use tokio::sync::mpsc;
 use tokio_util::task::TaskTracker;
 
 /// Whether a connection is of use to its client.
@@ -30,16 +33,20 @@ impl Streams {
 #[derive(Clone)]
 pub(in crate::service) struct RequestExecutor {
     tracker: TaskTracker,
+    arrived_tx: mpsc::Sender<Request>,
     streams: Arc<Streams>,
 }
 
 impl RequestExecutor {
-    /// One whose futures `tracker` can wait for.
-    pub(in crate::service) fn new(tracker: TaskTracker) -> RequestExecutor {
-        RequestExecutor {
+    /// One whose futures `tracker` can wait for, but for those that the task of the connection has to run.
+    pub(in crate::service) fn new(tracker: TaskTracker) -> (RequestExecutor, Inline) {
+        let (inline, arrived_tx) = Inline::new(tracker.clone());
+        let executor = RequestExecutor {
             tracker,
+            arrived_tx,
             streams: Arc::default(),
-        }
+        };
+        (executor, inline)
     }
 
     /// What is under way.
@@ -55,10 +62,10 @@ where
     fn execute(&self, future: F) {
         self.streams.open.fetch_add(1, Relaxed);
         let open = Open(self.streams());
-        self.tracker.spawn(async move {
-            let _open = open;
-            future.await;
-        });
+        let request = future.map(move |()| drop(open)).boxed();
+        if let Err(refused) = self.arrived_tx.try_send(request) {
+            self.tracker.spawn(refused.into_inner());
+        }
     }
 }
 
