@@ -104,7 +104,7 @@ pub(crate) fn family_options(profile: &Profile, family: Family, cache: &Cache) -
 
     let mut options = match profile {
         Profile::Log => Options::default(),
-        Profile::State { .. } => scanned_options(),
+        Profile::State { .. } => state_options(),
     };
     options.set_max_write_buffer_number(WRITE_BUFFERS_MAX);
     options.set_level_compaction_dynamic_level_bytes(true);
@@ -128,12 +128,16 @@ pub(crate) fn family_options(profile: &Profile, family: Family, cache: &Cache) -
     options
 }
 
-/// Options under which scans stay quick where many keys are deleted.
-fn scanned_options() -> Options {
-    // There is no setter for this one.
-    let flush = format!("memtable_op_scan_flush_trigger={SCANNED_DELETES_MAX}");
-    let options = Options::default().get_options_from_string(flush);
-    let mut options = options.expect("the option exists in the RocksDB that is built in");
+/// Options under which scans stay quick where many keys are deleted, and a key finds its place in the write buffer from
+/// the last one with the same first byte: batches come sorted, and the shards of a failover lie close together.
+fn state_options() -> Options {
+    // There are no setters for these.
+    let named = format!(
+        "memtable_op_scan_flush_trigger={SCANNED_DELETES_MAX};\
+         memtable_insert_with_hint_prefix_extractor=capped:1"
+    );
+    let options = Options::default().get_options_from_string(named);
+    let mut options = options.expect("the options exist in the RocksDB that is built in");
     // The share of deletes in the whole file does not matter.
     options.add_compact_on_deletion_collector_factory(DELETES_WINDOW, DELETES_WINDOW / 2, 0.0);
     options
