@@ -67,26 +67,37 @@ pub struct Window {
     pub start: Instant,
     /// First instant that no longer counts.
     pub end: Instant,
-    pid: u32,
+    pids: Vec<u32>,
 }
 
 impl Window {
     /// A window of `seconds` after a warm-up.
-    pub fn after_warm_up(seconds: f64, pid: u32) -> Self {
+    pub fn after_warm_up(seconds: f64, pids: Vec<u32>) -> Self {
         let start = Instant::now() + Duration::from_secs_f64((seconds * 0.2).min(2.0));
         Self {
             start,
             end: start + Duration::from_secs_f64(seconds),
-            pid,
+            pids,
         }
     }
 
     /// Waits for the window to pass and answers what the server used in it.
     pub async fn usage(&self) -> Result<(Usage, Usage)> {
         tokio::time::sleep_until(self.start.into()).await;
-        let before = Usage::of(self.pid)?;
+        let before = self.used()?;
         tokio::time::sleep_until(self.end.into()).await;
-        Ok((before, Usage::of(self.pid)?))
+        Ok((before, self.used()?))
+    }
+
+    /// CPU time and writes of all members so far.
+    fn used(&self) -> Result<Usage> {
+        let mut sum = Usage::default();
+        for pid in &self.pids {
+            let usage = Usage::of(*pid)?;
+            sum.cpu += usage.cpu;
+            sum.written_bytes += usage.written_bytes;
+        }
+        Ok(sum)
     }
 
     /// Puts the counts of one window together.
@@ -112,9 +123,9 @@ pub fn histogram() -> Result<Histogram<u64>> {
     Histogram::new_with_max(LATENCY_US_MAX, 3).context("make a histogram")
 }
 
-/// `clients` closed loops of `operation` over `connections`.
+/// `clients` closed loops of `operation` over `connections`, which go to the members in turn.
 pub async fn closed_loop<F, Running>(
-    url: &str,
+    urls: &[String],
     (clients, connections): (usize, usize),
     window: &Window,
     operation: F,
@@ -124,7 +135,7 @@ where
     Running: Future<Output = Result<(), tonic::Status>> + Send,
 {
     let mut channels = Vec::new();
-    for _ in 0..connections {
+    for url in urls.iter().cycle().take(connections) {
         channels.push(client::kv(url).await?);
     }
     let mut tasks = JoinSet::new();

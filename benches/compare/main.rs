@@ -8,13 +8,15 @@ mod drive;
 mod pipeline;
 mod restart;
 mod streams;
+mod subject;
 mod table;
 mod workload;
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use harness::{Kind, Options, Server, binary};
+use harness::{Kind, binary};
 
+use subject::Subject;
 use table::Row;
 use workload::Workload;
 
@@ -24,6 +26,9 @@ struct Flags {
     /// Measure only operations whose name contains this; may be given several times
     #[arg(long, value_name = "TEXT")]
     only: Vec<String>,
+    /// Members of each cluster; the load goes through all of them, and what they use is added up
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=7))]
+    nodes: u64,
     /// Seconds of each measurement
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
@@ -91,9 +96,9 @@ fn main() -> Result<()> {
     for round in 0..flags.rounds.max(1) {
         runtime.block_on(one_round(&flags, &kinds, round, &mut rows))?;
     }
-    println!("{}", table::machine());
+    println!("{}", table::machine(flags.nodes));
     print!("{}", table::operations(&rows, &kinds));
-    if flags.wants("restart") {
+    if flags.nodes == 1 && flags.wants("restart") {
         let mut restarts = Vec::new();
         for kind in &kinds {
             restarts.push(runtime.block_on(restart::measure(*kind, &flags))?);
@@ -107,8 +112,8 @@ fn main() -> Result<()> {
 async fn one_round(flags: &Flags, kinds: &[Kind], round: usize, rows: &mut [Row]) -> Result<()> {
     let mut servers = Vec::new();
     for kind in kinds {
-        let server = Server::start(*kind, Options::default())?;
-        drive::seed_gently(&server.url()).await?;
+        let server = Subject::start(*kind, flags.nodes)?;
+        drive::seed_gently(&server.urls().await?[0]).await?;
         servers.push(server);
     }
     let wanted = Workload::all()
@@ -122,13 +127,13 @@ async fn one_round(flags: &Flags, kinds: &[Kind], round: usize, rows: &mut [Row]
             let sample = workload
                 .run(server, flags.seconds)
                 .await
-                .with_context(|| format!("{} on {}", workload.name(), server.kind().name()))?;
+                .with_context(|| format!("{} on {}", workload.name(), server.kind.name()))?;
             eprintln!(
                 "round {round}: {}: {}: {sample}",
                 workload.name(),
-                server.kind().name()
+                server.kind.name()
             );
-            rows[number].add(server.kind(), sample);
+            rows[number].add(server.kind, sample);
         }
     }
     Ok(())

@@ -34,9 +34,9 @@ const NEWS_BYTES: usize = 128;
 const TTL: i64 = 600;
 
 /// A connection on which calls may last; several share it.
-async fn connections(url: &str, count: usize) -> Result<Vec<Channel>> {
+async fn connections(urls: &[String], count: usize) -> Result<Vec<Channel>> {
     let mut channels = Vec::new();
-    for _ in 0..count {
+    for url in urls.iter().cycle().take(count) {
         let endpoint = Endpoint::from_shared(url.to_owned())?.tcp_nodelay(true);
         channels.push(endpoint.connect().await.context("connect")?);
     }
@@ -45,11 +45,11 @@ async fn connections(url: &str, count: usize) -> Result<Vec<Channel>> {
 
 /// Clients that renew a lease of their own, each as soon as the last renewal is answered.
 pub async fn keep_alive(
-    url: &str,
+    urls: &[String],
     (clients, count): (usize, usize),
     window: &Window,
 ) -> Result<Sample> {
-    let channels = connections(url, count).await?;
+    let channels = connections(urls, count).await?;
     let mut tasks = JoinSet::new();
     for number in 0..clients {
         let leases = LeaseClient::new(channels[number % count].clone());
@@ -95,11 +95,11 @@ async fn renew(
 /// Watchers of everything that some writers change as fast as they can; an operation is one event that one watcher is
 /// told. Its latency is the time since before the write.
 pub async fn watch(
-    url: &str,
+    urls: &[String],
     (watchers, count): (usize, usize),
     window: &Window,
 ) -> Result<Sample> {
-    let channels = connections(url, count).await?;
+    let channels = connections(urls, count).await?;
     let (began, start, end) = (Instant::now(), window.start, window.end);
     let (mut watching, mut requests) = (JoinSet::new(), Vec::new());
     for number in 0..watchers {

@@ -37,7 +37,7 @@ impl Row {
 }
 
 /// What the figures depend on.
-pub fn machine() -> String {
+pub fn machine(nodes: u64) -> String {
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let etcd = Command::new("etcd").arg("--version").output().ok();
@@ -47,7 +47,7 @@ pub fn machine() -> String {
         .and_then(|text| text.lines().next())
         .unwrap_or("no etcd");
     format!(
-        "{cores} cores shared with the load, Linux {}, {etcd}, values of 256 bytes, medians.\n",
+        "Clusters of {nodes}, {cores} cores shared with the load, Linux {}, {etcd}, values of 256 bytes, medians.\n",
         kernel.trim().split('-').next().unwrap_or_default()
     )
 }

@@ -2,14 +2,15 @@
 
 use anyhow::Result;
 use bytes::Bytes;
+use harness::Kind;
 use harness::client::{self, Kv};
-use harness::{Kind, Server};
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest};
 use tonic::Status;
 
 use crate::drive::{self, Sample, VALUE_BYTES, Window, closed_loop};
+use crate::subject::Subject;
 use crate::{pipeline, streams};
 
 /// Connections that many clients share.
@@ -73,31 +74,31 @@ impl Workload {
     }
 
     /// Measures it once.
-    pub async fn run(self, server: &Server, seconds: f64) -> Result<Sample> {
-        let url = server.url();
-        let window = Window::after_warm_up(seconds, server.pid());
+    pub async fn run(self, subject: &Subject, seconds: f64) -> Result<Sample> {
+        let urls = subject.urls().await?;
+        let window = Window::after_warm_up(seconds, subject.pids()?);
         let many = (64, CONNECTIONS);
         match self {
-            Self::Put64 => closed_loop(&url, many, &window, put()).await,
-            Self::Put1000 => closed_loop(&url, (1000, CONNECTIONS), &window, put()).await,
-            Self::Put1 => closed_loop(&url, (1, 1), &window, put()).await,
-            Self::Get => closed_loop(&url, many, &window, |kv, key, _| get(kv, key, false)).await,
+            Self::Put64 => closed_loop(&urls, many, &window, put()).await,
+            Self::Put1000 => closed_loop(&urls, (1000, CONNECTIONS), &window, put()).await,
+            Self::Put1 => closed_loop(&urls, (1, 1), &window, put()).await,
+            Self::Get => closed_loop(&urls, many, &window, |kv, key, _| get(kv, key, false)).await,
             Self::GetSerializable => {
-                closed_loop(&url, many, &window, |kv, key, _| get(kv, key, true)).await
+                closed_loop(&urls, many, &window, |kv, key, _| get(kv, key, true)).await
             }
-            Self::Range100 => closed_loop(&url, many, &window, |kv, key, _| range(kv, key)).await,
+            Self::Range100 => closed_loop(&urls, many, &window, |kv, key, _| range(kv, key)).await,
             Self::Txn => {
                 let value = drive::value(VALUE_BYTES);
                 let run = move |kv, key, _| txn(kv, key, value.clone());
-                closed_loop(&url, many, &window, run).await
+                closed_loop(&urls, many, &window, run).await
             }
-            Self::Mixed => closed_loop(&url, many, &window, mixed()).await,
-            Self::KeepAlive => streams::keep_alive(&url, many, &window).await,
-            Self::Watch => streams::watch(&url, (100, CONNECTIONS), &window).await,
-            Self::OneConnection if server.kind() == Kind::Etcd => {
-                closed_loop(&url, (1000, 1), &window, put()).await
+            Self::Mixed => closed_loop(&urls, many, &window, mixed()).await,
+            Self::KeepAlive => streams::keep_alive(&urls, many, &window).await,
+            Self::Watch => streams::watch(&urls, (100, CONNECTIONS), &window).await,
+            Self::OneConnection if subject.kind == Kind::Etcd => {
+                closed_loop(&urls, (1000, 1), &window, put()).await
             }
-            Self::OneConnection => pipeline::measure(&url, &window).await,
+            Self::OneConnection => pipeline::measure(&urls[0], &window).await,
         }
     }
 }

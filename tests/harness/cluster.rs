@@ -24,6 +24,8 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 /// What kind of cluster.
 #[derive(Clone, Debug)]
 pub struct Plan {
+    /// Which program. A cluster of etcd is for load alone: it cannot be asked where it stands.
+    pub kind: Kind,
     /// Founding members, numbered from 1.
     pub size: u64,
     /// Whether members reach each other through proxies that a test can break.
@@ -39,6 +41,7 @@ pub struct Plan {
 impl Default for Plan {
     fn default() -> Self {
         Self {
+            kind: Kind::Center,
             size: 3,
             with_network: false,
             config: String::new(),
@@ -99,7 +102,7 @@ impl Cluster {
         };
         let mut chosen = BTreeMap::new();
         for id in ids.clone() {
-            chosen.insert(id, ports::free(Kind::Center)?);
+            chosen.insert(id, ports::free(plan.kind)?);
         }
         let founders = match &network {
             Some(network) => network.addresses().clone(),
@@ -131,7 +134,7 @@ impl Cluster {
         }
         for (id, ports) in chosen {
             let options = cluster.options(id, Origin::Founder(founders.clone()))?;
-            let server = Server::begin_on(Kind::Center, options, ports)?;
+            let server = Server::begin_on(cluster.plan.kind, options, ports)?;
             cluster.members.insert(id, server);
             cluster.register(id)?;
         }

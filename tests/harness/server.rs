@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use crate::clock::Clock;
 use crate::ports::{self, Ports};
 use crate::process::{Process, Signal};
-use crate::settings::{self, Member};
+use crate::settings::{self, Member, Origin};
 use crate::{binary, wait};
 
 /// Longest a server may take until it serves; generous, because tests share the machine.
@@ -300,18 +300,27 @@ fn spawn(kind: Kind, folder: &Path, options: &Options, ports: Ports) -> Result<P
             }
             command
         }
-        Kind::Etcd => etcd_command(folder, ports)?,
+        Kind::Etcd => etcd_command(folder, options.member.as_ref(), ports)?,
     };
     Process::spawn(kind.name(), command, &output_file(folder))
 }
 
-fn etcd_command(folder: &Path, ports: Ports) -> Result<Command> {
+fn etcd_command(folder: &Path, member: Option<&Member>, ports: Ports) -> Result<Command> {
     let program = binary::installed("etcd").context("etcd is not installed")?;
     let client = format!("http://127.0.0.1:{}", ports.grpc);
     let peer = format!("http://127.0.0.1:{}", ports.peer);
+    let name = format!("node{}", member.map_or(1, |member| member.node_id));
+    let founders = match member.map(|member| &member.origin) {
+        None => format!("{name}={peer}"),
+        Some(Origin::Founder(founders)) => {
+            let named = |(id, address)| format!("node{id}=http://{address}");
+            founders.iter().map(named).collect::<Vec<_>>().join(",")
+        }
+        Some(Origin::Joiner(_)) => bail!("etcd does not join by itself"),
+    };
     let mut command = Command::new(program);
     command
-        .args(["--name", "node1", "--data-dir"])
+        .args(["--name", &name, "--data-dir"])
         .arg(folder.join("data"))
         .args([
             "--listen-client-urls",
@@ -325,12 +334,7 @@ fn etcd_command(folder: &Path, ports: Ports) -> Result<Command> {
             "--initial-advertise-peer-urls",
             &peer,
         ])
-        .args([
-            "--initial-cluster",
-            &format!("node1={peer}"),
-            "--logger",
-            "zap",
-        ])
+        .args(["--initial-cluster", &founders, "--logger", "zap"])
         .args(["--log-outputs", "stderr"]);
     Ok(command)
 }
