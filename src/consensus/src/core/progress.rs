@@ -117,7 +117,7 @@ impl Core {
     /// Takes an append that says no more than that the newest entry is committed; false for any other message.
     ///
     /// raft-rs would acknowledge that entry a second time, which is one message in four. Should the first
-    /// acknowledgement be lost, the leader asks again with its next heartbeat; that brings no news and is answered.
+    /// acknowledgement be lost, the leader asks again with each heartbeat; what brings no news is answered.
     pub(super) fn take_commit_notice(&mut self, message: &Message) -> bool {
         let raft = &mut self.raw.raft;
         let is_notice = message.msg_type == MessageType::MsgAppend as i32

@@ -1,4 +1,4 @@
-//! When the commands that wait become an entry.
+//! When the commands that wait become an entry, and the readers a round.
 //!
 //! An entry costs every member a sync, several messages and a batch of the state, however little it holds. So with many
 //! clients there is one on its way at a time, and whatever arrives meanwhile shares the next.
@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// Commands taken into one turn: about what one sync takes along at full speed.
 pub(super) const PROPOSALS_PER_TURN_MAX: usize = 8192;
+/// Readers taken into one turn; they share one round anyway.
+pub(super) const READS_PER_TURN_MAX: usize = 8192;
 /// With so many commands in flight, new ones wait until the entry before them is applied. Fewer would find little
 /// company by waiting. More fill their entries anyway, and gain by one being synced while another is applied.
 const CROWD: Range<usize> = 8..256;
@@ -42,6 +44,17 @@ impl<R: Send + 'static> Driver<R> {
         let time_ms = self.shared.log_clock.now_ms();
         self.pending
             .propose(&mut self.core, &mut self.proposals, time_ms);
+    }
+
+    /// Has the readers that were taken, and all that have come since, wait for a round.
+    pub(super) fn read_gathered(&mut self) {
+        if self.readers_in.is_empty() {
+            return;
+        }
+        let since = std::iter::from_fn(|| self.inbox.reads_rx.try_recv().ok());
+        let room = READS_PER_TURN_MAX.saturating_sub(self.readers_in.len());
+        self.readers_in.extend(since.take(room));
+        self.readers.join(&mut self.core, &mut self.readers_in);
     }
 
     fn holds_back(&mut self) -> bool {

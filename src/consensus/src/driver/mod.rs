@@ -26,7 +26,7 @@ use crate::status::{PeerProgress, Role};
 use crate::writer::Job;
 use control::Controls;
 use duties::Duties;
-use gathering::PROPOSALS_PER_TURN_MAX;
+use gathering::{PROPOSALS_PER_TURN_MAX, READS_PER_TURN_MAX};
 use inbound::Refusals;
 use outbox::Outbox;
 use pending::Pending;
@@ -44,8 +44,6 @@ use tokio::time::Interval;
 
 /// Applied batches waiting for the driver; the apply thread waits when it is that far ahead.
 pub(crate) const APPLIED_MAX: usize = 64;
-/// Readers taken into one turn; they share one round anyway.
-const READS_PER_TURN_MAX: usize = 8192;
 /// Batches of peers taken into one turn; what they bring shares a write.
 const INBOUND_PER_TURN_MAX: usize = 64;
 /// Reports of the threads waiting for the driver. Each thread has only a few under way.
@@ -115,7 +113,7 @@ enum Event<R> {
     Inbound,
     Control(Control),
     Stop(Option<Stop>),
-    /// The time to stop is over, or that to hold commands back.
+    /// The time to stop is over, or that to gather commands or readers.
     Deadline,
 }
 
@@ -218,7 +216,7 @@ impl<R: Send + 'static> Driver<R> {
             let event = self.next_event().await;
             if matches!(event, Event::Reads) && !self.readers.has_round() {
                 // A woken task runs next. Those that are ready, too, may bring readers for the same round.
-                tokio::task::yield_now().await;
+                continue;
             }
             self.handle(event)?;
             // What the threads reported meanwhile belongs to the same turn; bounded by the queue.
@@ -251,6 +249,8 @@ impl<R: Send + 'static> Driver<R> {
     async fn next_event(&mut self) -> Event<R> {
         let takes_proposals =
             self.proposals_open && self.proposals.is_empty() && self.may_propose();
+        let has_readers = !self.readers_in.is_empty();
+        let takes_readers = !has_readers && self.readers.takes_more();
         let (stop_by, held_until) = (self.stopping, self.held_until());
         tokio::select! {
             biased;
@@ -266,7 +266,8 @@ impl<R: Send + 'static> Driver<R> {
             Some(control) = self.inbox.controls_rx.recv() => Event::Control(control),
             count = self.inbox.proposals_rx.recv_many(&mut self.proposals, PROPOSALS_PER_TURN_MAX), if takes_proposals
                 => Event::Proposals { open: count > 0 },
-            count = self.inbox.reads_rx.recv_many(&mut self.readers_in, READS_PER_TURN_MAX), if self.readers.takes_more()
+            () = tokio::task::yield_now(), if has_readers => Event::Deadline,
+            count = self.inbox.reads_rx.recv_many(&mut self.readers_in, READS_PER_TURN_MAX), if takes_readers
                 => { if count == 0 { self.readers.close(); } Event::Reads }
         }
     }
@@ -277,11 +278,6 @@ impl<R: Send + 'static> Driver<R> {
             Event::Report(report) => self.report(report)?,
             Event::Applied(batch) => self.applied(batch),
             Event::Proposals { open } => self.proposals_open = open,
-            Event::Reads => {
-                let since = std::iter::from_fn(|| self.inbox.reads_rx.try_recv().ok());
-                self.readers_in.extend(since.take(READS_PER_TURN_MAX));
-                self.readers.join(&mut self.core, &mut self.readers_in);
-            }
             Event::Inbound => {
                 for inbound in std::mem::take(&mut self.inbound) {
                     self.take_inbound(inbound);
@@ -293,7 +289,7 @@ impl<R: Send + 'static> Driver<R> {
                 deadline: Duration::ZERO,
             })),
             // The end of the turn sees it.
-            Event::Deadline => {}
+            Event::Reads | Event::Deadline => {}
         }
         Ok(())
     }
@@ -402,6 +398,7 @@ impl<R: Send + 'static> Driver<R> {
     /// Performs the effects and shows the new state.
     fn finish_turn(&mut self) {
         self.propose_gathered();
+        self.read_gathered();
         // Performing may open a read round for those who came during the last one; there is at most
         // one more per turn, because no reader arrives within it.
         loop {

@@ -109,11 +109,9 @@ impl Requests {
         let mut incoming = frame::buffered(incoming);
         let mut reader = Reader::default();
         let mut buffer = BytesMut::new();
-        let mut is_sent = true;
+        let (mut is_sent, mut gathers) = (true, false);
         loop {
-            if !calls.is_empty() {
-                // A woken task runs next. Those that are ready, too, may bring requests for the same write.
-                tokio::task::yield_now().await;
+            if !std::mem::take(&mut gathers) && !calls.is_empty() {
                 let room = BATCH_MAX.saturating_sub(calls.len());
                 let since = std::iter::from_fn(|| self.calls_rx.try_recv().ok());
                 for call in calls.drain(..).chain(since.take(room)) {
@@ -121,7 +119,8 @@ impl Requests {
                 }
                 is_sent = false;
             }
-            let has_room = is_sent && in_flight.calls.len() < IN_FLIGHT_MAX;
+            let is_gathering = !calls.is_empty();
+            let has_room = is_sent && !is_gathering && in_flight.calls.len() < IN_FLIGHT_MAX;
             tokio::select! {
                 // Beside the answers: a member that cannot get rid of them takes no more requests.
                 sent = frame::send_on(&mut outgoing, &mut buffer), if !is_sent => match sent {
@@ -140,7 +139,10 @@ impl Requests {
                     if count == 0 {
                         return io::ErrorKind::NotConnected.into();
                     }
+                    gathers = true;
                 }
+                // A woken task runs next. Those that are ready, too, may bring requests for the same write.
+                () = tokio::task::yield_now(), if is_gathering => {}
             }
         }
     }

@@ -98,6 +98,10 @@ impl Brokers {
             let is_more = commands.len() > COMMANDS_PER_LOOK_MAX;
             commands.truncate(COMMANDS_PER_LOOK_MAX);
             let goes_on = is_more || commands.iter().any(is_election);
+            if !commands.iter().any(elects) {
+                // Elections that come later are not late.
+                pace = Pace::default();
+            }
             let changed = self.propose(term, commands, &mut pace).await;
             if !(goes_on && changed) {
                 return held;

@@ -14,13 +14,17 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 /// Requests in the task of one connection. Others get their own, so that a single busy client has all cores.
 const INLINE_MAX: usize = 64;
 /// Times that connection and requests take turns before other tasks get theirs. Reading, answering and writing are two.
 const TURNS_MAX: usize = 4;
+/// How long requests may keep their connection from its socket, as gets do that wait for the disk. Then all move out.
+const TURN_TIME: Duration = Duration::from_millis(2);
 
 /// A request, from its head to the end of its answer.
 pub(super) type Request = BoxFuture<'static, ()>;
@@ -104,9 +108,16 @@ impl Inline {
     }
 
     fn advance(&mut self, task: &mut Context<'_>) {
+        let begun = Instant::now();
         while let Poll::Ready(Some(left)) = self.running.poll_next_unpin(task) {
             if let Some(request) = left {
                 self.tracker.spawn(request);
+            }
+            if begun.elapsed() > TURN_TIME {
+                let others = std::mem::take(&mut self.running).into_iter();
+                for request in others.filter_map(|staying| staying.0) {
+                    self.tracker.spawn(request);
+                }
             }
         }
     }

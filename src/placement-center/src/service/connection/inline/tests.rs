@@ -3,7 +3,6 @@
 use super::*;
 use std::future::pending;
 use std::pin::pin;
-use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::task::id;
 use tokio::time::timeout;
@@ -55,6 +54,19 @@ async fn a_busy_connection_is_not_bound_to_one_task() {
             assert_eq!(task_of(&arrived_tx, async {}, pending()).await, id());
         }
         assert_ne!(task_of(&arrived_tx, async {}, pending()).await, id());
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn slow_requests_do_not_keep_the_connection_waiting_one_after_the_other() {
+    serve(|arrived_tx| async move {
+        let slow = async {
+            let begun = Instant::now();
+            while begun.elapsed() <= TURN_TIME {}
+        };
+        assert!(arrived_tx.try_send(Box::pin(slow)).is_ok());
+        assert_ne!(task_of(&arrived_tx, async {}, async {}).await, id());
     })
     .await;
 }
