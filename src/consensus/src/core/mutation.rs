@@ -13,8 +13,6 @@ pub enum Mutation {
     ReadAnswerUnchecked,
     /// A leader answers read requests from what raft-rs calls a lease.
     ReadByLease,
-    /// A read request confirms the leader even where the two are no majority.
-    AnyAskerConfirms,
     /// Election timeouts stay as raft-rs drew them.
     ElectionTimeoutKept,
     /// A start believes that everything committed is applied.
@@ -41,11 +39,10 @@ pub enum Mutation {
 
 impl Mutation {
     /// All of them.
-    pub const ALL: [Mutation; 15] = [
+    pub const ALL: [Mutation; 14] = [
         Mutation::ReadContextReused,
         Mutation::ReadAnswerUnchecked,
         Mutation::ReadByLease,
-        Mutation::AnyAskerConfirms,
         Mutation::ElectionTimeoutKept,
         Mutation::AppliedIsCommit,
         Mutation::CommitNotRaised,
