@@ -185,7 +185,7 @@ fn wrong_usage_is_told_with_a_hint_before_anybody_is_asked() {
         ("shard show a", "such as orders/17"),
         ("shard show a/-1", "such as orders/17"),
         ("shard move a/0 --from 1", "--to"),
-        ("shard recover a/0", "--copy"),
+        ("shard recover", "<GROUP/N>"),
         ("shard recover a/0 --copy 3:7", "such as 3:7:1200"),
         ("node owner a --count 17", "1..=16"),
         ("operator cancel x", "invalid digit"),
