@@ -1,5 +1,6 @@
 //! Wall clocks that jump, by a day and back, on the leader and on all others: nobody calls an election, leases keep
-//! their time, only a dead broker is fenced, and what clients see stays linearizable. Needs libfaketime; elsewhere the test says that it is skipped.
+//! their time, only a dead broker is fenced, and what clients see stays linearizable. Needs libfaketime; elsewhere the
+//! test says that it is skipped.
 
 use anyhow::{Result, ensure};
 use harness::cluster::Plan;
