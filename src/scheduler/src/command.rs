@@ -289,7 +289,7 @@ pub struct NewPlan {
 }
 
 /// Most shards that one command elects leaders for, or takes a broker out of. Whoever writes keys meanwhile waits for
-/// one such command, which should take no longer than the write itself.
+/// one such command, which should take no longer than the write itself; for several when elections are late.
 pub const BATCH_MAX: usize = 128;
 /// Most shards that one command creates.
 pub const SHARDS_MAX: u32 = 10_000;

@@ -56,7 +56,7 @@ impl Core {
         let raft = &self.raw.raft;
         let witnesses = [raft.id, request.from].into_iter().collect();
         let is_majority = raft.prs().has_quorum(&witnesses);
-        // Before that, its commit index may be behind what an earlier leader acknowledged.
+        // Until it commits in its own term, its commit index may be behind what an earlier leader acknowledged.
         is_majority && request.log_term == raft.term && raft.commit_to_current_term()
     }
 
