@@ -2,7 +2,6 @@
 //! running node.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Output};
 
@@ -55,15 +54,6 @@ fn cluster_command(folder: &Path, arguments: &[&str]) -> Result<Command> {
     Ok(script)
 }
 
-/// Ports that were free a moment ago. They are held together, so they differ from each other.
-fn free_ports(count: usize) -> Result<Vec<u16>> {
-    let held: Vec<TcpListener> = (0..count)
-        .map(|_| TcpListener::bind("127.0.0.1:0"))
-        .collect::<Result<_, _>>()?;
-    let port = |listener: &TcpListener| listener.local_addr().map(|address| address.port());
-    Ok(held.iter().map(port).collect::<Result<_, _>>()?)
-}
-
 /// Writes the file of a node that listens on these ports: gRPC, HTTP, peers.
 fn write_config(folder: &Path, id: u64, ports: &[u16], founding: &str) -> Result<()> {
     let (grpc, http, peer) = (ports[0], ports[1], ports[2]);
@@ -77,7 +67,7 @@ fn write_config(folder: &Path, id: u64, ports: &[u16], founding: &str) -> Result
 /// Writes the files of three founders, and of a fourth node that joins; returns their ports, three for each.
 fn write_configs(folder: &Path) -> Result<Vec<u16>> {
     fs::create_dir(folder.join("conf"))?;
-    let ports = free_ports(12)?;
+    let ports = harness::ports::several::<12>()?.to_vec();
     let founders = || (1..).zip(ports[..9].chunks(3));
     let nodes: Vec<String> = founders()
         .map(|(id, ports)| format!("{id} = \"127.0.0.1:{}\"", ports[2]))

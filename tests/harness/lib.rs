@@ -17,7 +17,7 @@ pub mod history;
 pub mod load;
 pub mod network;
 pub mod placement;
-mod ports;
+pub mod ports;
 pub mod process;
 pub mod random;
 pub mod server;

@@ -26,18 +26,27 @@ pub(crate) struct Ports {
 }
 
 /// Ports that were free a moment ago. They are held together, so they differ from each other.
-pub(crate) fn free(kind: Kind) -> Result<Ports> {
+pub fn several<const N: usize>() -> Result<[u16; N]> {
     let mut random = Random::from_clock();
-    let (grpc, http, peer) = (hold(&mut random)?, hold(&mut random)?, hold(&mut random)?);
-    let port = |listener: &TcpListener| listener.local_addr().map(|address| address.port());
-    let grpc = port(&grpc)?;
+    let (mut ports, mut held) = ([0; N], Vec::new());
+    for port in &mut ports {
+        let listener = hold(&mut random)?;
+        *port = listener.local_addr()?.port();
+        held.push(listener);
+    }
+    Ok(ports)
+}
+
+/// Such ports for one server.
+pub(crate) fn free(kind: Kind) -> Result<Ports> {
+    let [grpc, http, peer] = several()?;
     Ok(Ports {
         grpc,
         http: match kind {
-            Kind::Center => port(&http)?,
+            Kind::Center => http,
             Kind::Etcd => grpc,
         },
-        peer: port(&peer)?,
+        peer,
     })
 }
 
