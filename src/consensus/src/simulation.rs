@@ -93,6 +93,8 @@ pub enum Kind {
     Snapshot,
     /// A member asks the leader how far it has to read.
     ReadIndex,
+    /// The answer.
+    ReadIndexResponse,
     /// A leader tells a member to take over.
     TimeoutNow,
     /// Anything else.
@@ -109,6 +111,7 @@ pub fn glance(message: &Message) -> Glance {
         Some(MessageType::MsgRequestVoteResponse) => Kind::VoteResponse,
         Some(MessageType::MsgSnapshot) => Kind::Snapshot,
         Some(MessageType::MsgReadIndex) => Kind::ReadIndex,
+        Some(MessageType::MsgReadIndexResp) => Kind::ReadIndexResponse,
         Some(MessageType::MsgTimeoutNow) => Kind::TimeoutNow,
         _ => Kind::Other,
     };

@@ -13,6 +13,8 @@ pub enum Mutation {
     ReadAnswerUnchecked,
     /// A leader answers read requests from what raft-rs calls a lease.
     ReadByLease,
+    /// A leader takes any member that asks for a read index for a majority.
+    ReadConfirmedByAny,
     /// Election timeouts stay as raft-rs drew them.
     ElectionTimeoutKept,
     /// A start believes that everything committed is applied.
@@ -39,10 +41,11 @@ pub enum Mutation {
 
 impl Mutation {
     /// All of them.
-    pub const ALL: [Mutation; 14] = [
+    pub const ALL: [Mutation; 15] = [
         Mutation::ReadContextReused,
         Mutation::ReadAnswerUnchecked,
         Mutation::ReadByLease,
+        Mutation::ReadConfirmedByAny,
         Mutation::ElectionTimeoutKept,
         Mutation::AppliedIsCommit,
         Mutation::CommitNotRaised,

@@ -56,6 +56,9 @@ impl Core {
         let raft = &self.raw.raft;
         let witnesses = [raft.id, request.from].into_iter().collect();
         let is_majority = raft.prs().has_quorum(&witnesses);
+        #[cfg(feature = "mutants")]
+        let is_majority =
+            is_majority || mutation::is_planted(mutation::Mutation::ReadConfirmedByAny);
         // Until it commits in its own term, its commit index may be behind what an earlier leader acknowledged.
         is_majority && request.log_term == raft.term && raft.commit_to_current_term()
     }

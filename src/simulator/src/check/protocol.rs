@@ -2,7 +2,7 @@
 //! that is not durable, nothing that goes backwards.
 
 use super::Checker;
-use super::quorum::{Quorum, Reign};
+use super::quorum::{Asked, Quorum, Reign};
 use crate::trace::digest;
 use consensus::Role;
 use consensus::core::{Core, Message, Position};
@@ -32,6 +32,8 @@ pub(super) struct NodeRecord {
     leads: Option<u64>,
     /// What it went by when last looked at.
     pub(super) quorum: Quorum,
+    /// The read request that its present turn began with.
+    pub(super) asked: Option<Asked>,
     /// Revision and position of its registry when last looked through; `None` if it may be another one since.
     pub(super) looked: Option<(u64, u64)>,
     /// Entries that this node made and that nobody else can know of: a crash may take them back, and their term.
@@ -55,7 +57,7 @@ impl Checker {
         record.first = first;
         record.terms.clear();
         (record.committed, record.applied) = (0, 0);
-        (record.leads, record.looked) = (None, None);
+        (record.leads, record.looked, record.asked) = (None, None, None);
         record.current_term = core.term();
         record.quorum = Quorum::of(core);
         for entry in records.unwrap_or_default() {
@@ -167,6 +169,9 @@ impl Checker {
             });
             self.nodes[node].term = self.nodes[node].term.max(glance.term);
         }
+        if let (Kind::ReadIndexResponse, Some(asked)) = (glance.kind, &mut self.nodes[node].asked) {
+            asked.is_answered |= message.to() == asked.by;
+        }
         if glance.kind == Kind::Append {
             self.nodes[node].private.clear();
             // Whoever leads has voted in that term, if only for itself.
@@ -207,6 +212,7 @@ impl Checker {
 
     /// Looks at a node after each of its steps.
     pub(crate) fn observe(&mut self, node: usize, core: &Core) {
+        self.check_witnesses(node, core);
         let id = core.node_id();
         let (term, committed, applied) =
             (core.term(), core.committed_index(), core.applied_index());

@@ -1,5 +1,5 @@
 //! Whose disks must hold an entry before it counts as committed: those of the membership that its leader went by.
-//! Another one, older or newer, is no excuse.
+//! Another one, older or newer, is no excuse. And who must be heard before a read.
 
 use super::Checker;
 use consensus::Role;
@@ -66,7 +66,36 @@ impl Reign {
     }
 }
 
+/// A member has asked for a read index.
+#[derive(Debug)]
+pub(super) struct Asked {
+    pub(super) by: u64,
+    pub(super) is_answered: bool,
+}
+
 impl Checker {
+    /// A turn of a node begins with the read request of a member.
+    pub(crate) fn asked_to_read(&mut self, node: usize, by: u64) {
+        let is_answered = false;
+        self.nodes[node].asked = Some(Asked { by, is_answered });
+    }
+
+    /// A request that was answered in the turn in which it came has two witnesses. That they were too few shows as a
+    /// stale read only if the two are cut off together while the others elect and write, which few seeds bring about.
+    pub(super) fn check_witnesses(&mut self, node: usize, core: &Core) {
+        let record = &mut self.nodes[node];
+        let Some(asked) = record.asked.take().filter(|asked| asked.is_answered) else {
+            return;
+        };
+        let witnesses = [core.node_id(), asked.by];
+        // A change of membership may complete the round of an earlier request.
+        let holds =
+            !record.quorum.is_of(core) || record.quorum.agrees(&|id| witnesses.contains(&id));
+        self.require(holds, "a read is confirmed by a quorum", || {
+            format!("{witnesses:?} of {:?}", Quorum::of(core))
+        });
+    }
+
     /// What a node hands out as committed is durable on a quorum.
     pub(super) fn check_quorum(&mut self, node: usize, core: &Core, position: Position) {
         let holds = |id: u64| {

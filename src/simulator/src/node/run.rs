@@ -163,6 +163,9 @@ impl Running {
             return Ok(());
         };
         let (kind, from) = (simulation::glance(&message).kind, message.from());
+        if kind == Kind::ReadIndex {
+            around.check.asked_to_read(self.run.node, from);
+        }
         match self.core.step(message) {
             Ok(()) => {}
             Err(error) => self.judge(around, (kind, from), &error),
