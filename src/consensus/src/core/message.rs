@@ -63,6 +63,11 @@ impl Message {
         self.0.to
     }
 
+    /// Whether it is an append without entries: how a leader tells what is committed.
+    pub(crate) fn is_empty_append(&self) -> bool {
+        self.0.msg_type == eraftpb::MessageType::MsgAppend as i32 && self.0.entries.is_empty()
+    }
+
     /// How many bytes go over the wire.
     pub fn encoded_len(&self) -> usize {
         self.0.encoded_len()

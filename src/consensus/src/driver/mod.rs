@@ -5,6 +5,7 @@
 mod control;
 mod duties;
 mod gathering;
+mod hold;
 mod inbound;
 mod outbox;
 mod pending;
@@ -26,7 +27,7 @@ use crate::status::{PeerProgress, Role};
 use crate::writer::Job;
 use control::Controls;
 use duties::Duties;
-use gathering::{PROPOSALS_PER_TURN_MAX, READS_PER_TURN_MAX};
+use gathering::{Gathering, PROPOSALS_PER_TURN_MAX, READS_PER_TURN_MAX};
 use inbound::Refusals;
 use outbox::Outbox;
 use pending::Pending;
@@ -144,8 +145,7 @@ pub(crate) struct Driver<R> {
     unresolved_ticks_max: u32,
     proposals: Vec<Proposal<R>>,
     proposals_open: bool,
-    /// Since when `proposals` wait for the entry before them.
-    held_since: Option<Stopwatch>,
+    gathering: Gathering,
     readers_in: Vec<ReadTx>,
     pending: Pending<R>,
     readers: Readers,
@@ -200,7 +200,7 @@ impl<R: Send + 'static> Driver<R> {
             shared,
             proposals: Vec::new(),
             proposals_open: true,
-            held_since: None,
+            gathering: Gathering::start(),
             readers_in: Vec::new(),
             pending: Pending::default(),
             readers: Readers::default(),
@@ -247,11 +247,10 @@ impl<R: Send + 'static> Driver<R> {
     }
 
     async fn next_event(&mut self) -> Event<R> {
-        let takes_proposals =
-            self.proposals_open && self.proposals.is_empty() && self.may_propose();
+        let takes_proposals = self.takes_proposals();
         let has_readers = !self.readers_in.is_empty();
         let takes_readers = !has_readers && self.readers.takes_more();
-        let (stop_by, held_until) = (self.stopping, self.held_until());
+        let (stop_by, held_until) = (self.stopping, self.gathering.deadline());
         tokio::select! {
             biased;
             // Not left to the ticks, which may be far apart.
@@ -299,6 +298,7 @@ impl<R: Send + 'static> Driver<R> {
         self.readers.applied(batch.index);
         let is_joint = !self.core.outgoing().is_empty();
         self.controls.applied(batch.index, is_joint);
+        self.gathering.applied(self.shared.pending());
         batch.answer();
     }
 
@@ -408,15 +408,14 @@ impl<R: Send + 'static> Driver<R> {
             }
             self.perform(effects);
         }
+        self.send_gathered(Vec::new());
         self.jobs.flush();
         self.items.flush();
         self.publish();
     }
 
     fn perform(&mut self, effects: Effects) {
-        if !effects.send.is_empty() {
-            self.peers.send(effects.send);
-        }
+        self.send_gathered(effects.send);
         for message in effects.send_snapshots {
             let peers = &mut *self.peers;
             self.snapshots.send(&mut self.core, peers, message);
