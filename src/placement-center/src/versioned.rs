@@ -21,7 +21,11 @@ pub enum DecodeError {
 /// Encodes a value of a model.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
     // Room for a record of a shard, of which there are very many at once.
-    let mut bytes = Vec::with_capacity(64);
+    encode_in(value, Vec::with_capacity(64))
+}
+
+/// The same, behind what a buffer holds.
+pub fn encode_in<T: Serialize + ?Sized>(value: &T, mut bytes: Vec<u8>) -> Vec<u8> {
     bytes.push(V1);
     let encoded = postcard::to_extend(value, bytes);
     encoded.expect("a vector takes all, and every type of the model has a length")

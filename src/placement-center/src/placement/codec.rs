@@ -2,12 +2,19 @@
 //! in the state: a test holds the bytes of each, so that moving a variant or a field cannot go unnoticed.
 
 use super::{PLACEMENT, Placed};
-use crate::versioned::{DecodeError, decode, encode};
-use bytes::Bytes;
+use crate::versioned::{DecodeError, decode, encode, encode_in};
+use bytes::{Buf, BufMut, Bytes};
+use prost::encoding::encode_varint;
+use scheduler::entity::{GroupId, Shard, ShardId};
 use scheduler::{Command, Key, Record};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use storage::Error;
+
+/// First byte of a page of shards. A record has its version there, so a program that knows no pages refuses one.
+const PAGE: u8 = 2;
+/// What a shard with three copies takes in a page, generously.
+const SHARD_BYTES: usize = 40;
 
 /// Encodes a command for the log.
 pub fn encode_command(command: &Command) -> Bytes {
@@ -47,9 +54,53 @@ pub(super) fn decode_record(bytes: &[u8]) -> Result<Record, Error> {
     decode(bytes).map_err(|error| Error::Corrupt(format!("{error}, in {}", PLACEMENT.0)))
 }
 
+/// Encodes shards that follow one another. Each has its length before it, because its last fields may be left out.
+pub(super) fn encode_page(first: ShardId, shards: &[Shard]) -> Vec<u8> {
+    let mut page = Vec::with_capacity(SHARD_BYTES * shards.len());
+    page.push(PAGE);
+    page.put_u32(first.group.0);
+    page.put_u32(first.number);
+    let mut encoded = Vec::with_capacity(SHARD_BYTES);
+    for shard in shards {
+        encoded = encode_in(shard, encoded);
+        encode_varint(encoded.len() as u64, &mut page);
+        page.append(&mut encoded);
+    }
+    page
+}
+
+/// The records of a row: one, or the shards of a page.
+pub(super) fn decode_row(bytes: &[u8]) -> Result<Vec<Record>, Error> {
+    let damaged = || Error::Corrupt(format!("a page of shards is damaged, in {}", PLACEMENT.0));
+    match bytes {
+        [PAGE, page @ ..] => decode_page(page).ok_or_else(damaged),
+        _ => Ok(vec![decode_record(bytes)?]),
+    }
+}
+
+fn decode_page(mut page: &[u8]) -> Option<Vec<Record>> {
+    let group = GroupId(page.try_get_u32().ok()?);
+    let mut numbers = page.try_get_u32().ok()?..=u32::MAX;
+    let mut records = Vec::new();
+    while !page.is_empty() {
+        let length = prost::decode_length_delimiter(&mut page).ok()?;
+        let shard = decode(page.split_off(..length)?).ok()?;
+        let number = numbers.next()?;
+        records.push(Record::Shard(ShardId { group, number }, shard));
+    }
+    (!records.is_empty()).then_some(records)
+}
+
+/// Where a page is stored: right behind its first shard.
+pub(super) fn encode_page_key(first: ShardId) -> Vec<u8> {
+    let mut bytes = encode_key(Key::Shard(first));
+    bytes.push(PAGE);
+    bytes
+}
+
 /// Where a record is stored. The bytes sort as the keys do.
 pub(super) fn encode_key(key: Key) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(9);
+    let mut bytes = Vec::with_capacity(10);
     let mut table = |number: u8, ids: &[u32]| {
         bytes.push(number);
         bytes.extend(ids.iter().flat_map(|id| id.to_be_bytes()));

@@ -9,6 +9,7 @@ mod log_ends;
 mod published;
 mod raise;
 mod recent;
+mod rows;
 mod scan;
 mod store;
 
@@ -27,7 +28,7 @@ pub use store::{Standing, Store};
 use scheduler::Reply;
 use storage::Family;
 
-/// One row per record of the model, in the order in which the model is rebuilt from them.
+/// The records of the model, in the order in which it is rebuilt from them; see `rows`.
 const PLACEMENT: Family = Family("placement");
 
 /// The families this sub state machine owns.

@@ -1,9 +1,10 @@
 //! What a new center counts from that goes on with the records of an old one.
 
 use super::PLACEMENT;
-use super::codec::{decode_record, encode_key, encode_record};
+use super::codec::{decode_record, encode_key};
+use super::rows::{Records, store_alone};
 use scheduler::{Counters, Key, Record};
-use storage::{ApplyBatch, Order, Read, Result};
+use storage::{ApplyBatch, Read, Result};
 
 /// Raises the revision to what `raised` makes of it, and to the same every epoch of a shard and every version of
 /// settings: whoever names an older one is refused, or begins anew.
@@ -19,15 +20,13 @@ pub fn raise_revision(batch: &mut ApplyBatch<'_>, raised: impl FnOnce(u64) -> u6
     };
     counters.revision = raised(counters.revision);
     let mut records = vec![Record::Counters(counters)];
-    let mut cursor = batch.scan(PLACEMENT, &[], None, Order::Forward)?;
-    while let Some((_, record)) = cursor.entry() {
-        records.extend(renewed(decode_record(record)?, counters.revision));
-        cursor.advance()?;
+    let mut stored = Records::of(batch)?;
+    while let Some(record) = stored.next()? {
+        records.extend(renewed(record, counters.revision));
     }
-    drop(cursor);
-    for record in records {
-        let key = encode_key(record.key());
-        batch.put_shared(PLACEMENT, &key, encode_record(&record).into());
+    drop(stored);
+    for record in &records {
+        store_alone(record, batch);
     }
     Ok(())
 }

@@ -1,13 +1,14 @@
 //! The one writer of the model: applies the commands of the log, stores what they changed, restores the whole.
 
-use super::codec::{decode_command, decode_record, encode_key, encode_record};
-use super::{PLACEMENT, Placed, Published};
+use super::codec::decode_command;
+use super::rows::{self, load};
+use super::{Placed, Published};
 use consensus::{ApplyContext, MachineError};
 use protocol::placement::internal::v1::Fence;
+use scheduler::Key;
 use scheduler::entity::{Liveness, Node, NodeEpoch, NodeId, NodeKey};
-use scheduler::{Key, Record, State};
 use std::sync::Arc;
-use storage::{ApplyBatch, Cursor, Error, Order, Read, Result};
+use storage::{ApplyBatch, Read, Result};
 
 /// The writer's side. The model says what the newest batch says; it must not outlive a batch that was dropped
 /// instead of committed.
@@ -72,13 +73,8 @@ impl Store {
                 });
                 self.nodes.push((*key, standing));
             }
-            match state.record(*key) {
-                Some(record) => {
-                    batch.put_shared(PLACEMENT, &encode_key(*key), encode_record(&record).into());
-                }
-                None => batch.delete(PLACEMENT, &encode_key(*key)),
-            }
         }
+        rows::store(&state, &outcome.changes, batch);
         self.changed |= !outcome.changes.is_empty();
         Ok(Placed {
             reply: outcome.reply,
@@ -121,36 +117,5 @@ impl Store {
         self.published.replace(load(reader)?);
         self.changed = false;
         Ok(())
-    }
-}
-
-fn load<R: Read>(reader: &R) -> Result<State> {
-    let mut records = Records {
-        cursor: reader.scan(PLACEMENT, &[], None, Order::Forward)?,
-        failed: None,
-    };
-    let state = State::restore(&mut records);
-    if let Some(error) = records.failed {
-        return Err(error);
-    }
-    state.map_err(|error| Error::Corrupt(format!("{error}, in {}", PLACEMENT.0)))
-}
-
-/// The stored records, up to the first that cannot be read.
-struct Records<'a> {
-    cursor: Cursor<'a>,
-    failed: Option<Error>,
-}
-
-impl Iterator for Records<'_> {
-    type Item = Record;
-
-    fn next(&mut self) -> Option<Record> {
-        let (_, value) = self.cursor.entry()?;
-        let record = decode_record(value).and_then(|record| {
-            self.cursor.advance()?;
-            Ok(record)
-        });
-        record.map_err(|error| self.failed = Some(error)).ok()
     }
 }

@@ -1,6 +1,7 @@
 //! The model on the in-memory store: stored as the log goes, and found again.
 
 mod golden;
+mod pages;
 
 use super::codec::{decode_command, decode_record, encode_key};
 use super::*;

@@ -1,0 +1,108 @@
+//! The model as rows of the state: a record each, and pages for shards that change together.
+//!
+//! A row costs many times what encoding a shard does, and a failover changes a hundred thousand. So where a command
+//! changes several neighbours, their whole page is written as one row. Nothing is deleted for that: of a shard that is
+//! stored alone and in its page, the version with the greater shard epoch counts.
+
+use super::PLACEMENT;
+use super::codec::{decode_row, encode_key, encode_page, encode_page_key, encode_record};
+use scheduler::entity::ShardId;
+use scheduler::{Key, Record, State};
+use std::collections::BTreeMap;
+use storage::{ApplyBatch, Cursor, Error, Order, Read, Result};
+
+/// Shards of a page, about a kilobyte. Part of the format: pages are replaced and deleted by their first shard.
+const PAGE_SHARDS: u32 = 32;
+/// So many rows of their own cost more than the page.
+const NEIGHBOURS_MIN: usize = 4;
+
+/// Stores what a command changed. `changes` are sorted.
+pub(super) fn store(state: &State, changes: &[Key], batch: &mut ApplyBatch<'_>) {
+    for neighbours in changes.chunk_by(|one, next| page_of(*one) == page_of(*next)) {
+        if let Some(first) = page_of(neighbours[0]) {
+            let shards = state.shards(first.group);
+            let mut pages = shards.chunks(PAGE_SHARDS as usize);
+            match pages.nth((first.number / PAGE_SHARDS) as usize) {
+                Some(shards) if neighbours.len() >= NEIGHBOURS_MIN => {
+                    let page = encode_page(first, shards).into();
+                    batch.put_shared(PLACEMENT, &encode_page_key(first), page);
+                    continue;
+                }
+                Some(_) => {}
+                // Shards go with their whole group or not at all.
+                None => batch.delete(PLACEMENT, &encode_page_key(first)),
+            }
+        }
+        for key in neighbours {
+            match state.record(*key) {
+                Some(record) => store_alone(&record, batch),
+                None => batch.delete(PLACEMENT, &encode_key(*key)),
+            }
+        }
+    }
+}
+
+/// Stores a record in a row of its own.
+pub(super) fn store_alone(record: &Record, batch: &mut ApplyBatch<'_>) {
+    let key = encode_key(record.key());
+    batch.put_shared(PLACEMENT, &key, encode_record(record).into());
+}
+
+/// The first shard of the page that a key belongs to.
+fn page_of(key: Key) -> Option<ShardId> {
+    let Key::Shard(id) = key else { return None };
+    let number = id.number - id.number % PAGE_SHARDS;
+    Some(ShardId { number, ..id })
+}
+
+/// Reads the whole model.
+pub(super) fn load<R: Read>(reader: &R) -> Result<State> {
+    let mut records = Records::of(reader)?;
+    let mut failed = Ok(());
+    let next = || records.next().map_err(|error| failed = Err(error)).ok()?;
+    let state = State::restore(std::iter::from_fn(next));
+    failed?;
+    state.map_err(|error| Error::Corrupt(format!("{error}, in {}", PLACEMENT.0)))
+}
+
+/// The stored records in the order of their keys, each in its newest version.
+pub(super) struct Records<'a> {
+    cursor: Cursor<'a>,
+    /// Read and not handed out: a page and a row at most.
+    held: BTreeMap<Key, Record>,
+    /// Where the row begins that was read last. Those to come hold nothing below it.
+    reached: Key,
+}
+
+impl<'a> Records<'a> {
+    pub(super) fn of<R: Read>(reader: &'a R) -> Result<Records<'a>> {
+        Ok(Records {
+            cursor: reader.scan(PLACEMENT, &[], None, Order::Forward)?,
+            held: BTreeMap::new(),
+            reached: Key::Counters,
+        })
+    }
+
+    pub(super) fn next(&mut self) -> Result<Option<Record>> {
+        while self.held.range(..self.reached).next().is_none()
+            && let Some((_, row)) = self.cursor.entry()
+        {
+            let records = decode_row(row)?;
+            self.reached = records.first().map_or(self.reached, Record::key);
+            for record in records {
+                self.hold(record);
+            }
+            self.cursor.advance()?;
+        }
+        Ok(self.held.pop_first().map(|(_, record)| record))
+    }
+
+    fn hold(&mut self, record: Record) {
+        let key = record.key();
+        match (self.held.get(&key), &record) {
+            (Some(Record::Shard(_, held)), Record::Shard(_, read))
+                if held.shard_epoch > read.shard_epoch => {}
+            _ => drop(self.held.insert(key, record)),
+        }
+    }
+}

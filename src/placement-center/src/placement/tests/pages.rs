@@ -1,0 +1,118 @@
+//! Shards that are stored alone, in pages, or both.
+
+use super::super::codec::{decode_row, encode_page, encode_record};
+use super::*;
+use scheduler::Record;
+
+const GROUP: GroupId = GroupId(2);
+
+fn shard(number: u32) -> ShardId {
+    let group = GROUP;
+    ShardId { group, number }
+}
+
+impl Rig {
+    /// With a second group, of three pages and two shards.
+    fn paged() -> Rig {
+        let mut rig = Rig::populated();
+        rig.change(&Command::CreateGroup(group("payments", 98)));
+        rig
+    }
+
+    fn change(&mut self, command: &Command) {
+        let before = self.state().revision();
+        let placed = self.apply(command);
+        assert!(placed.revision > before, "{command:?}: {placed:?}");
+        assert_eq!(self.stored(), self.state(), "{command:?}");
+    }
+
+    /// Changes shards at the edges of pages, one by one. Each then waits for a handover.
+    fn change_some(&mut self) {
+        for id in [0, 1, 31, 32, 97].map(shard) {
+            let old = self.state().shard(id).expect("it was made").clone();
+            let heir = old.isr().find(|node| !old.is_led_by(*node));
+            self.change(&Command::TransferLeader {
+                shard: id,
+                to: heir,
+                expected: None,
+            });
+        }
+    }
+
+    /// Changes every shard at once.
+    fn change_all(&mut self, shards: Option<u32>) {
+        let policy = Policy {
+            min_isr: 3,
+            ..Policy::default()
+        };
+        self.change(&Command::UpdateGroup {
+            group: GROUP,
+            policy: Some(policy),
+            shards,
+        });
+    }
+
+    fn rows(&self) -> usize {
+        let view = self.stores.state.view();
+        let mut cursor = view.scan(PLACEMENT, &[], None, Order::Forward).unwrap();
+        let mut count = 0;
+        while cursor.entry().is_some() {
+            cursor.advance().unwrap();
+            count += 1;
+        }
+        count
+    }
+}
+
+#[test]
+fn the_newer_version_of_a_shard_counts_wherever_it_is_stored() {
+    let mut rig = Rig::paged();
+    rig.change_some();
+    rig.change_all(Some(130));
+    rig.change_some();
+}
+
+#[test]
+fn a_group_takes_few_rows_and_leaves_none() {
+    let (without, mut rig) = (Rig::populated().rows(), Rig::paged());
+    assert_eq!(rig.rows(), without + 1 + 3 + 2);
+    rig.change_some();
+    rig.change(&Command::DeleteGroup { group: GROUP });
+    assert_eq!(rig.rows(), without);
+}
+
+#[test]
+fn raising_the_epochs_brings_no_older_version_back() {
+    let mut rig = Rig::paged();
+    rig.change_some();
+    let node = node_key(1);
+    let epoch = rig.state().node(node).expect("registered").epoch;
+    rig.change(&Command::FenceNode(Session { node, epoch }));
+    rig.change(&Command::ElectBatch { node, after: None });
+    rig.change(&Command::ShrinkBatch { node, after: None });
+    let mut batch = rig.stores.writer.begin();
+    raise_revision(&mut batch, |_| 1_000).unwrap();
+    batch.commit_housekeeping().unwrap();
+    let (before, raised) = (rig.state(), rig.stored());
+    assert_eq!(raised.shards(GROUP).len(), 98);
+    for (old, new) in before.shards(GROUP).iter().zip(raised.shards(GROUP)) {
+        assert_eq!((new.slots(), new.leader), (old.slots(), old.leader));
+        assert_eq!((new.leader_epoch, new.shard_epoch), (1_000, 1_000));
+    }
+}
+
+#[test]
+fn the_bytes_of_a_page_keep_their_meaning_and_damaged_ones_are_refused() {
+    let state = Rig::paged().state();
+    let shards = &state.shards(GROUP)[32..34];
+    // Behind version, kind, group and number, a record holds the shard; `golden` has its bytes.
+    let alone = encode_record(&Record::Shard(shard(32), shards[0].clone()));
+    let head = [2, 0, 0, 0, 2, 0, 0, 0, 32, alone.len() as u8 - 3, 1];
+    let page = encode_page(shard(32), &shards[..1]);
+    assert_eq!(page, [&head, &alone[4..]].concat());
+    assert!(decode_record(&page).is_err(), "an older program refuses it");
+    for length in 0..page.len() {
+        assert!(decode_row(&page[..length]).is_err(), "{length} bytes");
+    }
+    assert!(decode_row(&encode_page(shard(u32::MAX), shards)).is_err());
+}
