@@ -5,12 +5,16 @@ use std::env;
 use std::error::Error;
 use std::path::PathBuf;
 
-/// What clients may call.
-const PUBLIC: [&str; 7] = [
+/// What clients of etcd may call.
+const ETCD: [&str; 4] = [
     "proto/etcd/auth.proto",
     "proto/etcd/authpb.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/rpc.proto",
+];
+
+/// What our own clients may call beside that.
+const NATIVE: [&str; 3] = [
     "proto/placement/v1/coordination.proto",
     "proto/placement/v1/kv.proto",
     "proto/placement/v1/placement.proto",
@@ -37,7 +41,7 @@ const SECRET: [&str; 5] = [
     ".placement.internal.v1.UserRecord",
 ];
 
-/// What both sets are generated with. The internal files import some of the public ones, which are then
+/// What all sets are generated with. The internal files import some of the public ones, which are then
 /// generated twice: the same must come of it, and the whole of it comes last.
 fn builder() -> tonic_prost_build::Builder {
     tonic_prost_build::configure()
@@ -51,7 +55,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     builder().compile_protos(&INTERNAL, &["proto"])?;
     builder()
         .file_descriptor_set_path(descriptor_set)
-        .compile_protos(&[&PUBLIC[..], &ETCD_QUEUES].concat(), &["proto"])?;
+        .compile_protos(&[&ETCD[..], &NATIVE, &ETCD_QUEUES].concat(), &["proto"])?;
+    builder()
+        .codec_path("crate::codec::Contiguous")
+        .compile_protos(&NATIVE, &["proto"])?;
     println!("cargo:rerun-if-changed=proto");
     Ok(())
 }

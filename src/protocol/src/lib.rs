@@ -5,6 +5,7 @@
 //! (`internal_v1`, the commands of the Raft log) are separate packages, because they change for
 //! different reasons.
 
+mod codec;
 mod secret;
 mod watch;
 
