@@ -1,24 +1,25 @@
-//! The pace of very many elections. Shards without a leader want them soon, and whoever writes keys meanwhile wants few
-//! in each entry. So they keep to a timetable, in entries as small as this machine can afford for that.
+//! The pace of very many elections. Shards without a leader want them soon, and whoever writes keys meanwhile wants not
+//! to meet them. So they keep to a timetable, in few full entries with room for writes in between: with many small
+//! ones, every write waited for one.
 
 use scheduler::BATCH_MAX;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// Between two batches of elections: a hundred thousand shards take 1.6 seconds.
-const INTERVAL: Duration = Duration::from_millis(2);
-/// Batches that go together to make up for lost time: an entry changes at most a thousand shards.
+/// The time allowed for a batch of elections: a hundred thousand shards take 1.7 seconds.
+const INTERVAL: Duration = Duration::from_micros(2_150);
+/// Batches that go together: an entry changes at most a thousand shards.
 const TOGETHER_MAX: usize = 1000 / BATCH_MAX;
 
 /// The timetable of one run of elections.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
-    /// When the next batch is due. The first one is at once.
+    /// When the next entry is due. The first one is at once.
     next: Option<Instant>,
 }
 
 impl Pace {
-    /// Waits until a batch is due, and returns how many of those `waiting` are. Cancel-safe.
+    /// Waits until an entry is due, and returns how many of the `waiting` batches it takes. Cancel-safe.
     pub(super) async fn due(&mut self, waiting: usize) -> usize {
         if let Some(next) = self.next.filter(|next| *next > Instant::now()) {
             sleep_until(next).await;
@@ -27,12 +28,8 @@ impl Pace {
     }
 
     fn take(&mut self, now: Instant, waiting: usize) -> usize {
-        let next = self.next.get_or_insert(now);
-        let mut count = 0;
-        while *next <= now && count < waiting.min(TOGETHER_MAX) {
-            *next += INTERVAL;
-            count += 1;
-        }
+        let count = waiting.min(TOGETHER_MAX);
+        *self.next.get_or_insert(now) += INTERVAL * count as u32;
         count
     }
 }
@@ -49,17 +46,16 @@ mod tests {
         while waiting > 0 {
             let count = pace.take(now, waiting);
             (waiting, most) = (waiting - count, most.max(count));
-            now += Duration::from_millis(entry_ms);
+            now = (now + Duration::from_millis(entry_ms)).max(pace.next.expect("one was taken"));
         }
         (now - begun, most * BATCH_MAX)
     }
 
     #[test]
-    fn fast_and_slow_machines_take_the_same_time_with_entries_of_other_sizes() {
-        for (entry_ms, shards) in [(1, 128), (4, 256), (12, 768)] {
-            let (took, most) = elect(entry_ms);
-            assert!((1500..1600).contains(&took.as_millis()), "{took:?}");
-            assert_eq!(most, shards);
+    fn fast_and_slow_machines_take_the_same_time() {
+        for entry_ms in [1, 4, 12] {
+            let (took, _) = elect(entry_ms);
+            assert!((1650..1700).contains(&took.as_millis()), "{took:?}");
         }
     }
 
