@@ -9,6 +9,10 @@ use anyhow::Result;
 use clap::Parser;
 use harness::control::{self, Times};
 
+/// The brokers share the cores with the center: what they spend shows in its figures.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// What to measure.
 #[derive(Clone, Debug, Parser)]
 struct Flags {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use protocol::placement::v1::*;
+use rustc_hash::FxHashMap;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_stream::wrappers::ReceiverStream;
@@ -32,9 +33,9 @@ pub struct Fleet {
 #[derive(Debug, Default)]
 struct Beliefs {
     /// Who leads the shards that each broker has copies of.
-    leaders: BTreeMap<u32, BTreeMap<(u32, u32), u32>>,
+    leaders: FxHashMap<u32, FxHashMap<(u32, u32), u32>>,
     /// Of those, how many each broker believes to be led by whom.
-    counts: BTreeMap<(u32, u32), usize>,
+    counts: FxHashMap<(u32, u32), usize>,
     /// When the first heard that a broker was fenced.
     fenced: BTreeMap<u32, Instant>,
 }

@@ -1,16 +1,20 @@
 //! The newest changes of the model, so that who was away for a moment gets what it missed and not the whole. Only
 //! what changed is kept, not how: whoever asks reads the records as they are by then.
 
+use rustc_hash::{FxHashMap, FxHashSet};
 use scheduler::entity::{ClusterId, ConfigScope, GroupId, NodeId, NodeKey, ShardId};
 use scheduler::{Key, State};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 /// Changes that are kept: those of a cluster that elects a hundred thousand leaders, and takes the lost broker out of
 /// as many in-sync sets twice over. Some 40 MiB at most, with the lists for the brokers.
 const CHANGES_MAX: usize = 500_000;
+/// A longer list gets all its room at once, which takes no memory until it is used. Doubling it amid a failover would
+/// copy megabytes while commands wait.
+const GROWN_MAX: usize = 4_096;
 
 /// Something that watchers of a cluster are told of.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Subject {
     /// What its brokers are told.
     Config(ConfigScope),
@@ -25,8 +29,8 @@ pub enum Subject {
 /// What changed between two revisions.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Delta {
-    /// Each once.
-    pub subjects: BTreeSet<Subject>,
+    /// In order, each once.
+    pub subjects: VecDeque<Subject>,
     /// What the changes bring a reader to.
     pub revision: u64,
 }
@@ -37,7 +41,7 @@ pub(super) struct Recent {
     /// The same for a broker that wants to know of its own shards alone: after a hundred thousand elections each of
     /// a hundred brokers has a few thousand to look at.
     few: VecDeque<Change>,
-    shards: BTreeMap<NodeKey, VecDeque<(u64, ShardId)>>,
+    shards: FxHashMap<NodeKey, VecDeque<(u64, ShardId)>>,
     /// Every change above this revision is known.
     floor: u64,
     count_max: usize,
@@ -80,7 +84,7 @@ impl Recent {
         Recent {
             changes: VecDeque::new(),
             few: VecDeque::new(),
-            shards: BTreeMap::new(),
+            shards: FxHashMap::default(),
             floor: revision,
             count_max,
             uncut: 0,
@@ -90,6 +94,11 @@ impl Recent {
     /// Takes note of what one command changed.
     pub(super) fn add(&mut self, state: &State, changed: &Changed<'_>) {
         let revision = state.revision();
+        if self.changes.len() > GROWN_MAX {
+            let room = self.count_max + GROWN_MAX;
+            self.changes
+                .reserve_exact(room.saturating_sub(self.changes.len()));
+        }
         let home = |group: GroupId| state.group(group).map(|group| group.cluster);
         for key in changed.keys {
             let (cluster, subject) = match *key {
@@ -171,7 +180,7 @@ impl Recent {
         }
         let Interest { cluster, only } = interest;
         let mut delta = Delta {
-            subjects: BTreeSet::new(),
+            subjects: VecDeque::new(),
             revision: newest,
         };
         let Some(node) = only else {
@@ -215,14 +224,18 @@ impl Delta {
     /// Takes whole revisions until there are enough subjects.
     fn take(&mut self, changes: impl Iterator<Item = (u64, Subject)>, after: u64, wanted: usize) {
         let mut last = after;
+        let mut seen = FxHashSet::default();
         for (revision, subject) in changes {
             if revision != last && self.subjects.len() >= wanted {
                 self.revision = last;
-                return;
+                break;
             }
             last = revision;
-            self.subjects.insert(subject);
+            if seen.insert(subject) {
+                self.subjects.push_back(subject);
+            }
         }
+        self.subjects.make_contiguous().sort_unstable();
     }
 }
 
@@ -299,12 +312,12 @@ mod tests {
         let start = rig.state.revision();
         assert_eq!(
             rig.since(start, 1).expect("known").subjects,
-            BTreeSet::new()
+            VecDeque::new()
         );
         let first = rig.set(1, 1);
         let other = rig.set(2, 1);
         let delta = rig.since(start, 9).expect("known");
-        assert_eq!(delta.subjects, [Subject::Config(scope(1))].into());
+        assert_eq!(delta.subjects, [Subject::Config(scope(1))]);
         assert_eq!(
             delta.revision, other,
             "another cluster's change is passed, too"
@@ -386,14 +399,14 @@ mod tests {
     fn a_broker_hears_of_the_shards_that_it_has_or_had_and_of_no_others() {
         let (mut rig, shard) = one_shard(100);
         let [before, between, behind] = move_and_cancel(&mut rig, shard, 2);
-        let own = BTreeSet::from([Subject::Shard(shard)]);
+        let own = VecDeque::from([Subject::Shard(shard)]);
         // The second had a copy and lost it, the third never had one.
         for (node, after, expected) in [
             (1, before, &own),
             (2, before, &own),
             (2, between, &own),
-            (2, behind, &BTreeSet::new()),
-            (3, before, &BTreeSet::new()),
+            (2, behind, &VecDeque::new()),
+            (3, before, &VecDeque::new()),
         ] {
             let seen = rig.seen_by(Some(node), after, 9).expect("known");
             assert_eq!(&seen.subjects, expected, "node {node} behind {after}");

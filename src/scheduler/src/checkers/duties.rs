@@ -6,7 +6,7 @@ use crate::entity::*;
 use crate::state::State;
 
 pub(super) fn due(state: &State, now: Millis, commands: &mut Vec<Command>) {
-    for (key, carrier) in &state.nodes {
+    for (key, carrier) in state.nodes.iter() {
         let node = &carrier.node;
         if node.maintenance.is_some_and(|end| end <= now) {
             commands.push(Command::ExpireMaintenance { node: *key });

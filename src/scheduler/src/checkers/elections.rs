@@ -21,7 +21,7 @@ pub(super) fn owed(state: &State, soft: &Soft, commands: &mut Vec<Command>) {
     }
     let first = commands.len();
     let left = |commands: &Vec<Command>| BATCHES_MAX.saturating_sub(commands.len() - first);
-    for (key, carrier) in &state.nodes {
+    for (key, carrier) in state.nodes.iter() {
         if carrier.tally.leaders > 0 && !carrier.node.may_lead() {
             let starts = batches(state, *key, Debt::Leaderships).take(left(commands));
             commands.extend(starts.map(|after| Command::ElectBatch { node: *key, after }));
@@ -35,7 +35,7 @@ pub(super) fn owed(state: &State, soft: &Soft, commands: &mut Vec<Command>) {
     commands.extend(leaderless.chunks(BATCH_MAX).map(|shards| Command::Elect {
         shards: shards.to_vec(),
     }));
-    for (key, carrier) in &state.nodes {
+    for (key, carrier) in state.nodes.iter() {
         // A leader is in sync, too: with all that it leads to be elected anew, there may be nothing to look for.
         let follows = carrier.tally.in_sync > carrier.tally.leaders && !carrier.node.may_follow();
         if follows || carrier.tally.eligible > 0 && carrier.node.unclean {

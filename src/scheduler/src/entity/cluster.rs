@@ -65,7 +65,7 @@ pub enum Balance {
 }
 
 /// Whom a configuration is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ConfigScope {
     /// The cluster.
     pub cluster: ClusterId,

@@ -1,10 +1,9 @@
 //! What is derived from the records and kept beside them: loads of nodes, names, who works on what, what
 //! needs attention. Every change of a shard, group or operator goes through here.
 
-use super::{Carrier, Family, State};
+use super::{Family, Nodes, State};
 use crate::entity::*;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 /// What a node carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -145,7 +144,7 @@ impl State {
 /// Adds a shard to what its nodes carry, or takes it away: those left out for which another version of it counts the
 /// same.
 fn weigh(
-    nodes: &mut BTreeMap<NodeKey, Carrier>,
+    nodes: &mut Nodes,
     cluster: ClusterId,
     (shard, other): (&Shard, Option<&Shard>),
     sign: i32,

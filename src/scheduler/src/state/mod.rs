@@ -5,7 +5,9 @@ mod ailments;
 mod debt;
 mod handovers;
 mod index;
+mod nodes;
 mod restore;
+mod shard_set;
 mod succession;
 mod walk;
 
@@ -13,6 +15,7 @@ use ailments::Ailments;
 pub(crate) use debt::{Debt, Debtor};
 use handovers::Handovers;
 pub use index::Tally;
+use nodes::Nodes;
 pub use restore::RestoreError;
 
 use crate::entity::*;
@@ -28,7 +31,7 @@ pub struct State {
     pub(crate) counters: Counters,
     pub(crate) clusters: BTreeMap<ClusterId, Cluster>,
     pub(crate) configs: BTreeMap<ConfigScope, Config>,
-    pub(crate) nodes: BTreeMap<NodeKey, Carrier>,
+    pub(crate) nodes: Nodes,
     pub(crate) groups: BTreeMap<GroupId, Family>,
     pub(crate) operators: BTreeMap<OperatorId, Operator>,
     pub(crate) plans: BTreeMap<PlanId, Plan>,
@@ -154,22 +157,22 @@ impl State {
     /// Shards that are not as they should be: without leader, still recovering, with copies missing, out of
     /// sync, too many, or on the way. By id.
     pub fn ailing(&self) -> impl ExactSizeIterator<Item = ShardId> {
-        self.ailments.all.iter().copied()
+        self.ailments.all.iter()
     }
 
     /// Those of them that have no leader. By id.
     pub fn leaderless(&self) -> impl ExactSizeIterator<Item = ShardId> {
-        self.ailments.leaderless.iter().copied()
+        self.ailments.leaderless.iter()
     }
 
     /// Those of them that have no leader, or too few or too many copies. By id.
     pub(crate) fn pressing(&self) -> impl Iterator<Item = ShardId> {
-        self.ailments.pressing.iter().copied()
+        self.ailments.pressing.iter()
     }
 
     /// See [`State::ailing`].
     pub fn is_ailing(&self, shard: ShardId) -> bool {
-        self.ailments.all.contains(&shard)
+        self.ailments.all.contains(shard)
     }
 
     /// The operators, the oldest first. Ended ones are remembered for a while.
@@ -266,13 +269,6 @@ impl State {
     }
 
     pub(crate) fn carriers(&self, cluster: ClusterId) -> impl Iterator<Item = &Carrier> {
-        let bounds = NodeKey {
-            cluster,
-            node: NodeId(0),
-        }..=NodeKey {
-            cluster,
-            node: NodeId(u32::MAX),
-        };
-        self.nodes.range(bounds).map(|(_, carrier)| carrier)
+        self.nodes.of(cluster)
     }
 }

@@ -11,9 +11,10 @@ use crate::service::call::Call;
 use crate::service::feed::{Feed, Source, feed};
 use prost::Message as _;
 use protocol::placement::v1::{Change, WatchClusterResponse, change};
+use rustc_hash::FxHashSet;
 use scheduler::State;
 use scheduler::entity::{ClusterId, ConfigScope, GroupId, NodeId, NodeKey, Shard, ShardId};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -53,7 +54,7 @@ struct Watcher {
     wish: Wish,
     stage: Stage,
     /// Shards that a watcher of one node was told of, or knows from before.
-    known: BTreeSet<ShardId>,
+    known: FxHashSet<ShardId>,
     /// How long it is told nothing now, because it was told of changes a moment ago.
     pause: Duration,
     /// The first such pause.
@@ -88,7 +89,7 @@ pub(super) fn watch(context: Arc<Context>, call: Call, wish: Wish) -> Feed<Watch
         revisions,
         wish,
         stage: Stage::Resuming(scan),
-        known: BTreeSet::new(),
+        known: FxHashSet::default(),
         pause: Duration::ZERO,
         pause_min: pause_of(wish),
         owed: Delta::default(),
@@ -268,6 +269,7 @@ impl Watcher {
             *owed = placement.since(wish.after, interest, CHANGES_MAX)?;
         }
         let mut parcel = Parcel::with_room(TOGETHER_MAX);
+        parcel.news.reserve(owed.subjects.len().min(TOGETHER_MAX));
         placement.read(|state| {
             let filter = Filter {
                 state,
@@ -275,7 +277,7 @@ impl Watcher {
                 is_unsure: wish.after < *unsure_until,
             };
             while parcel.room() > 0
-                && let Some(subject) = owed.subjects.pop_first()
+                && let Some(subject) = owed.subjects.pop_front()
             {
                 parcel.add(filter.change(subject, known));
             }
@@ -340,7 +342,7 @@ struct Filter<'a> {
 }
 
 impl Filter<'_> {
-    fn change(&self, subject: Subject, known: &mut BTreeSet<ShardId>) -> Option<News> {
+    fn change(&self, subject: Subject, known: &mut FxHashSet<ShardId>) -> Option<News> {
         match subject {
             Subject::Config(scope) => self.config(scope),
             Subject::Node(key) => self.node(key.node),
@@ -388,7 +390,7 @@ impl Filter<'_> {
     }
 
     /// A shard that never concerned the watcher is not mentioned; nor are those of a removed group.
-    fn shard(&self, id: ShardId, known: &mut BTreeSet<ShardId>) -> Option<News> {
+    fn shard(&self, id: ShardId, known: &mut FxHashSet<ShardId>) -> Option<News> {
         let shard = self.state.shard(id);
         let Some(only) = self.wish.only else {
             return Some(News::Shard(id, shard?.clone()));

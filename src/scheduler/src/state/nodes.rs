@@ -1,0 +1,42 @@
+//! The nodes of all clusters: walked in the order of their keys, and found by hash, because each election of a failover
+//! looks up ten of them.
+
+use super::Carrier;
+use crate::entity::{ClusterId, NodeKey};
+use indexmap::IndexMap;
+use rustc_hash::FxBuildHasher;
+
+/// Always sorted. Adding or removing one moves those behind it.
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub(crate) struct Nodes(IndexMap<NodeKey, Carrier, FxBuildHasher>);
+
+impl Nodes {
+    #[inline]
+    pub(crate) fn get(&self, key: &NodeKey) -> Option<&Carrier> {
+        self.0.get(key)
+    }
+
+    #[inline]
+    pub(crate) fn get_mut(&mut self, key: &NodeKey) -> Option<&mut Carrier> {
+        self.0.get_mut(key)
+    }
+
+    pub(crate) fn insert(&mut self, key: NodeKey, carrier: Carrier) {
+        self.0.insert_sorted(key, carrier);
+    }
+
+    pub(crate) fn remove(&mut self, key: &NodeKey) {
+        self.0.shift_remove(key);
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&NodeKey, &Carrier)> {
+        self.0.iter()
+    }
+
+    /// Those of one cluster.
+    pub(crate) fn of(&self, cluster: ClusterId) -> impl Iterator<Item = &Carrier> {
+        let first = self.0.partition_point(|key, _| key.cluster < cluster);
+        let end = self.0.partition_point(|key, _| key.cluster <= cluster);
+        self.0[first..end].values()
+    }
+}
