@@ -425,3 +425,17 @@ fn the_example_program_runs_against_a_node() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn no_program_is_started_that_the_stop_script_would_not_know() -> Result<()> {
+    let folder = TempDir::new_in(binary::scratch()?).context("make a folder")?;
+    let refused = Command::new("bash")
+        .arg(binary::workspace().join("bin/start.sh"))
+        .env("BIN", binary::placement_ctl()?)
+        .env("RUN_DIR", folder.path())
+        .output()?;
+    let complaint = String::from_utf8_lossy(&refused.stderr);
+    ensure!(!refused.status.success(), "{complaint}");
+    ensure!(complaint.contains("must begin with"), "{complaint}");
+    Ok(())
+}
