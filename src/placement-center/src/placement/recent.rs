@@ -1,13 +1,14 @@
 //! The newest changes of the model, so that who was away for a moment gets what it missed and not the whole. Only
 //! what changed is kept, not how: whoever asks reads the records as they are by then.
 
-use rustc_hash::{FxHashMap, FxHashSet};
+use rustc_hash::FxHashMap;
 use scheduler::entity::{ClusterId, ConfigScope, GroupId, NodeId, NodeKey, ShardId};
 use scheduler::{Key, State};
 use std::collections::VecDeque;
+use std::num::Wrapping;
 
 /// Changes that are kept: those of a cluster that elects a hundred thousand leaders, and takes the lost broker out of
-/// as many in-sync sets twice over. Some 40 MiB at most, with the lists for the brokers.
+/// as many in-sync sets twice over. Some 25 MiB at most, with the lists for the brokers.
 const CHANGES_MAX: usize = 500_000;
 /// A longer list gets all its room at once, which takes no memory until it is used. Doubling it amid a failover would
 /// copy megabytes while commands wait.
@@ -35,13 +36,18 @@ pub struct Delta {
     pub revision: u64,
 }
 
+/// The number of a change. Far fewer are kept than it takes for one to come round again.
+type Serial = Wrapping<u32>;
+
 #[derive(Debug)]
 pub(super) struct Recent {
     changes: VecDeque<Change>,
+    /// Of the first of them.
+    first: Serial,
     /// The same for a broker that wants to know of its own shards alone: after a hundred thousand elections each of
     /// a hundred brokers has a few thousand to look at.
     few: VecDeque<Change>,
-    shards: FxHashMap<NodeKey, VecDeque<(u64, ShardId)>>,
+    shards: FxHashMap<NodeKey, VecDeque<Serial>>,
     /// Every change above this revision is known.
     floor: u64,
     count_max: usize,
@@ -83,6 +89,8 @@ impl Recent {
     fn with_room(revision: u64, count_max: usize) -> Recent {
         Recent {
             changes: VecDeque::new(),
+            // Comes round at once, so that it does in tests too.
+            first: Wrapping(u32::MAX - 8),
             few: VecDeque::new(),
             shards: FxHashMap::default(),
             floor: revision,
@@ -119,25 +127,37 @@ impl Recent {
                 cluster,
                 subject,
             };
-            self.changes.push_back(change);
+            let serial = self.push(change);
             let Subject::Shard(id) = subject else {
                 self.few.push_back(change);
                 continue;
             };
             let slots = state.shard(id).into_iter().flat_map(|shard| shard.slots());
             for slot in slots {
-                self.concern(cluster, slot.node, (revision, id));
+                self.concern(cluster, slot.node, serial);
             }
         }
         for (id, node) in changed.parted {
             if let Some(cluster) = home(id.group) {
-                self.concern(cluster, *node, (revision, *id));
+                let subject = Subject::Shard(*id);
+                let serial = self.push(Change {
+                    revision,
+                    cluster,
+                    subject,
+                });
+                self.concern(cluster, *node, serial);
             }
         }
         self.forget();
     }
 
-    fn concern(&mut self, cluster: ClusterId, node: NodeId, change: (u64, ShardId)) {
+    fn push(&mut self, change: Change) -> Serial {
+        let serial = self.first + Wrapping(self.changes.len() as u32);
+        self.changes.push_back(change);
+        serial
+    }
+
+    fn concern(&mut self, cluster: ClusterId, node: NodeId, change: Serial) {
         let shards = self.shards.entry(NodeKey { cluster, node });
         shards.or_default().push_back(change);
     }
@@ -154,13 +174,14 @@ impl Recent {
         let is_old = |change: &mut Change| change.revision <= floor;
         while self.changes.pop_front_if(is_old).is_some() {}
         while self.few.pop_front_if(is_old).is_some() {}
+        let forgotten = before - self.changes.len();
+        self.first += forgotten as u32;
         // Now and then, because there is a list for every broker.
-        self.uncut += before - self.changes.len();
+        self.uncut += forgotten;
         if self.uncut > self.count_max / 8 {
             self.uncut = 0;
             self.shards.retain(|_, shards| {
-                let first = shards.partition_point(|(revision, _)| *revision <= floor);
-                shards.drain(..first);
+                shards.drain(..count_before(shards, self.first));
                 !shards.is_empty()
             });
         }
@@ -189,23 +210,29 @@ impl Recent {
         };
         let mut few = behind(&self.few, after, cluster).peekable();
         let own = self.shards.get(&NodeKey { cluster, node });
-        let mut own = own.into_iter().flat_map(|shards| {
-            let first = shards.partition_point(|(revision, _)| *revision <= after);
-            shards.range(first..)
-        });
-        let mut next = own.next();
-        let merged = std::iter::from_fn(|| match (few.peek(), next) {
+        let told = self
+            .changes
+            .partition_point(|change| change.revision <= after);
+        let next = self.first + Wrapping(told as u32);
+        let mut own = own
+            .into_iter()
+            .flat_map(|shards| shards.range(count_before(shards, next)..))
+            .map(|serial| self.changes[(serial - self.first).0 as usize])
+            .map(|change| (change.revision, change.subject))
+            .peekable();
+        let merged = std::iter::from_fn(|| match (few.peek(), own.peek()) {
             (Some((revision, _)), Some((own, _))) if revision <= own => few.next(),
-            (Some(_), None) => few.next(),
-            (_, Some((revision, shard))) => {
-                next = own.next();
-                Some((*revision, Subject::Shard(*shard)))
-            }
-            (None, None) => None,
+            (_, None) => few.next(),
+            (_, Some(_)) => own.next(),
         });
         delta.take(merged, after, wanted);
         Some(delta)
     }
+}
+
+/// How many changes of a list are older than one. Serial numbers compare as in RFC 1982.
+fn count_before(list: &VecDeque<Serial>, change: Serial) -> usize {
+    list.partition_point(|serial| (serial - change).0.cast_signed() < 0)
 }
 
 /// The changes of a cluster behind a revision, in order.
@@ -224,19 +251,29 @@ impl Delta {
     /// Takes whole revisions until there are enough subjects.
     fn take(&mut self, changes: impl Iterator<Item = (u64, Subject)>, after: u64, wanted: usize) {
         let mut last = after;
-        let mut seen = FxHashSet::default();
+        // Doubles are dropped when there seem to be enough, and not again before there are as many more.
+        let mut enough = wanted;
+        let mut subjects = Vec::new();
         for (revision, subject) in changes {
-            if revision != last && self.subjects.len() >= wanted {
-                self.revision = last;
-                break;
+            if revision != last && subjects.len() >= enough {
+                sort_distinct(&mut subjects);
+                if subjects.len() >= wanted {
+                    self.revision = last;
+                    break;
+                }
+                enough = subjects.len() + wanted;
             }
             last = revision;
-            if seen.insert(subject) {
-                self.subjects.push_back(subject);
-            }
+            subjects.push(subject);
         }
-        self.subjects.make_contiguous().sort_unstable();
+        sort_distinct(&mut subjects);
+        self.subjects = subjects.into();
     }
+}
+
+fn sort_distinct(subjects: &mut Vec<Subject>) {
+    subjects.sort_unstable();
+    subjects.dedup();
 }
 
 #[cfg(test)]
@@ -429,7 +466,11 @@ mod tests {
     fn the_lists_of_brokers_are_forgotten_with_the_rest() {
         let (mut rig, shard) = one_shard(16);
         for to in [2, 3].into_iter().cycle().take(200) {
-            move_and_cancel(&mut rig, shard, to);
+            let [before, _, behind] = move_and_cancel(&mut rig, shard, to);
+            let told = |node, after| rig.seen_by(Some(node), after, 9).expect("known").subjects;
+            assert_eq!(told(to, before), [Subject::Shard(shard)]);
+            assert_eq!(told(to, behind), []);
+            assert_eq!(told(5 - to, before), []);
         }
         let kept: usize = rig.recent.shards.values().map(VecDeque::len).sum();
         assert!(kept <= 3 * (16 + 16 / 8 + 2), "{kept}");
