@@ -51,13 +51,23 @@ fn builder() -> tonic_prost_build::Builder {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let descriptor_set = PathBuf::from(env::var("OUT_DIR")?).join("public_api.bin");
+    let out = PathBuf::from(env::var("OUT_DIR")?);
     builder().compile_protos(&INTERNAL, &["proto"])?;
     builder()
-        .file_descriptor_set_path(descriptor_set)
+        .file_descriptor_set_path(out.join("public_api.bin"))
         .compile_protos(&[&ETCD[..], &NATIVE, &ETCD_QUEUES].concat(), &["proto"])?;
-    builder()
-        .codec_path("crate::codec::Contiguous")
+    let native = || builder().codec_path("crate::codec::Contiguous");
+    native()
+        .build_server(false)
+        .compile_protos(&NATIVE, &["proto"])?;
+    // Apart from the clients, because a server sends the news of a cluster as bytes.
+    let servers = out.join("servers");
+    std::fs::create_dir_all(&servers)?;
+    native()
+        .build_client(false)
+        .out_dir(servers)
+        .extern_path(".placement.v1", "crate::placement::v1")
+        .extern_path(".placement.v1.WatchClusterResponse", "crate::Encoded")
         .compile_protos(&NATIVE, &["proto"])?;
     println!("cargo:rerun-if-changed=proto");
     Ok(())

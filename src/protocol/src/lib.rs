@@ -1,4 +1,4 @@
-//! The wire: messages and services generated from `proto/`, and the one message written by hand. No logic
+//! The wire: messages and services generated from `proto/`, and two messages written by hand. No logic
 //! lives here.
 //!
 //! Public APIs (`etcdserverpb`, `v3lockpb`, `v3electionpb`, `mvccpb`, `placement_v1`) and what only our own nodes read
@@ -6,18 +6,20 @@
 //! different reasons.
 
 mod codec;
+mod encoded;
 mod secret;
 mod watch;
 
+pub use encoded::Encoded;
 pub use watch::WatchResponse;
 
 /// Generated code documents itself by the comments of the .proto files.
 macro_rules! generated {
-    ($(#[$doc:meta])* $name:ident, $package:literal) => {
+    ($(#[$doc:meta])* $name:ident, $($file:literal),+) => {
         $(#[$doc])*
         #[allow(missing_docs, clippy::all, clippy::unwrap_used, clippy::large_futures)]
         pub mod $name {
-            tonic::include_proto!($package);
+            $(tonic::include_proto!($file);)+
         }
     };
 }
@@ -42,7 +44,7 @@ generated!(
 pub mod placement {
     generated!(
         /// The native client API.
-        v1, "placement.v1");
+        v1, "placement.v1", "servers/placement.v1");
 
     /// Records that only members of the center exchange or store.
     pub mod internal {

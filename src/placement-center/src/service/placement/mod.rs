@@ -24,6 +24,7 @@ use super::{Context, Deadline, Failure};
 use crate::admin::noted;
 use heartbeats::Heartbeats;
 use names::cluster;
+use protocol::Encoded;
 use protocol::placement::v1::placement_service_server::PlacementService as Service;
 use protocol::placement::v1::*;
 use std::sync::Arc;
@@ -78,7 +79,7 @@ impl PlacementService {
 #[tonic::async_trait]
 impl Service for PlacementService {
     type HeartbeatStream = Heartbeats;
-    type WatchClusterStream = Feed<WatchClusterResponse>;
+    type WatchClusterStream = Feed<Encoded>;
 
     async fn heartbeat(
         &self,
@@ -92,7 +93,7 @@ impl Service for PlacementService {
     async fn watch_cluster(
         &self,
         request: Request<WatchClusterRequest>,
-    ) -> Result<Response<Feed<WatchClusterResponse>>, Status> {
+    ) -> Result<Response<Feed<Encoded>>, Status> {
         let (call, request) = Call::native(&self.context, Rpc::WatchCluster, request)?;
         let context = Arc::clone(&self.context);
         let found = context.cluster(request.cluster, call.deadline()).await;
