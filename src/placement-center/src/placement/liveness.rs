@@ -229,6 +229,18 @@ impl Sessions {
         self.brokers = brokers.collect();
     }
 
+    /// Takes note of what the model says of one broker, which may have registered a moment ago. When thousands start
+    /// together, a census for each would keep all others waiting. No older census may be learned afterwards.
+    pub fn meet(&mut self, state: &State, key: NodeKey, now: u64) {
+        let Some(node) = state.node(key) else { return };
+        let (facts, revision) = (Facts::of(state, key, node), state.revision());
+        let broker = match self.brokers.get(&key) {
+            Some(broker) => broker.after(facts, revision, now, &self.patience),
+            None => Broker::new(facts, revision, now, &self.patience),
+        };
+        self.brokers.insert(key, broker);
+    }
+
     /// A broker was heard. `None`: it is not known by this epoch, or was removed; the model may know more.
     pub fn hear(&mut self, pulse: Pulse, now: u64) -> Option<Beat> {
         let renews = self.handovers.allow(&pulse, now, &self.patience);

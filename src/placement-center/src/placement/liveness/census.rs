@@ -1,6 +1,6 @@
 //! What the model says of brokers, put down for the time in which nobody looks at it.
 
-use scheduler::entity::{ConfigScope, Liveness, Millis, NodeEpoch, NodeKey, NodeState};
+use scheduler::entity::{ConfigScope, Liveness, Millis, Node, NodeEpoch, NodeKey, NodeState};
 use scheduler::{Session, State};
 
 /// What the model says of a broker, so that a heartbeat needs not wait for whoever changes the model.
@@ -35,16 +35,7 @@ impl Census {
                     cluster: cluster.id,
                     node: node.id,
                 };
-                let fact = Facts {
-                    epoch: node.epoch,
-                    liveness: node.liveness,
-                    state: node.state(),
-                    since: node.since,
-                    stopping: node.stopping,
-                    leaders: state.tally(key).leaders,
-                    config_version: config_version(state, key),
-                };
-                facts.push((key, fact));
+                facts.push((key, Facts::of(state, key, node)));
             }
         }
         Census {
@@ -56,6 +47,18 @@ impl Census {
 }
 
 impl Facts {
+    pub(super) fn of(state: &State, key: NodeKey, node: &Node) -> Facts {
+        Facts {
+            epoch: node.epoch,
+            liveness: node.liveness,
+            state: node.state(),
+            since: node.since,
+            stopping: node.stopping,
+            leaders: state.tally(key).leaders,
+            config_version: config_version(state, key),
+        }
+    }
+
     pub(super) fn is_alive(&self) -> bool {
         matches!(self.liveness, Liveness::Serving | Liveness::Registered)
     }

@@ -414,3 +414,27 @@ fn time_in_which_this_member_was_stopped_is_silence_of_nobody() {
     }
     assert_eq!(lapsed, [3]);
 }
+
+#[test]
+fn a_newcomer_is_heard_without_a_census_and_known_to_the_next() {
+    let mut rig = Rig::new(3);
+    rig.register(4);
+    rig.register(5);
+    assert_eq!(rig.hear(4, 99, 10), None);
+    rig.sessions.meet(&rig.state, key(4), 10);
+    assert_eq!(rig.hear(4, 99, 10).expect("met").lease_ms, 0);
+    assert!(
+        !rig.sessions.is_current(&rig.state),
+        "5 is still to be learned"
+    );
+    rig.sessions.learn(Census::take(&rig.state), 20);
+    assert_eq!(rig.judge(20).caught_up, [rig.session(4)]);
+}
+
+#[test]
+fn meeting_a_known_broker_does_not_count_as_hearing_it() {
+    let mut rig = Rig::new(1);
+    // As for a heartbeat of an earlier run.
+    rig.sessions.meet(&rig.state, key(1), 4_000);
+    assert_eq!(rig.lapsed(4_200), [1]);
+}

@@ -19,9 +19,7 @@ pub use steering::steer;
 
 use crate::config::PlacementConfig;
 use crate::machine::Reply;
-use crate::placement::{
-    Beat, Census, Contact, LogEnd, LogEnds, Patience, Published, Pulse, Sessions,
-};
+use crate::placement::{Beat, Contact, LogEnd, LogEnds, Patience, Published, Pulse, Sessions};
 use consensus::{Handle, ReadError, Role};
 use parking_lot::Mutex;
 use proof::Proof;
@@ -118,20 +116,16 @@ impl Brokers {
         };
         if beats.contains(&None) {
             // Registered a moment ago, perhaps: look at the model itself.
-            let now = self.now_ms();
-            let census = self.published.read(|state| {
-                let is_current = self.sessions.lock().is_current(state);
-                (!is_current).then(|| Census::take(state))
-            });
-            let mut sessions = self.sessions.lock();
-            if sessions.term() == Some(term) {
-                if let Some(census) = census {
-                    sessions.learn(census, now);
-                }
+            self.published.read(|state| {
+                let mut sessions = self.sessions.lock();
+                let now = self.now_ms();
                 for (beat, pulse) in beats.iter_mut().zip(pulses) {
-                    *beat = beat.or_else(|| sessions.hear(*pulse, now));
+                    if beat.is_none() && sessions.term() == Some(term) {
+                        sessions.meet(state, pulse.session.node, now);
+                        *beat = sessions.hear(*pulse, now);
+                    }
                 }
-            }
+            });
         }
         let missing = self.proven(term).await?;
         for beat in beats.iter_mut().flatten() {
