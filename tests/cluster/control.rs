@@ -30,7 +30,8 @@ async fn heartbeats_are_answered_while_writes_saturate_the_center() -> Result<()
             "{:.0} writes/s: {:.2} cores, heartbeats: {}",
             heartbeats.writes, heartbeats.cores, heartbeats.times
         );
-        ensure!(heartbeats.times.count() as u64 == 10 * brokers);
+        // Ten seconds, and a heartbeat that is due at their very end may be sent after it.
+        ensure!(heartbeats.times.count() as u64 >= 9 * brokers);
     }
     Ok(())
 }
