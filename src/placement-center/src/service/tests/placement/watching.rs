@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use tonic::Streaming;
 
 /// What a watcher knows.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct View {
     revision: u64,
     nodes: BTreeMap<u32, Node>,
@@ -219,4 +219,37 @@ async fn a_watcher_from_another_center_begins_anew() {
     let mut news = watch(&rig, 1 << 40, 0).await;
     let first = bounded(news.message()).await.unwrap().unwrap();
     assert!(first.reset && first.complete);
+}
+
+#[tokio::test]
+async fn a_broker_is_told_of_a_copy_that_it_lost_while_it_watched_or_was_away() {
+    let mut rig = Rig::start().await;
+    for node in 1..=4 {
+        rig.broker(node).await;
+    }
+    let mut client = rig.client().await;
+    client.create_group(group("orders", 1)).await.unwrap();
+    let replicas = rig.shards("orders").await.remove(0).replicas;
+    let free = (1..=4).find(|node| !replicas.contains(node)).unwrap();
+    let wish = MoveReplicaRequest {
+        cluster: cluster(),
+        group: "orders".to_owned(),
+        from: replicas[0],
+        to: free,
+        ..MoveReplicaRequest::default()
+    };
+    let begun = client.move_replica(wish).await.unwrap().into_inner();
+    let (mut view, mut news) = (View::default(), watch(&rig, 0, free).await);
+    view.follow(&mut news, begun.revision).await;
+    assert_eq!(view.shards.len(), 1);
+    let cancel = CancelOperatorRequest {
+        id: begun.operator,
+        ..CancelOperatorRequest::default()
+    };
+    let cancelled = client.cancel_operator(cancel).await.unwrap().into_inner();
+    for mut news in [news, watch(&rig, view.revision, free).await] {
+        let mut view = view.clone();
+        view.follow(&mut news, cancelled.revision).await;
+        assert!(view.shards.is_empty());
+    }
 }
