@@ -9,10 +9,13 @@ use std::time::Duration;
 /// With so many commands in flight, new ones are held back. Fewer would find little company by waiting. More fill their
 /// entries anyway, and gain by one being synced while another is applied.
 const CROWD: Range<usize> = 16..256;
-/// How long they wait at most. Where members are far away, entries follow at this distance instead of a round trip.
-const HOLD_TIME: Duration = Duration::from_millis(10);
+/// How long they wait for the entry before. Where members are far away, entries follow at this distance instead of a
+/// round trip.
+const BUSY_TIME: Duration = Duration::from_millis(10);
+/// How long they wait for that entry and its clients together.
+const HOLD_TIME: Duration = Duration::from_millis(20);
 /// How many of a hundred have to be back: nobody waits for stragglers.
-const BACK_PERCENT: usize = 75;
+const BACK_PERCENT: usize = 95;
 
 /// What is known since the last entry was proposed.
 #[derive(Debug, Default)]
@@ -35,8 +38,8 @@ impl Hold {
 
     /// An entry is about to be answered; its commands are among those `in_flight`.
     pub(super) fn applied(&mut self, now: Duration, in_flight: usize) {
-        // Longer than an entry takes, and another one would have been quicker.
-        let patience = now.saturating_sub(self.proposed_at);
+        // Who misses the next entry waits for two. Those that come through a follower need more than the time of one.
+        let patience = 2 * now.saturating_sub(self.proposed_at);
         let expected = (in_flight * BACK_PERCENT / 100, now + patience);
         self.expected = CROWD.contains(&in_flight).then_some(expected);
     }
@@ -48,10 +51,10 @@ impl Hold {
         in_flight: usize,
         is_busy: bool,
     ) -> Option<Duration> {
-        let latest = *self.since.get_or_insert(now) + HOLD_TIME;
+        let since = *self.since.get_or_insert(now);
         let until = match self.expected {
-            _ if is_busy && CROWD.contains(&in_flight) => latest,
-            Some((count, by)) if !is_busy && in_flight < count => by.min(latest),
+            _ if is_busy && CROWD.contains(&in_flight) => since + BUSY_TIME,
+            Some((count, by)) if !is_busy && in_flight < count => by.min(since + HOLD_TIME),
             _ => return None,
         };
         (until > now).then_some(until)
@@ -77,9 +80,9 @@ mod tests {
     #[test]
     fn a_crowd_is_waited_for_until_most_are_back_or_late() {
         let mut hold = answered(64);
-        assert_eq!(hold.until(ms(104), 47, false), Some(ms(108)));
-        assert_eq!(hold.until(ms(105), 48, false), None);
-        assert_eq!(hold.until(ms(108), 1, false), None);
+        assert_eq!(hold.until(ms(104), 59, false), Some(ms(112)));
+        assert_eq!(hold.until(ms(105), 60, false), None);
+        assert_eq!(hold.until(ms(112), 1, false), None);
     }
 
     #[test]
@@ -95,8 +98,8 @@ mod tests {
         let mut hold = Hold::default();
         assert_eq!(hold.until(ms(1), 64, true), Some(ms(11)));
         hold.applied(ms(10), 64);
-        assert_eq!(hold.until(ms(10), 20, false), Some(ms(11)));
-        hold.proposed(ms(11));
-        assert_eq!(hold.until(ms(12), 64, true), Some(ms(22)));
+        assert_eq!(hold.until(ms(10), 20, false), Some(ms(21)));
+        hold.proposed(ms(21));
+        assert_eq!(hold.until(ms(22), 64, true), Some(ms(32)));
     }
 }
