@@ -103,9 +103,14 @@ fn build(folder: &Path) -> Result<()> {
             command.env_remove(&name);
         }
     }
+    // The profile of the running test or benchmark.
+    let profile = match folder.file_name().and_then(|name| name.to_str()) {
+        Some("debug") | None => "dev",
+        Some(name) => name,
+    };
     // The whole workspace, as `make test` does: its crates are then built with the same features, and so only once.
     let output = command
-        .args(["build", "--release", "--locked"])
+        .args(["build", "--locked", "--profile", profile])
         .args(["--workspace", "--bins", "--examples"])
         .arg("--target-dir")
         .arg(target)
@@ -121,7 +126,7 @@ fn build(folder: &Path) -> Result<()> {
     fs::rename(&begun, mark(folder)).context("mark the end of a build")
 }
 
-/// `target/release`, found from the running program, which lies in one of its folders.
+/// `target/debug` or `target/release`, found from the path of the running test or benchmark.
 fn profile_folder() -> Result<PathBuf> {
     let program = std::env::current_exe().context("find the running program")?;
     let folder = program.parent().and_then(Path::parent);
