@@ -37,6 +37,9 @@ pub const WRITE_BUFFER_BYTES_MAX: usize = 64 * MIB;
 /// Watchers are told of their progress no more often than this.
 pub const WATCH_PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
+/// Shortest interval between two corruption checks, each of which reads the whole state.
+pub const CORRUPTION_CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
+
 /// Everything a node needs to know before it starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
@@ -130,6 +133,8 @@ pub struct StorageConfig {
     pub auto_compaction_revisions: u64,
     /// How long what was readable stays so then; zero: for ever.
     pub auto_compaction_period: Duration,
+    /// How often each member verifies its stored state and the leader compares the members' state hashes; zero: never.
+    pub corruption_check_interval: Duration,
 }
 
 /// What a client may ask for.
@@ -233,6 +238,7 @@ impl Default for StorageConfig {
             quota_bytes: 8192 * MIB as u64,
             auto_compaction_revisions: 0,
             auto_compaction_period: Duration::ZERO,
+            corruption_check_interval: Duration::from_secs(300),
         }
     }
 }

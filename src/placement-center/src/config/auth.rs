@@ -14,6 +14,8 @@ pub struct AuthConfig {
     pub jwt_private_key: Option<PathBuf>,
     /// How long a token is good for: a random one after its last use, a signed one after the login.
     pub token_ttl: Duration,
+    /// Whether `Maintenance.Status` is served without a login while access is restricted.
+    pub anonymous_status: bool,
 }
 
 impl Default for AuthConfig {
@@ -22,6 +24,7 @@ impl Default for AuthConfig {
             jwt_public_key: None,
             jwt_private_key: None,
             token_ttl: Duration::from_secs(300),
+            anonymous_status: false,
         }
     }
 }

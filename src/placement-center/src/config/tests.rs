@@ -125,6 +125,9 @@ fn each_broken_rule_names_its_key() {
 #[test]
 fn each_limit_that_cannot_be_names_its_key() {
     check_each(&[
+        ("storage.corruption_check_interval_ms", |c| {
+            c.storage.corruption_check_interval = Duration::from_millis(99)
+        }),
         ("limits.range_bytes_max", |c| c.limits.range_bytes_max = 0),
         ("limits.txn_ops_max", |c| c.limits.txn_ops_max = 0),
         ("limits.leases_max", |c| c.limits.leases_max = 0),

@@ -6,8 +6,8 @@ use storage::DataDir;
 
 use super::address::{check_host_port, is_loopback, is_unspecified};
 use super::{
-    Config, HEARTBEATS_PER_ELECTION_MIN, Invalid, LimitsConfig, NAME_BYTES_MAX,
-    WATCH_PROGRESS_INTERVAL_MIN,
+    CORRUPTION_CHECK_INTERVAL_MIN, Config, HEARTBEATS_PER_ELECTION_MIN, Invalid, LimitsConfig,
+    NAME_BYTES_MAX, WATCH_PROGRESS_INTERVAL_MIN,
 };
 
 impl Config {
@@ -29,6 +29,7 @@ impl Config {
         self.check_tls()?;
         self.check_auth()?;
         self.check_raft()?;
+        self.check_storage()?;
         self.check_limits()?;
         self.placement.check()
     }
@@ -277,6 +278,21 @@ impl Config {
             });
         }
         Ok(())
+    }
+
+    fn check_storage(&self) -> Result<(), Invalid> {
+        let interval = self.storage.corruption_check_interval;
+        if interval.is_zero() || interval >= CORRUPTION_CHECK_INTERVAL_MIN {
+            return Ok(());
+        }
+        Err(invalid(
+            "storage.corruption_check_interval_ms",
+            interval.as_millis().to_string(),
+            format!(
+                "it must be at least {}, or 0 to disable the check",
+                CORRUPTION_CHECK_INTERVAL_MIN.as_millis()
+            ),
+        ))
     }
 
     /// Of each of these there must be some.

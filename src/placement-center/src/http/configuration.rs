@@ -167,6 +167,7 @@ struct StorageTold {
     quota_mib: u64,
     auto_compaction_revisions: u64,
     auto_compaction_period_ms: u64,
+    corruption_check_interval_ms: u64,
 }
 
 impl StorageTold {
@@ -177,6 +178,7 @@ impl StorageTold {
             quota_bytes,
             auto_compaction_revisions,
             auto_compaction_period,
+            corruption_check_interval,
         } = storage;
         StorageTold {
             block_cache_mib: *block_cache_bytes as u64 / MIB,
@@ -184,6 +186,7 @@ impl StorageTold {
             quota_mib: *quota_bytes / MIB,
             auto_compaction_revisions: *auto_compaction_revisions,
             auto_compaction_period_ms: ms(*auto_compaction_period),
+            corruption_check_interval_ms: ms(*corruption_check_interval),
         }
     }
 }
@@ -231,6 +234,7 @@ struct AuthTold {
     jwt_public_key: Option<String>,
     jwt_private_key: Option<String>,
     token_ttl_ms: u64,
+    anonymous_status: bool,
 }
 
 impl AuthTold {
@@ -239,11 +243,13 @@ impl AuthTold {
             jwt_public_key,
             jwt_private_key,
             token_ttl,
+            anonymous_status,
         } = auth;
         AuthTold {
             jwt_public_key: path(jwt_public_key.as_ref()),
             jwt_private_key: path(jwt_private_key.as_ref()),
             token_ttl_ms: ms(*token_ttl),
+            anonymous_status: *anonymous_status,
         }
     }
 }

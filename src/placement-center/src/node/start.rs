@@ -257,6 +257,7 @@ fn parts(
         admin: cluster.clone(),
         leader_wait: LEADER_WAIT_ELECTIONS * config.raft.election,
         jwt,
+        anonymous_status: config.auth.anonymous_status,
         origins: Origins::of(config),
         cut,
     }

@@ -10,7 +10,7 @@ mod table;
 pub(super) use door::OnBehalf;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) use door::fuzz_credentials;
-pub(super) use table::{looks, rule};
+pub(super) use table::looks;
 
 pub(crate) use crate::auth::Rule;
 
@@ -34,6 +34,14 @@ impl Context {
     /// Users and roles.
     pub(crate) fn auth(&self) -> &crate::auth::Published {
         &self.published.auth
+    }
+
+    /// Who may call the RPC at `path` on this node.
+    pub(super) fn rule(&self, path: &str) -> Rule {
+        if self.anonymous_status && path == table::STATUS {
+            return Rule::Anybody;
+        }
+        table::rule(path)
     }
 
     /// What the running task claims by asking for that.

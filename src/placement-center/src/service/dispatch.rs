@@ -241,7 +241,7 @@ where
     let began = Instant::now();
     let path = request.uri().path();
     let what = Some(path).filter(|path| !access::looks(path));
-    let admitted = context.admit((access::rule(path), what), request.headers(), &client);
+    let admitted = context.admit((context.rule(path), what), request.headers(), &client);
     match admitted.await {
         Ok(caller) => {
             let answering = Arc::clone(&caller).serve(answer(context, service, request));

@@ -127,6 +127,8 @@ pub struct Parts {
     pub leader_wait: Duration,
     /// The keys of signed tokens, if tokens are signed.
     pub jwt: Option<Jwt>,
+    /// Whether `Maintenance.Status` is served without a login.
+    pub anonymous_status: bool,
     /// Whose pages may use this server.
     pub origins: Origins,
     /// Cancelled when requests in flight must be answered now, because the node stops.
@@ -150,6 +152,7 @@ pub struct Context {
     admin: Arc<dyn Admin>,
     leader_wait: Duration,
     jwt: Option<Jwt>,
+    anonymous_status: bool,
     origins: Origins,
     cut: CancellationToken,
     /// Cancelled when the listener stops: streams without end come to one.
@@ -184,6 +187,7 @@ impl Context {
             admin: parts.admin,
             leader_wait: parts.leader_wait,
             jwt: parts.jwt,
+            anonymous_status: parts.anonymous_status,
             origins: parts.origins,
             cut: parts.cut,
             draining: CancellationToken::new(),

@@ -157,6 +157,7 @@ impl Fixture {
             admin: Arc::new(cluster),
             leader_wait: PATIENCE,
             jwt: options.jwt,
+            anonymous_status: false,
             origins: options.origins,
             cut: CancellationToken::new(),
         });

@@ -238,6 +238,13 @@ pub const KEYS: &[Key] = &[
         help: "How long the token of a user is good for after its last use; a signed one, after the login.",
     },
     Key {
+        name: "auth.anonymous_status",
+        kind: Kind::Switch {
+            field: |s| &mut s.node.auth.anonymous_status,
+        },
+        help: "Serve the Status RPC without a login while access is restricted; RabbitMQ calls it before it logs in.",
+    },
+    Key {
         name: "log.log_config",
         kind: Kind::Path {
             field: |s| &mut s.log.config,
@@ -367,6 +374,17 @@ pub const KEYS: &[Key] = &[
             set: |s, n| s.node.storage.auto_compaction_period = Duration::from_millis(n),
         },
         help: "How long every state stays readable when the center compacts by itself; 0: for ever.",
+    },
+    Key {
+        name: "storage.corruption_check_interval_ms",
+        kind: Kind::Whole {
+            min: 0,
+            max: 31_536_000_000,
+            get: |s| s.node.storage.corruption_check_interval.as_millis() as u64,
+            set: |s, n| s.node.storage.corruption_check_interval = Duration::from_millis(n),
+        },
+        help: "How often each member verifies its stored state and the leader compares the members' state hashes; \
+               at least 100, or 0: never.",
     },
     Key {
         name: "limits.request_bytes_max",

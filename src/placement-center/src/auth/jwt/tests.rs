@@ -23,6 +23,7 @@ fn config(directory: &TempDir, public: &str, private: &str) -> AuthConfig {
         jwt_public_key: write(directory, "public.pem", public),
         jwt_private_key: write(directory, "private.pem", private),
         token_ttl: Duration::from_secs(60),
+        ..AuthConfig::default()
     }
 }
 

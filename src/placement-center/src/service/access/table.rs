@@ -2,6 +2,9 @@
 
 use super::Rule::{self, Anybody, Broker, Root, User};
 
+/// The RPC that `auth.anonymous_status` opens to clients without a login.
+pub(super) const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+
 /// Path of the RPC, and whom it is for. The busy ones first.
 const TABLE: &[(&str, Rule)] = &[
     ("/etcdserverpb.KV/Range", User),
@@ -91,7 +94,7 @@ const TABLE: &[(&str, Rule)] = &[
     ("/etcdserverpb.Cluster/MemberPromote", Root),
     // Changes nothing here; etcdctl asks for the alarms when it is to tell the health.
     ("/etcdserverpb.Maintenance/Alarm", User),
-    ("/etcdserverpb.Maintenance/Status", User),
+    (STATUS, User),
     ("/etcdserverpb.Maintenance/Defragment", Root),
     ("/etcdserverpb.Maintenance/Hash", Root),
     ("/etcdserverpb.Maintenance/HashKV", Root),

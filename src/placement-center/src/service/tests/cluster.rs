@@ -187,6 +187,7 @@ fn lonely(node: &Fixture) -> ClusterService {
         }),
         leader_wait: context.leader_wait,
         jwt: None,
+        anonymous_status: false,
         origins: Origins::default(),
         cut: CancellationToken::new(),
     }))
