@@ -1,6 +1,9 @@
 //! Directories and files of the data directory: who may use it, the lock, durable creation. Nothing
 //! inside is touched before the path was found usable and the lock is held.
 
+mod inspect;
+mod relocate;
+
 use super::file_error;
 use super::format;
 use crate::{Error, Result};
@@ -13,25 +16,45 @@ const LOCK_NAME: &str = "LOCK";
 /// Only the owner: the data holds credentials and everyone's metadata.
 const DIR_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
+const GROUP_WRITE: u32 = 0o020;
+const OTHERS: u32 = 0o007;
+const OTHERS_WRITE: u32 = 0o002;
+const ROOT: u32 = 0;
+
+/// What file systems, storage appliances and deployment tools put into a volume that is otherwise empty.
+const VOLUME_ENTRIES: [&str; 7] = [
+    "lost+found",
+    ".snapshot",
+    ".snapshots",
+    ".zfs",
+    ".DS_Store",
+    ".keep",
+    ".gitkeep",
+];
 
 /// Makes `path` a locked directory of the format this program knows. The returned file holds the
 /// lock.
 pub(super) fn prepare(path: &Path) -> Result<File> {
-    let refuse = |problem: String| Error::PathRefused {
-        path: path.to_path_buf(),
-        problem,
-    };
-    match fs::metadata(path) {
-        Ok(metadata) if !metadata.is_dir() => return Err(refuse("it is not a directory".into())),
-        Ok(metadata) => check_access(path, &metadata)?,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => create_private_dir(path)?,
-        Err(error) => return Err(file_error("look at", path)(error)),
+    if !check_existing(path)? {
+        create_private_dir(path)?;
     }
     let lock = lock(path)?;
     format::check_or_create(path)?;
-    fs::set_permissions(path, Permissions::from_mode(DIR_MODE))
-        .map_err(file_error("make private", path))?;
+    restrict_access(path)?;
     Ok(lock)
+}
+
+/// Whether `path` exists. Refuses anything but an empty directory or a data directory of this format.
+fn check_existing(path: &Path) -> Result<bool> {
+    match fs::metadata(path) {
+        Ok(metadata) if !metadata.is_dir() => Err(Error::PathRefused {
+            path: path.to_path_buf(),
+            problem: "it is not a directory".into(),
+        }),
+        Ok(_) => format::check_contents(path).map(|()| true),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(file_error("look at", path)(error)),
+    }
 }
 
 /// Creates `path` and its parents, private to the owner, and makes the entry durable.
@@ -51,29 +74,37 @@ pub(crate) fn create_private_dir(path: &Path) -> Result<()> {
     }
 }
 
-/// Refuses, before anything is written, a directory that others could change or that is not ours.
-fn check_access(path: &Path, metadata: &fs::Metadata) -> Result<()> {
-    let refuse = |problem: String| {
-        Err(Error::PathRefused {
-            path: path.to_path_buf(),
-            problem,
-        })
+/// Closes the directory to other users where this process owns it, and warns about what stays open.
+///
+/// Owner and mode of a volume belong to the platform, so neither is a reason to refuse. Group write access is kept:
+/// Kubernetes grants it with `fsGroup`, and the next start may have another user id in the same group.
+fn restrict_access(path: &Path) -> Result<()> {
+    let metadata = fs::metadata(path).map_err(file_error("look at", path))?;
+    let (owner, mut mode) = (metadata.uid(), metadata.mode() & 0o7777);
+    // The owner of /proc/self is the user this process runs as; without /proc the operating system decides.
+    let user = fs::metadata("/proc/self").map_or(owner, |process| process.uid());
+    let wanted = match mode & GROUP_WRITE {
+        0 => DIR_MODE,
+        _ => mode & !OTHERS,
     };
-    let mode = metadata.mode() & 0o7777;
-    if mode & 0o022 != 0 {
-        return refuse(format!(
-            "users other than its owner may write to it (mode {mode:04o}); run: chmod 700"
-        ));
+    // Some file systems, such as vfat and SMB, have one mode for all files and refuse to change it.
+    if user == owner && fs::set_permissions(path, Permissions::from_mode(wanted)).is_ok() {
+        mode = wanted;
     }
-    // The owner of /proc/self is the user this process runs as; without /proc the check is left to
-    // the operating system.
-    match fs::metadata("/proc/self").map(|me| me.uid()) {
-        Ok(me) if me != metadata.uid() => refuse(format!(
-            "it belongs to user {}, this process runs as user {me}",
-            metadata.uid()
-        )),
-        _ => format::check_contents(path),
+    if mode & OTHERS_WRITE != 0 {
+        log::warn!(
+            "every user of this machine may write to the data directory {} (mode {mode:04o})",
+            path.display()
+        );
     }
+    if user != owner && owner != ROOT {
+        log::warn!(
+            "the data directory {} belongs to user {owner}, who may not be able to read the files that this process \
+             creates as user {user}",
+            path.display()
+        );
+    }
+    Ok(())
 }
 
 fn lock(path: &Path) -> Result<File> {
@@ -97,7 +128,7 @@ fn lock(path: &Path) -> Result<File> {
 /// Whether a directory that holds `name`, and no FORMAT file, may be one whose creation was
 /// interrupted (or an empty file system).
 pub(super) fn may_precede_format(name: &str) -> bool {
-    name == LOCK_NAME || name == "lost+found" || name.ends_with(TEMPORARY_SUFFIX)
+    name == LOCK_NAME || VOLUME_ENTRIES.contains(&name) || name.ends_with(TEMPORARY_SUFFIX)
 }
 
 const TEMPORARY_SUFFIX: &str = ".new";

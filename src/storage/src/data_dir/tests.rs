@@ -141,32 +141,13 @@ fn a_directory_of_something_else_is_left_alone() {
 }
 
 #[test]
-fn a_directory_others_may_write_to_is_refused() {
+fn group_access_is_kept_and_access_of_others_is_removed() {
     let root = root();
-    for open_mode in [0o770, 0o702, 0o777] {
-        set_mode(root.path(), open_mode);
-        let error = open_error(root.path());
-        assert!(matches!(error, Error::PathRefused { .. }), "{error:?}");
-        assert!(names(root.path()).is_empty(), "nothing was created");
+    for (before, after) in [(0o770, 0o770), (0o2775, 0o2770), (0o702, 0o700)] {
+        set_mode(root.path(), before);
+        drop(DataDir::open(root.path(), &OPTIONS).expect("the mode is no reason to refuse"));
+        assert_eq!(mode(root.path()), after, "{before:o}");
     }
-}
-
-#[test]
-fn a_directory_of_another_user_is_refused() {
-    let root = root();
-    let theirs = root.path().join("theirs");
-    fs::create_dir(&theirs).expect("writable");
-    set_mode(&theirs, 0o700);
-    // Only a privileged process can give a directory away; elsewhere there is nothing to refuse.
-    if std::os::unix::fs::chown(&theirs, Some(65_534), None).is_err() {
-        return;
-    }
-    let error = open_error(&theirs);
-    assert!(
-        error.to_string().contains("belongs to user 65534"),
-        "{error}"
-    );
-    assert!(names(&theirs).is_empty(), "nothing was created");
 }
 
 #[test]
