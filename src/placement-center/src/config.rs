@@ -34,6 +34,14 @@ const MIB: usize = 1024 * 1024;
 /// The state is flushed after so many bytes of commands, so a larger write buffer never fills.
 pub const WRITE_BUFFER_BYTES_MAX: usize = 64 * MIB;
 
+/// Upper bound of `limits.request_bytes_max`.
+pub const REQUEST_BYTES_LIMIT: usize = 12 * MIB;
+
+// A stored record holds up to two keys, or an escaped key and a value, and travels in one snapshot chunk. The response
+// to a forwarded transaction holds up to four values and travels in one frame.
+const _: () = assert!(4 * REQUEST_BYTES_LIMIT <= storage::CHUNK_BYTES_MAX);
+const _: () = assert!(5 * REQUEST_BYTES_LIMIT <= crate::peer::FRAME_BYTES_MAX);
+
 /// Watchers are told of their progress no more often than this.
 pub const WATCH_PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
@@ -59,6 +67,10 @@ pub struct Config {
     pub http_port: u16,
     /// Port on which other members reach this one.
     pub peer_port: u16,
+    /// Address that the metrics listener binds.
+    pub metrics_addr: IpAddr,
+    /// Port of a listener without TLS that serves health and metrics only; `None`: no such listener.
+    pub metrics_port: Option<u16>,
     /// Directory that holds everything durable.
     pub data_path: PathBuf,
     /// Where others reach this node, where that differs from what it binds.
@@ -180,6 +192,14 @@ pub struct LimitsConfig {
     pub shutdown_timeout: Duration,
 }
 
+impl LimitsConfig {
+    /// Longest gRPC message that is decoded. As in etcd it exceeds the request limit by 512 KiB, so that a request
+    /// just over the limit gets "request is too large"; a lower request limit does not reduce it below 2 MiB.
+    pub fn message_bytes_max(&self) -> usize {
+        (self.request_bytes_max + MIB / 2).max(2 * MIB)
+    }
+}
+
 impl Config {
     /// Seconds below which no lease is granted: one and a half election timeouts, rounded up, as in etcd. A
     /// lease must be longer than the time in which nobody can renew it.
@@ -200,6 +220,8 @@ impl Default for Config {
             grpc_port: 8871,
             http_port: 8971,
             peer_port: 8872,
+            metrics_addr: IpAddr::V4(Ipv4Addr::LOCALHOST),
+            metrics_port: None,
             data_path: PathBuf::from("./data"),
             advertise: AdvertiseConfig::default(),
             nodes: BTreeMap::from([(1, "127.0.0.1:8872".to_owned())]),

@@ -8,7 +8,7 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
 /// Longest frame of a member: a batch of messages, or one request, each with room for what surrounds it.
-pub const FRAME_BYTES_MAX: usize = 16 << 20;
+pub const FRAME_BYTES_MAX: usize = 64 << 20;
 /// Longest frame of somebody who has not proved that he is a member.
 pub(super) const STRANGER_BYTES_MAX: usize = 4 << 10;
 /// A batch of messages is closed at this size; it holds one message in any case.

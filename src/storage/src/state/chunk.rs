@@ -16,7 +16,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 /// A chunk is closed at this size; it holds one record in any case.
 pub const CHUNK_BYTES: usize = 256 << 10;
 /// Longest chunk that is taken: the longest record there can be, and room for what surrounds it.
-pub const CHUNK_BYTES_MAX: usize = 8 << 20;
+pub const CHUNK_BYTES_MAX: usize = 48 << 20;
 /// Version of this form.
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 9;
