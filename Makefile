@@ -15,7 +15,7 @@ RUSTDOC_LINTS := -D warnings --allow rustdoc::private_intra_doc_links
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh .ci/run packaging/debian/p*)
 
 .PHONY: help setup build examples dist run cluster cluster-stop demo demo-stop \
-	test console-test api-test fuzz check fix bench bench-control deny clean
+	test upgrade-test console-test api-test fuzz check fix bench bench-control deny clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -61,6 +61,10 @@ test: setup ## run every test; ARGS=name runs those whose name contains it
 console-test: ## try the console in a headless browser; pictures in target/console-screenshots
 	@bin/setup.sh browser
 	@$(CARGO) test $(FLAGS) --package placement-center-suite --test console -- --nocapture
+
+upgrade-test: setup ## upgrade three members one at a time under load; OLD=path names the released server
+	@test -f "$(OLD)" || { echo "upgrade-test: OLD=path must name a released placement-center binary" >&2; exit 2; }
+	@OLD="$(abspath $(OLD))" $(CARGO) test --locked --workspace --test release -- --ignored --nocapture upgrade::
 
 api-test: setup ## try every route of the HTTP API with made-up requests (schemathesis, some minutes)
 	@tests/api/install.sh

@@ -36,6 +36,8 @@ missing_packages() {
   if ! has_libclang; then
     echo libclang-dev
   fi
+  # The release tests read stored data with etcdctl.
+  command -v etcdctl >/dev/null || echo etcd-client
   if [ "$wanted" = browser ]; then
     command -v chromium >/dev/null || echo chromium
     command -v chromedriver >/dev/null || echo chromium-driver

@@ -1,6 +1,7 @@
 //! A cluster of real server processes on this machine, and what a test does to it.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
@@ -36,6 +37,8 @@ pub struct Plan {
     pub disks: BTreeMap<u64, u64>,
     /// Whether each member has a wall clock of its own.
     pub with_clocks: bool,
+    /// Another build of the placement center for the members to start with.
+    pub program: Option<PathBuf>,
 }
 
 impl Default for Plan {
@@ -47,6 +50,7 @@ impl Default for Plan {
             config: String::new(),
             disks: BTreeMap::new(),
             with_clocks: false,
+            program: None,
         }
     }
 }
@@ -162,6 +166,7 @@ impl Cluster {
                 origin,
             }),
             clock: self.plan.with_clocks,
+            program: self.plan.program.clone(),
         })
     }
 

@@ -62,6 +62,8 @@ pub struct Options {
     pub member: Option<Member>,
     /// Whether it has a wall clock of its own, which [`Server::clock`] sets.
     pub clock: bool,
+    /// Another build of the placement center to run, such as a released one.
+    pub program: Option<PathBuf>,
 }
 
 /// A started server. Dropping it kills the process and removes its temporary folder.
@@ -187,6 +189,11 @@ impl Server {
         }
     }
 
+    /// Selects the build of the placement center for its next start; `None` is this workspace's.
+    pub fn set_program(&mut self, program: Option<PathBuf>) {
+        self.options.program = program;
+    }
+
     /// Which program this is.
     pub fn kind(&self) -> Kind {
         self.kind
@@ -276,7 +283,11 @@ impl Server {
 
 /// A command line that runs the placement center with `config`.
 pub fn center_command(config: &Path) -> Result<Command> {
-    let mut command = Command::new(binary::placement_center()?);
+    Ok(command_of(&binary::placement_center()?, config))
+}
+
+fn command_of(program: &Path, config: &Path) -> Command {
+    let mut command = Command::new(program);
     command.arg("--conf").arg(config);
     // Settings of the person who runs the tests must not leak into the server under test.
     for (name, _) in std::env::vars_os() {
@@ -287,14 +298,17 @@ pub fn center_command(config: &Path) -> Result<Command> {
             command.env_remove(name);
         }
     }
-    Ok(command)
+    command
 }
 
 fn spawn(kind: Kind, folder: &Path, options: &Options, ports: Ports) -> Result<Process> {
     let command = match kind {
         Kind::Center => {
             settings::write(folder, options, ports)?;
-            let mut command = center_command(&settings::file(folder))?;
+            let mut command = match &options.program {
+                Some(program) => command_of(program, &settings::file(folder)),
+                None => center_command(&settings::file(folder))?,
+            };
             if options.clock {
                 command.envs(Clock::of(folder).environment()?);
             }
