@@ -6,8 +6,8 @@ use super::status::VERSION;
 use crate::admin::progress;
 use crate::metrics::text::{CONTENT_TYPE, Kind, Page};
 use crate::metrics::{
-    brokers, coordination, group, grpc_listener, leases, links, members, peers, process, rpcs,
-    snapshots, store, syncs, tls,
+    brokers, coordination, etcd, group, grpc_listener, leases, links, members, peers, process,
+    rpcs, snapshots, store, syncs, tls,
 };
 use axum::extract::State;
 use axum::response::IntoResponse;
@@ -44,6 +44,12 @@ async fn metrics(State(shared): State<Shared>) -> impl IntoResponse {
     peers(&mut page, &progress(&status, parts.config.raft.heartbeat));
     let connections = parts.admin.links();
     links(&mut page, &connections);
+    etcd(
+        &mut page,
+        status.node_id,
+        parts.context.metrics(),
+        &connections,
+    );
     snapshots(
         &mut page,
         &status,

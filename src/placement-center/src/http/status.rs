@@ -6,7 +6,7 @@ use super::error::ApiError;
 use super::reference::{Api, Parameter, Values, about};
 use crate::admin::{MemberView, NodeStatus, ProgressView, progress};
 use crate::peer::{LinkState, LinkStatus};
-use crate::service::etcd::ETCD_API_VERSION;
+use crate::service::etcd::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use axum::Json;
 use axum::extract::State;
 use consensus::Role;
@@ -57,7 +57,7 @@ struct Version {
 async fn version() -> Json<Version> {
     Json(Version {
         etcdserver: ETCD_API_VERSION,
-        etcdcluster: ETCD_API_VERSION,
+        etcdcluster: ETCD_CLUSTER_VERSION,
         placement_center: VERSION,
     })
 }

@@ -2,7 +2,7 @@
 
 use super::count;
 use super::text::{Kind, Observed, Page};
-use crate::service::metrics::{LATENCY_BOUNDS_MICROS, Metrics, Rpc};
+use crate::service::metrics::{LATENCY_BOUNDS_MICROS, Metrics, Rpc, RpcMetrics};
 use tonic::Code;
 
 const MICROS_PER_SECOND: f64 = 1e6;
@@ -70,12 +70,16 @@ pub fn rpcs(page: &mut Page, metrics: &Metrics) {
             ("grpc_service", service),
             ("grpc_type", kind),
         ];
-        let observed = Observed {
-            cumulative: cumulative(figures.latency()),
-            sum: figures.micros_total() as f64 / MICROS_PER_SECOND,
-            count: figures.handled_total(),
-        };
-        page.histogram(name, &labels, &observed);
+        page.histogram(name, &labels, &latency(figures));
+    }
+}
+
+/// How long calls took.
+pub(super) fn latency(figures: &RpcMetrics) -> Observed {
+    Observed {
+        cumulative: cumulative(figures.latency()),
+        sum: figures.micros_total() as f64 / MICROS_PER_SECOND,
+        count: figures.handled_total(),
     }
 }
 

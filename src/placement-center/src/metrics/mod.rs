@@ -6,6 +6,7 @@
 
 mod brokers;
 mod coordination;
+mod etcd;
 mod group;
 mod grpc;
 mod leases;
@@ -17,6 +18,7 @@ mod tls;
 
 pub use brokers::brokers;
 pub use coordination::coordination;
+pub use etcd::etcd;
 pub use group::{group, syncs};
 pub use grpc::{grpc_listener, rpcs};
 pub use leases::leases;
@@ -111,6 +113,14 @@ pub fn process(page: &mut Page) {
             Counter,
             "process_cpu_seconds_total",
             "User and system processor time.",
+            seconds,
+        );
+    }
+    if let Some(seconds) = usage.start_seconds {
+        page.value(
+            Gauge,
+            "process_start_time_seconds",
+            "Start of the process, in seconds since the Unix epoch.",
             seconds,
         );
     }

@@ -13,6 +13,8 @@ pub struct Usage {
     pub resident_bytes: Option<u64>,
     /// User and system time since start.
     pub cpu_seconds: Option<f64>,
+    /// When the process started, in seconds since the Unix epoch.
+    pub start_seconds: Option<f64>,
     /// Open file descriptors.
     pub open_files: Option<u64>,
     /// Soft limit of open file descriptors.
@@ -22,9 +24,11 @@ pub struct Usage {
 /// Reads the figures now.
 pub fn usage() -> Usage {
     let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
+    let stat = read("/proc/self/stat");
     Usage {
         resident_bytes: resident_bytes(&read("/proc/self/status")),
-        cpu_seconds: cpu_seconds(&read("/proc/self/stat")),
+        cpu_seconds: cpu_seconds(&stat),
+        start_seconds: start_seconds(&stat, &read("/proc/stat")),
         open_files: fs::read_dir("/proc/self/fd")
             .map(|files| files.count() as u64)
             .ok(),
@@ -47,6 +51,14 @@ fn cpu_seconds(stat: &str) -> Option<f64> {
     let ticks = |at: usize| fields.get(at)?.parse::<u64>().ok();
     // proc(5) numbers from 1 with the state as field 3: utime is 14, stime 15.
     Some(ticks(11)?.saturating_add(ticks(12)?) as f64 / TICKS_PER_SECOND)
+}
+
+/// Field 22 of `stat` counts from the boot, whose time is in the system's `/proc/stat`.
+fn start_seconds(stat: &str, system: &str) -> Option<f64> {
+    let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
+    let ticks: u64 = fields.nth(19)?.parse().ok()?;
+    let boot = system.lines().find_map(|line| line.strip_prefix("btime "));
+    Some(boot?.trim().parse::<f64>().ok()? + ticks as f64 / TICKS_PER_SECOND)
 }
 
 fn open_files_limit(limits: &str) -> Option<u64> {

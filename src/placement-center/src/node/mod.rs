@@ -10,6 +10,7 @@ mod founding;
 mod listeners;
 pub(crate) mod peers;
 mod promotion;
+mod round_trips;
 mod start;
 mod tasks;
 

@@ -6,6 +6,7 @@ use super::error::StartError;
 use super::founding::{self, Founding};
 use super::peers::{NodeHost, Requester, follow_members, watch_transport};
 use super::promotion::promote;
+use super::round_trips::measure_round_trips;
 use super::tasks::Tasks;
 use super::{Addresses, Listeners, Node};
 use crate::admin::{AuditLog, Cluster};
@@ -172,6 +173,8 @@ fn serve(
     tasks.spawn("members", following);
     let watching = watch_transport(requester.clone(), stop.clone());
     tasks.spawn("peer connections", watching);
+    let probing = measure_round_trips(requester.clone(), Arc::clone(&context), stop.clone());
+    tasks.spawn("round trips", probing);
     let announcing = announce(Arc::clone(&context), record, stop.clone());
     tasks.spawn("announcement", announcing);
     let promoting = promote(opened.handle.clone(), members, stop.clone());

@@ -1,15 +1,19 @@
 //! One client connection: HTTP/2 or HTTP/1 with bounds on everything that a client may make the server keep.
 
+mod authority;
 mod inline;
+mod slots;
 mod streams;
 
 pub(super) use inline::own_task;
+pub(super) use slots::{Slot, Slots};
 pub(super) use streams::{RequestExecutor, Streams};
 
 use super::dispatch::Dispatch;
 use super::{Context, server};
 use crate::http::WriteDeadline;
 use crate::tls::Socket;
+use authority::AuthorityFilter;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use inline::Inline;
@@ -17,7 +21,7 @@ use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::task::{Context as TaskContext, Poll};
+use std::task::{Context as TaskContext, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::sync::oneshot;
@@ -41,18 +45,21 @@ pub(super) const WRITE_TIME: Duration = Duration::from_secs(30);
 /// Bytes of one request that a client may send before the server takes them: half of the longest message,
 /// so that one of 1.5 MiB needs no more than one round of window updates.
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
-/// The same for all requests of a connection together.
-const CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+/// The same for all requests of a connection together. h2 also derives from it how many small unread DATA frames it
+/// tolerates, one per 512 bytes, before it closes the connection. A stream window full of lease renewals must fit.
+const CONNECTION_WINDOW_BYTES: u32 = 64 * 1024 * 1024;
 /// Frames of this size carry a small request whole and do not make others wait long behind a large one.
 const FRAME_BYTES_MAX: u32 = 64 * 1024;
 /// All headers of one request.
 const HEADERS_BYTES_MAX: u32 = 16 * 1024;
 /// Answers of one stream that wait in memory for the client to read them.
 const SEND_BUFFER_BYTES_MAX: usize = 256 * 1024;
-/// Streams a client may reset before the server has looked at them; more is an attack (CVE-2023-44487).
-const PENDING_RESETS_MAX: usize = 20;
-/// Streams the server may have to reset because of a client's errors before it lets the client go.
-const ERROR_RESETS_MAX: usize = 256;
+/// Streams that a client may have reset before the server accepts them. After a pause of the server, that is every
+/// request that timed out meanwhile; more than this is a flood (CVE-2023-44487).
+const PENDING_RESETS_MAX: usize = 10_000;
+/// Streams that the server may have to reset over the life of a connection. Ordinary clients cause some: the message of
+/// a request that was refused by its headers can arrive after h2 has forgotten the stream.
+const ERROR_RESETS_MAX: usize = 10_000;
 
 /// How long a closed connection is still read while its client is silent; a lost packet is sent again by then.
 const LINGER_TIME: Duration = Duration::from_secs(1);
@@ -81,7 +88,7 @@ pub(super) fn builder(context: &Context, requests: &RequestExecutor) -> Builder<
         .auto_date_header(false)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_concurrent_streams(context.limits.concurrent_streams_max)
+        .max_concurrent_streams(streams::stream_limit(&context.limits))
         .max_frame_size(FRAME_BYTES_MAX)
         .max_header_list_size(HEADERS_BYTES_MAX)
         .max_send_buf_size(SEND_BUFFER_BYTES_MAX)
@@ -107,7 +114,7 @@ pub(super) async fn serve(
     dispatch: Dispatch,
     context: Arc<Context>,
 ) -> Ended {
-    let (socket, mut returned) = Counted::new(stream);
+    let (socket, mut returned) = Counted::new(stream, &streams, &context);
     let received = Arc::clone(&socket.received);
     let ended = {
         let connection = builder.serve_connection(
@@ -194,9 +201,13 @@ async fn linger(mut stream: Socket, draining: &CancellationToken) {
     }
 }
 
-/// A socket that counts what it receives, and is handed back instead of closed.
+/// A socket that counts its traffic, and is handed back instead of closed.
 struct Counted {
     stream: Option<Socket>,
+    /// Dropped as soon as the connection is known not to need it.
+    filter: Option<Box<AuthorityFilter>>,
+    streams: Arc<Streams>,
+    context: Arc<Context>,
     received: Arc<AtomicUsize>,
     has_written: bool,
     returned_tx: Option<oneshot::Sender<Socket>>,
@@ -204,10 +215,17 @@ struct Counted {
 
 impl Counted {
     /// The socket, and where it arrives again once hyper has dropped it.
-    fn new(stream: Socket) -> (Counted, oneshot::Receiver<Socket>) {
+    fn new(
+        stream: Socket,
+        streams: &Arc<Streams>,
+        context: &Arc<Context>,
+    ) -> (Counted, oneshot::Receiver<Socket>) {
         let (returned_tx, returned_rx) = oneshot::channel();
         let counted = Counted {
             stream: Some(stream),
+            filter: Some(Box::new(AuthorityFilter::new())),
+            streams: Arc::clone(streams),
+            context: Arc::clone(context),
             received: Arc::new(AtomicUsize::new(0)),
             has_written: false,
             returned_tx: Some(returned_tx),
@@ -218,6 +236,12 @@ impl Counted {
     fn stream(&mut self) -> Pin<&mut Socket> {
         let stream = self.stream.as_mut();
         Pin::new(stream.expect("the socket is taken out by the drop alone"))
+    }
+
+    fn count_sent(&self, bytes: usize) -> usize {
+        let sent_bytes = &self.context.metrics.sent_bytes;
+        sent_bytes.fetch_add(bytes as u64, Relaxed);
+        bytes
     }
 }
 
@@ -236,10 +260,24 @@ impl AsyncRead for Counted {
         task: &mut TaskContext<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self.streams.is_flooded() {
+            return Poll::Ready(Err(io::Error::other("too many streams were reset")));
+        }
         let before = buffer.filled().len();
-        let result = self.stream().poll_read(task, buffer);
-        self.received
-            .fetch_add(buffer.filled().len() - before, Relaxed);
+        let result = match self.filter.take() {
+            None => self.stream().poll_read(task, buffer),
+            Some(mut filter) => {
+                let result = filter.poll_read(self.stream(), task, buffer);
+                self.filter = Some(filter).filter(|filter| !filter.is_finished());
+                result
+            }
+        };
+        let bytes = buffer.filled().len() - before;
+        if bytes > 0 {
+            self.received.fetch_add(bytes, Relaxed);
+            let received_bytes = &self.context.metrics.received_bytes;
+            received_bytes.fetch_add(bytes as u64, Relaxed);
+        }
         result
     }
 }
@@ -251,7 +289,8 @@ impl AsyncWrite for Counted {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.has_written = true;
-        self.stream().poll_write(task, bytes)
+        let written = ready!(self.stream().poll_write(task, bytes))?;
+        Poll::Ready(Ok(self.count_sent(written)))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<io::Result<()>> {
@@ -267,7 +306,8 @@ impl AsyncWrite for Counted {
         task: &mut TaskContext<'_>,
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.stream().poll_write_vectored(task, bytes)
+        let written = ready!(self.stream().poll_write_vectored(task, bytes))?;
+        Poll::Ready(Ok(self.count_sent(written)))
     }
 
     /// Not at first. That is when h2 decides which answers it copies into one write: those below 1 KiB if it hears no,

@@ -1,10 +1,12 @@
 //! From a request to the service that answers it, gRPC or JSON, and what must hold for every answer: a handler
 //! that panics is an error of its one request, and a message that is too long is refused in etcd's words.
 
+mod gzip;
 mod panics;
+mod status_text;
 
 use super::access::{self, OnBehalf};
-use super::connection::{Streams, own_task};
+use super::connection::{Slot, Slots, Streams, own_task};
 use super::coordination::CoordinationService;
 use super::etcd::auth::AuthService;
 use super::etcd::cluster::ClusterService;
@@ -13,7 +15,7 @@ use super::etcd::kv::KvService;
 use super::etcd::lease::LeaseService;
 use super::etcd::lock::LockService;
 use super::etcd::maintenance::MaintenanceService;
-use super::etcd::watch::WatchService;
+use super::etcd::watch::{UnauthenticatedWatch, WatchService};
 use super::gateway::{Gateway, GatewayError};
 use super::health::HealthService;
 use super::metrics::{Metrics, Rpc};
@@ -40,6 +42,7 @@ use protocol::v3lockpb::lock_server::LockServer;
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context as TaskContext, Poll, ready};
 use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::service::Routes;
@@ -58,6 +61,7 @@ const CODEC_TOO_LARGE: &[u8] = b"Error, decoded message length too large";
 /// Where the methods of the two services that carry the load are found.
 const KV_PATH: &str = "/etcdserverpb.KV/";
 const NATIVE_PATH: &str = "/placement.v1.KvService/";
+const WATCH_PATH: &str = "/etcdserverpb.Watch/Watch";
 
 /// All services of the listener; cheap to clone. Requests to the two busy services go there directly: the
 /// router in front of the others costs as much as everything else between the frame and the handler.
@@ -131,13 +135,13 @@ impl Dispatch {
             .prepare();
         let gateway = Gateway::new(Arc::clone(&context), pages).map_err(ServicesError::Gateway)?;
         Ok(Dispatch {
+            streams: Arc::new(Streams::new(&context.limits)),
             context,
             kv: ShortKv::new(service, kv),
             native,
             routes,
             gateway,
             client: Arc::default(),
-            streams: Arc::default(),
         })
     }
 
@@ -177,6 +181,27 @@ impl Dispatch {
         }
     }
 
+    /// Answers a gRPC request from the socket.
+    fn grpc(&self, request: Request<Body>) -> Answering {
+        if gzip::is_used(&request) {
+            let bytes_max = self.context.limits.message_bytes_max();
+            apart(self.rpc(gzip::decompressed(request, bytes_max)))
+        } else if ShortKv::has_short_way(request.uri().path()) {
+            self.rpc(request)
+        } else {
+            apart(self.rpc(request))
+        }
+    }
+
+    /// The same, once the connection has a free slot.
+    async fn queued(self, request: Request<Body>) -> Response<Body> {
+        let (began, uri) = (Instant::now(), request.uri().clone());
+        match self.streams.slots.wait(request).await {
+            Ok((_slot, request)) => self.grpc(request).await,
+            Err(failure) => refused(&self.context, uri.path(), began, failure),
+        }
+    }
+
     /// Answers anything else. The services catch their own panics; this net is below the gateway itself.
     fn plain(&self, request: Request<Body>) -> Answering {
         let (context, gateway) = (Arc::clone(&self.context), self.gateway.clone());
@@ -208,18 +233,38 @@ fn reflection<'a>() -> tonic_reflection::server::Builder<'a> {
 impl hyper::service::Service<Request<Incoming>> for Dispatch {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future =
-        futures::future::Map<Answering, fn(Response<Body>) -> Result<Response<Body>, Infallible>>;
+    type Future = Responding;
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         self.streams.use_now();
         let request = request.map(Body::new);
-        let answering = match is_grpc(&request) {
-            true if ShortKv::has_short_way(request.uri().path()) => self.rpc(request),
-            true => apart(self.rpc(request)),
-            false => apart(self.plain(request)),
+        let (answering, slot) = if !is_grpc(&request) {
+            (apart(self.plain(request)), None)
+        } else if !Slots::are_needed_by(request.uri().path()) {
+            (self.grpc(request), None)
+        } else if let Some(slot) = self.streams.slots.try_take() {
+            (self.grpc(request), Some(slot))
+        } else {
+            (apart(Box::pin(self.clone().queued(request))), None)
         };
-        answering.map(Ok as fn(Response<Body>) -> Result<Response<Body>, Infallible>)
+        Responding { answering, slot }
+    }
+}
+
+/// A request until the head of its response is ready.
+pub(super) struct Responding {
+    answering: Answering,
+    slot: Option<Slot>,
+}
+
+impl Future for Responding {
+    type Output = Result<Response<Body>, Infallible>;
+
+    fn poll(mut self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<Self::Output> {
+        let mut response = ready!(self.answering.as_mut().poll(task));
+        drop(self.slot.take());
+        status_text::unescape(response.headers_mut());
+        Poll::Ready(Ok(response))
     }
 }
 
@@ -246,6 +291,18 @@ where
         Ok(caller) => {
             let answering = Arc::clone(&caller).serve(answer(context, service, request));
             OnBehalf::of(caller, answering.await)
+        }
+        Err(Failure::Auth(refusal)) if path == WATCH_PATH => {
+            // Counted as a refused call, wherever the client reads the refusal.
+            let failed = refused(&context, path, began, refusal.into());
+            let Some(watch) = UnauthenticatedWatch::new(&context, refusal, request.headers())
+            else {
+                return failed;
+            };
+            let bytes_max = context.limits.message_bytes_max();
+            let mut watch = WatchServer::new(watch).max_decoding_message_size(bytes_max);
+            let response = Box::pin(guarded(&context.metrics, watch.call(request))).await;
+            Caught::of(context, response)
         }
         Err(failure) => refused(&context, path, began, failure),
     }
@@ -289,7 +346,10 @@ where
     F: Future<Output = Result<Response<Body>, Infallible>>,
 {
     match caught(metrics, answering).await {
-        Some(Ok(response)) => in_etcds_words(response),
+        Some(Ok(mut response)) => {
+            in_etcds_words(response.headers_mut());
+            response
+        }
         Some(Err(never)) => match never {},
         None => Failure::Broken.into_etcd_status().into_http(),
     }
@@ -297,14 +357,19 @@ where
 
 /// The codec refuses a message over the limit with OUT_OF_RANGE and words of its own; clients of etcd know
 /// RESOURCE_EXHAUSTED and "received message larger than max".
-fn in_etcds_words(mut response: Response<Body>) -> Response<Body> {
-    let headers = response.headers_mut();
+fn in_etcds_words(headers: &mut HeaderMap) {
     let Some(message) = headers.get(GRPC_MESSAGE) else {
-        return response;
+        return;
     };
     let decoded: Vec<u8> = percent_decoded(message.as_bytes());
     if decoded.starts_with(CODEC_TOO_LARGE) {
-        let text = format!("grpc: received message larger than max ({MESSAGE_BYTES_MAX})");
+        // The codec names the length of the message, then the limit.
+        let decoded = String::from_utf8_lossy(&decoded);
+        let numbers = decoded
+            .split(' ')
+            .filter(|word| word.parse::<u64>().is_ok());
+        let numbers = numbers.collect::<Vec<_>>().join(" vs. ");
+        let text = format!("grpc: received message larger than max ({numbers})");
         if let Ok(text) = HeaderValue::try_from(text) {
             headers.insert(GRPC_MESSAGE, text);
             headers.insert(
@@ -313,7 +378,6 @@ fn in_etcds_words(mut response: Response<Body>) -> Response<Body> {
             );
         }
     }
-    response
 }
 
 fn percent_decoded(text: &[u8]) -> Vec<u8> {

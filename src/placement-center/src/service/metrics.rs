@@ -8,6 +8,7 @@ pub use rpc::Rpc;
 use parking_lot::Mutex;
 use rpc::RPC_COUNT;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tonic::Code;
@@ -106,6 +107,12 @@ pub struct Metrics {
     pub connections_refused: AtomicU64,
     /// Handlers that panicked.
     pub panics: AtomicU64,
+    /// Bytes read from client connections.
+    pub received_bytes: AtomicU64,
+    /// Bytes written to them.
+    pub sent_bytes: AtomicU64,
+    /// Probes of the other members, by member.
+    round_trips: Mutex<BTreeMap<u64, Arc<RpcMetrics>>>,
     /// Requests that the JSON gateway refused itself, by status. Taken for the time of an increment or of a copy.
     refused_by_gateway: Mutex<BTreeMap<u16, u64>>,
 }
@@ -114,6 +121,17 @@ impl Metrics {
     /// Figures of one RPC.
     pub fn rpc(&self, rpc: Rpc) -> &RpcMetrics {
         &self.rpcs.0[rpc as usize]
+    }
+
+    /// Records the round trip of a probe to another member.
+    pub(crate) fn observe_round_trip(&self, member: u64, took: Duration) {
+        let mut round_trips = self.round_trips.lock();
+        round_trips.entry(member).or_default().end(Code::Ok, took);
+    }
+
+    /// The probes of a member, if any was answered.
+    pub fn round_trips(&self, member: u64) -> Option<Arc<RpcMetrics>> {
+        self.round_trips.lock().get(&member).cloned()
     }
 
     /// Counts a request that the JSON gateway refused itself.

@@ -146,7 +146,7 @@ impl Connections {
         };
         context.metrics.connections_accepted.fetch_add(1, Relaxed);
         context.metrics.connections.fetch_add(1, Relaxed);
-        let (executor, inline) = RequestExecutor::new(self.requests.clone());
+        let (executor, inline) = RequestExecutor::new(self.requests.clone(), &context.limits);
         let builder = connection::builder(&context, &executor);
         let (door, dispatch) = (self.door.clone(), self.dispatch.clone());
         self.running.spawn(async move {

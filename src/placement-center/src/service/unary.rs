@@ -190,9 +190,9 @@ impl hyper::body::Body for Answer {
 }
 
 /// A body of which some frames were read already.
-struct Replayed<I> {
-    received: I,
-    rest: Body,
+pub(super) struct Replayed<I> {
+    pub(super) received: I,
+    pub(super) rest: Body,
 }
 
 impl<I> hyper::body::Body for Replayed<I>

@@ -137,6 +137,7 @@ pub enum Refusal {
 fn code_word(refusal: auth::Refusal) -> &'static str {
     match refusal {
         auth::Refusal::UserEmpty | auth::Refusal::OldRevision => "InvalidArgument",
+        auth::Refusal::InvalidToken => "Unauthenticated",
         auth::Refusal::Loading => "Unavailable",
         _ => "PermissionDenied",
     }

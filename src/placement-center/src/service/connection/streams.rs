@@ -1,6 +1,8 @@
 //! The requests of one connection: runs them where the server can wait for them, and knows whether there were any.
 
 use super::inline::{Inline, Request};
+use super::{PENDING_RESETS_MAX, Slots};
+use crate::config::LimitsConfig;
 use futures::FutureExt;
 use hyper::rt::Executor;
 use std::sync::Arc;
@@ -8,16 +10,40 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use tokio::sync::mpsc;
 use tokio_util::task::TaskTracker;
 
-/// Whether a connection is of use to its client.
-#[derive(Debug, Default)]
+/// The HTTP/2 streams that a connection may have open: its unary requests, and one for each watcher of the node, since
+/// some clients open a stream per watcher.
+pub(super) fn stream_limit(limits: &LimitsConfig) -> u32 {
+    let watchers = u32::try_from(limits.watchers_max).unwrap_or(u32::MAX);
+    limits.concurrent_streams_max.saturating_add(watchers)
+}
+
+/// What is under way on a connection.
+#[derive(Debug)]
 pub(in crate::service) struct Streams {
     /// Requests and streams of HTTP/2 whose answers have not left yet.
     open: AtomicUsize,
     /// Whether anything was asked, over any HTTP, since somebody last looked.
     was_used: AtomicBool,
+    open_max: usize,
+    pub(in crate::service) slots: Slots,
 }
 
 impl Streams {
+    pub(in crate::service) fn new(limits: &LimitsConfig) -> Streams {
+        Streams {
+            open: AtomicUsize::new(0),
+            was_used: AtomicBool::new(false),
+            open_max: stream_limit(limits) as usize + 2 * PENDING_RESETS_MAX,
+            slots: Slots::new(limits.concurrent_streams_max),
+        }
+    }
+
+    /// Whether the client resets streams faster than their requests end. HTTP/2 does not count a reset stream against
+    /// its limit, although the request still has a task.
+    pub(super) fn is_flooded(&self) -> bool {
+        self.open.load(Relaxed) > self.open_max
+    }
+
     /// A request has come.
     pub(in crate::service) fn use_now(&self) {
         self.was_used.store(true, Relaxed);
@@ -39,12 +65,15 @@ pub(in crate::service) struct RequestExecutor {
 
 impl RequestExecutor {
     /// One whose futures `tracker` can wait for, but for those that the task of the connection has to run.
-    pub(in crate::service) fn new(tracker: TaskTracker) -> (RequestExecutor, Inline) {
+    pub(in crate::service) fn new(
+        tracker: TaskTracker,
+        limits: &LimitsConfig,
+    ) -> (RequestExecutor, Inline) {
         let (inline, arrived_tx) = Inline::new(tracker.clone());
         let executor = RequestExecutor {
             tracker,
             arrived_tx,
-            streams: Arc::default(),
+            streams: Arc::new(Streams::new(limits)),
         };
         (executor, inline)
     }
@@ -75,5 +104,27 @@ struct Open(Arc<Streams>);
 impl Drop for Open {
     fn drop(&mut self) {
         self.0.open.fetch_sub(1, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn requests_far_beyond_the_stream_limit_are_a_flood() {
+        let limits = LimitsConfig {
+            concurrent_streams_max: 1,
+            watchers_max: 1,
+            ..LimitsConfig::default()
+        };
+        let (executor, inline) = RequestExecutor::new(TaskTracker::new(), &limits);
+        for _ in 0..=2 + 2 * PENDING_RESETS_MAX {
+            assert!(!executor.streams.is_flooded());
+            executor.execute(std::future::pending());
+        }
+        assert!(executor.streams.is_flooded());
+        drop(inline);
+        assert!(!executor.streams.is_flooded());
     }
 }

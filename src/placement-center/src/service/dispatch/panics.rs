@@ -3,6 +3,7 @@
 use super::super::metrics::Metrics;
 use super::super::server::LOG_TARGET;
 use super::super::{Context, Failure};
+use super::{in_etcds_words, status_text};
 use crate::http::panic_text;
 use bytes::Bytes;
 use futures::FutureExt;
@@ -31,6 +32,7 @@ fn note(metrics: &Metrics, panic: &(dyn Any + Send)) {
 }
 
 /// The body of a gRPC answer. A stream works long after its call returned, and may panic then, too.
+/// Its trailers get the same status texts as the headers of a call that fails at once.
 pub(super) struct Caught {
     /// `None` once it has panicked.
     body: Option<Body>,
@@ -63,7 +65,7 @@ impl hyper::body::Body for Caught {
             let polled = Pin::new(&mut body).poll_frame(task);
             (body, polled)
         }));
-        match polled {
+        let mut polled = match polled {
             Ok((body, polled)) => {
                 self.body = Some(body);
                 polled
@@ -72,7 +74,16 @@ impl hyper::body::Body for Caught {
                 note(self.context.metrics(), panic.as_ref());
                 Poll::Ready(Some(broken()))
             }
+        };
+        if let Poll::Ready(Some(Ok(frame))) = &mut polled
+            && let Some(trailers) = frame.trailers_mut()
+            // Success is `grpc-status` alone.
+            && trailers.len() > 1
+        {
+            in_etcds_words(trailers);
+            status_text::unescape(trailers);
         }
+        polled
     }
 
     fn is_end_stream(&self) -> bool {

@@ -18,8 +18,10 @@ pub mod watch;
 
 pub(super) use range_stream::successor;
 
-/// The etcd API version that `Status.version` and `/version` report, not the product's version: clients
-/// choose the `/v3` paths and the features they use by it. 3.5 is what most clients in use were written
-/// for; nothing they find in it is missing from the services served here, and 3.6 would promise
-/// downgrade commands.
-pub const ETCD_API_VERSION: &str = "3.5.0";
+/// The etcd version that `Status.version` and `/version` report, not the product's version. Clients choose features by
+/// it: kube-apiserver serves consistent reads from its cache from 3.5.13 on, and kubeadm requires 3.5.24. This is the
+/// release that behaviour is compared with; 3.6 would promise downgrade commands.
+pub const ETCD_API_VERSION: &str = "3.5.30";
+
+/// The same without its patch level, as etcd reports the version of a cluster.
+pub const ETCD_CLUSTER_VERSION: &str = "3.5.0";

@@ -6,6 +6,9 @@
 
 mod guard;
 mod response;
+mod unauthenticated;
+
+pub(in crate::service) use unauthenticated::UnauthenticatedWatch;
 
 use crate::service::call::Call;
 use crate::service::metrics::Rpc;

@@ -365,7 +365,7 @@ async fn status_tells_what_an_operator_needs() {
     header(2)(status.header);
     assert_eq!(
         (status.version.as_str(), status.leader, status.db_size_quota),
-        ("3.5.0", NODE_ID, 1 << 30)
+        ("3.5.30", NODE_ID, 1 << 30)
     );
     assert!(status.raft_index > 0 && status.raft_term > 0 && status.raft_applied_index > 0);
     assert!(status.db_size_in_use > 0, "{status:?}");

@@ -207,9 +207,10 @@ async fn one_address_cannot_take_the_places_of_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_beyond_the_limit_of_a_connection_wait_for_the_others() {
+async fn streams_beyond_the_limit_of_a_connection_wait_for_the_others() {
     let limits = LimitsConfig {
         concurrent_streams_max: 1,
+        watchers_max: 1,
         request_timeout: PATIENCE,
         ..LimitsConfig::default()
     };
@@ -220,7 +221,8 @@ async fn requests_beyond_the_limit_of_a_connection_wait_for_the_others() {
     .await;
     let channel = node.channel().await;
     let mut health_client = HealthClient::new(channel.clone());
-    // A stream without end takes the only place.
+    // Two streams without end take both places.
+    let _other = health_client.watch(health("")).await.unwrap().into_inner();
     let watch = health_client.watch(health("")).await.unwrap().into_inner();
     let mut kv = KvClient::new(channel);
     let mut waiting = std::pin::pin!(kv.range(range("a", "")));

@@ -1,0 +1,51 @@
+//! Measures the round trip to every connected member, for the metrics page.
+
+use super::peers::Requester;
+use crate::peer::LinkState;
+use crate::service::Context;
+use futures::future::join_all;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+/// A request kind without meaning: every version answers it at once with an empty response.
+const PROBE: u8 = 0;
+const INTERVAL: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Probes until stopped.
+pub(super) async fn measure_round_trips(
+    requester: Requester,
+    context: Arc<Context>,
+    stop: CancellationToken,
+) -> Result<(), Infallible> {
+    let probing = async {
+        loop {
+            sleep(INTERVAL).await;
+            let links = requester.transport().map(|transport| transport.status());
+            let links = links.unwrap_or_default();
+            let connected = links
+                .iter()
+                .filter(|link| link.state == LinkState::Connected);
+            let probes = connected.map(|link| async {
+                let probe = timeout(PROBE_TIMEOUT, round_trip(&requester, link.node_id));
+                if let Ok(Some(took)) = probe.await {
+                    context.metrics().observe_round_trip(link.node_id, took);
+                }
+            });
+            join_all(probes).await;
+        }
+    };
+    stop.run_until_cancelled(probing).await;
+    Ok(())
+}
+
+async fn round_trip(requester: &Requester, member: u64) -> Option<Duration> {
+    // The first request may have to connect, so the second one is timed.
+    requester.request(member, PROBE, &[]).await.ok()?.ok()?;
+    let sent = Instant::now();
+    requester.request(member, PROBE, &[]).await.ok()?.ok()?;
+    Some(sent.elapsed())
+}

@@ -1,0 +1,147 @@
+//! Many streams on one connection: cancelled, long-lived, or sent in a burst.
+
+use anyhow::{Result, ensure};
+use harness::Server;
+use harness::client::{get, put};
+use harness::process::Signal;
+use protocol::WatchResponse;
+use protocol::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest};
+use protocol::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
+
+use crate::server;
+use crate::watches::create;
+use crate::wire::{PUT, RANGE, WATCH, Wire, plain};
+
+const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
+
+fn put_succeeds(wire: &mut Wire) -> Result<()> {
+    let response = wire.call(PUT, &plain(&put("key", "value")))?;
+    ensure!(response.status() == ("0", ""), "{response:?}");
+    Ok(())
+}
+
+#[test]
+fn requests_cancelled_during_a_pause_keep_the_connection() -> Result<()> {
+    let mut server = Server::center()?;
+    let mut wire = Wire::connect(&server)?;
+    put_succeeds(&mut wire)?;
+    for count in [30, 200, 3000] {
+        server.process().signal(Signal::Pause)?;
+        let unrelated = wire.request(PUT, &plain(&put("key", "value")));
+        for _ in 0..count {
+            let stream = wire.request(RANGE, &plain(&get("key")));
+            wire.cancel(stream);
+        }
+        wire.flush()?;
+        server.process().signal(Signal::Resume)?;
+        assert_eq!(wire.response(unrelated)?.status(), ("0", ""));
+        put_succeeds(&mut wire)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_reset_flood_ends_its_connection_only() -> Result<()> {
+    let server = Server::center()?;
+    let (mut flood, mut other) = (Wire::connect(&server)?, Wire::connect(&server)?);
+    put_succeeds(&mut other)?;
+    for _ in 0..150_000 {
+        let stream = flood.open(RANGE);
+        flood.cancel(stream);
+    }
+    let error = put_succeeds(&mut flood).expect_err("the flood is cut off");
+    println!("{error}");
+    put_succeeds(&mut other)
+}
+
+#[test]
+fn messages_that_arrive_after_their_refusal_keep_the_connection() -> Result<()> {
+    let server = Server::center()?;
+    let mut wire = Wire::connect(&server)?;
+    wire.headers.push(("min-revision", "refused at once"));
+    let streams: Vec<u32> = (0..600).map(|_| wire.open(RANGE)).collect();
+    for stream in &streams {
+        wire.response(*stream)?;
+    }
+    for stream in streams {
+        wire.send(stream, &plain(&get("key")));
+    }
+    wire.headers.clear();
+    put_succeeds(&mut wire)
+}
+
+#[test]
+fn one_stream_per_watcher_works_up_to_the_watcher_limit() -> Result<()> {
+    const WATCHERS: usize = 2500;
+    let server = server(&format!("[limits]\nwatchers_max = {WATCHERS}"))?;
+    let mut wire = Wire::connect(&server)?;
+    let watch = |wire: &mut Wire| {
+        let stream = wire.open(WATCH);
+        wire.send(stream, &plain(&create("key")));
+        stream
+    };
+    let streams: Vec<u32> = (0..WATCHERS).map(|_| watch(&mut wire)).collect();
+    for stream in &streams {
+        let response: WatchResponse = wire.data(*stream)?.message()?;
+        assert!(response.created && !response.canceled);
+    }
+    let extra = watch(&mut wire);
+    let refused: WatchResponse = wire.data(extra)?.message()?;
+    assert!(refused.cancel_reason.contains("limits.watchers_max"));
+    put_succeeds(&mut wire)?;
+    for stream in streams {
+        let response: WatchResponse = wire.data(stream)?.message()?;
+        assert_eq!(response.events.len(), 1);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_burst_of_puts_waits_for_slots_instead_of_being_refused() -> Result<()> {
+    let server = server("[limits]\nconcurrent_streams_max = 8\nproposals_count_max = 32")?;
+    let mut wire = Wire::connect(&server)?;
+    let data = plain(&put("key", "value"));
+    let streams: Vec<u32> = (0..300).map(|_| wire.request(PUT, &data)).collect();
+    for stream in streams {
+        assert_eq!(wire.response(stream)?.status(), ("0", ""));
+    }
+    Ok(())
+}
+
+#[test]
+fn lock_waiters_do_not_block_the_unlock() -> Result<()> {
+    let server = server("[limits]\nconcurrent_streams_max = 1")?;
+    let mut wire = Wire::connect(&server)?;
+    let lock = |wire: &mut Wire, lease| -> Result<u32> {
+        wire.call(
+            GRANT,
+            &plain(&LeaseGrantRequest {
+                ttl: 600,
+                id: lease,
+            }),
+        )?;
+        let name = "lock".into();
+        Ok(wire.request("/v3lockpb.Lock/Lock", &plain(&LockRequest { name, lease })))
+    };
+    let holder = lock(&mut wire, 1)?;
+    let LockResponse { key, .. } = wire.response(holder)?.message()?;
+    let waiter = lock(&mut wire, 2)?;
+    wire.call("/v3lockpb.Lock/Unlock", &plain(&UnlockRequest { key }))?;
+    assert_eq!(wire.response(waiter)?.status(), ("0", ""));
+    Ok(())
+}
+
+/// Go's client renews all its leases at once, with one frame each.
+#[test]
+fn a_burst_of_small_messages_keeps_the_connection() -> Result<()> {
+    let server = Server::center()?;
+    let mut wire = Wire::connect(&server)?;
+    wire.call(GRANT, &plain(&LeaseGrantRequest { ttl: 600, id: 1 }))?;
+    let stream = wire.open("/etcdserverpb.Lease/LeaseKeepAlive");
+    for _ in 0..20_000 {
+        wire.send(stream, &plain(&LeaseKeepAliveRequest { id: 1 }));
+    }
+    wire.close(stream);
+    assert_eq!(wire.response(stream)?.status(), ("0", ""));
+    Ok(())
+}
