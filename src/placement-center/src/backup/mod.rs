@@ -2,6 +2,7 @@
 //! with. The form of the file is [`mod@file`]'s business, a new data directory made of one that of [`mod@restore`]; how a
 //! client gets the file from a running node belongs to `service`.
 
+mod destination;
 pub mod file;
 mod renewal;
 mod restore;

@@ -1,16 +1,15 @@
-//! A new data directory made of a backup. It is put together beside its place and moved there when it is whole and
+//! A new data directory made of a backup. It is put together aside and moved there when it is whole and
 //! on the disk: until then the place stays as it was, whatever happens.
 
+use super::destination::{Destination, place_error};
 use super::file::{FileError, Reader, Verified};
 use super::renewal::renew;
 use crate::config::{Config, Invalid, StorageConfig};
 use crate::{machine, peer};
 use consensus::{NewGroup, RefoundError};
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{self, Read};
 use std::num::NonZeroU8;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use storage::{DataDir, OpenOptions};
 use xxhash_rust::xxh3::xxh3_64;
@@ -49,13 +48,6 @@ pub enum RestoreError {
     /// There is something in the place of the new directory.
     #[error("{} is there already and not empty: nothing was changed", .0.display())]
     Occupied(PathBuf),
-    /// Nothing can take the place of a mount point.
-    #[error(
-        "{} is a mount point, which nothing can take the place of: restore into a directory below it, and name that as \
-         data_path",
-        .0.display()
-    )]
-    MountPoint(PathBuf),
     /// The new cluster could not be one.
     #[error(transparent)]
     Plan(#[from] Invalid),
@@ -97,15 +89,8 @@ pub fn restore(
         ..Config::default()
     };
     config.check_founders()?;
-    let place = resolved(&plan.data_path)?;
-    let parent = parent(&place);
-    check_replaceable(&place, parent)?;
-    check_vacant(&place)?;
+    let building = Destination::prepare(&plan.data_path)?;
     let mut reader = Reader::open(backup)?;
-    let building = tempfile::Builder::new()
-        .prefix(".restoring-")
-        .tempdir_in(parent)
-        .map_err(place_error("make a directory in", parent))?;
     let (directory, stores) = DataDir::open(building.path(), &options())?;
     let mut stage = stores.state.stage()?;
     while let Some(chunk) = reader.next_chunk()? {
@@ -124,13 +109,7 @@ pub fn restore(
     consensus::refound(&group, (directory, stores), staged, |batch| {
         renew(batch, index, plan.attempt)
     })?;
-    check_vacant(&place)?;
-    std::fs::rename(building.path(), &place)
-        .map_err(place_error("put the directory in place at", &place))?;
-    // Moved away, so there is nothing left to remove.
-    let _ = building.keep();
-    let synced = File::open(parent).and_then(|parent| parent.sync_all());
-    synced.map_err(place_error("make durable what is in", parent))?;
+    building.finish()?;
     Ok(Restored {
         backup,
         cluster_id: group.cluster_id,
@@ -143,51 +122,6 @@ fn options() -> OpenOptions {
         state_families: machine::FAMILIES,
         block_cache_bytes: storage.block_cache_bytes,
         write_buffer_bytes: storage.write_buffer_bytes,
-    }
-}
-
-/// Where a path leads: a link stays, and what it leads to is replaced.
-fn resolved(path: &Path) -> Result<PathBuf, RestoreError> {
-    match path.canonicalize() {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(path.to_owned()),
-        resolved => resolved.map_err(place_error("look for", path)),
-    }
-}
-
-/// Refuses what would be refused only when everything is read.
-fn check_replaceable(path: &Path, parent: &Path) -> Result<(), RestoreError> {
-    let device = |path: &Path| std::fs::metadata(path).map(|found| found.dev()).ok();
-    match device(path) {
-        Some(own) if Some(own) != device(parent) => Err(RestoreError::MountPoint(path.to_owned())),
-        _ => Ok(()),
-    }
-}
-
-fn check_vacant(path: &Path) -> Result<(), RestoreError> {
-    match std::fs::read_dir(path) {
-        Ok(mut entries) => match entries.next() {
-            None => Ok(()),
-            Some(_) => Err(RestoreError::Occupied(path.to_owned())),
-        },
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(place_error("look into", path)(error)),
-    }
-}
-
-fn parent(path: &Path) -> &Path {
-    let parent = path.parent().unwrap_or(path);
-    match parent.as_os_str().is_empty() {
-        true => Path::new("."),
-        false => parent,
-    }
-}
-
-fn place_error(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> RestoreError {
-    let path = path.to_owned();
-    move |source| RestoreError::Place {
-        operation,
-        path,
-        source,
     }
 }
 

@@ -197,18 +197,6 @@ fn nothing_that_is_there_is_replaced() {
 }
 
 #[test]
-fn a_mount_point_is_refused_before_the_backup_is_read() {
-    // Nothing is no backup, which would be said if anybody looked.
-    let refused = restore(
-        std::io::empty(),
-        &plan(std::path::Path::new("/proc")),
-        |_| {},
-    );
-    let told = refused.expect_err("a mount point").to_string();
-    assert!(told.contains("is a mount point"), "{told}");
-}
-
-#[test]
 fn a_link_to_an_empty_directory_stays_and_leads_to_the_data() {
     let place = tempfile::tempdir().expect("a directory");
     let (disk, link) = (place.path().join("disk"), place.path().join("link"));
