@@ -19,6 +19,9 @@ use super::trust::Trust;
 /// What became of a request that failed.
 const OUTCOME_HEADER: &str = "placement-outcome";
 
+/// Longest response that is read, as over gRPC.
+const BODY_BYTES_MAX: u64 = 256 * 1024 * 1024;
+
 /// A client of the HTTP API.
 #[derive(Debug)]
 pub struct Client {
@@ -86,7 +89,7 @@ impl Client {
         }
         let date = response.headers().get("date");
         let date = date.and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
-        let text = response.body_mut().read_to_string().map_err(failed)?;
+        let text = read_text(&mut response).map_err(failed)?;
         Ok((text, date))
     }
 
@@ -151,7 +154,7 @@ impl Client {
         if !response.status().is_success() {
             return Err(declined(endpoint, &mut response));
         }
-        let text = response.body_mut().read_to_string().map_err(failed)?;
+        let text = read_text(&mut response).map_err(failed)?;
         serde_json::from_str(&text).map_err(|error| Error::Strange {
             endpoint: endpoint.to_string(),
             reason: error.to_string(),
@@ -212,6 +215,12 @@ fn connect(endpoint: &Endpoint, time: Duration) -> Result<(), String> {
         }
     }
     Err(reason)
+}
+
+/// The body of a response. ureq's own limit of 10 MiB is less than one value may have.
+fn read_text(response: &mut Response<Body>) -> Result<String, ureq::Error> {
+    let body = response.body_mut().with_config().limit(BODY_BYTES_MAX);
+    body.lossy_utf8(true).read_to_string()
 }
 
 fn declined(endpoint: &Endpoint, response: &mut Response<Body>) -> Error {

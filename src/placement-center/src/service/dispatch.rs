@@ -49,9 +49,6 @@ use tonic::service::Routes;
 use tonic_health::pb::health_server::HealthServer;
 use tower::Service;
 
-/// Longest gRPC message taken, as in etcd: its request limit of 1.5 MiB and 512 KiB for what surrounds it.
-pub const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
-
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
@@ -93,25 +90,26 @@ type Answering = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
 
 impl Dispatch {
     pub(super) fn new(context: Arc<Context>, pages: Router) -> Result<Dispatch, ServicesError> {
+        let bytes_max = context.limits.message_bytes_max();
         let service = KvService::new(Arc::clone(&context));
-        let kv = KvServer::new(service.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let kv = KvServer::new(service.clone()).max_decoding_message_size(bytes_max);
         let auth = AuthServer::new(AuthService::new(Arc::clone(&context)));
         let cluster = ClusterServer::new(ClusterService::new(Arc::clone(&context)));
         let lease = LeaseServer::new(LeaseService::new(Arc::clone(&context)));
         let maintenance = MaintenanceServer::new(MaintenanceService::new(Arc::clone(&context)));
         let native = KvServiceServer::new(native::kv::KvService::new(Arc::clone(&context)))
-            .max_decoding_message_size(MESSAGE_BYTES_MAX);
+            .max_decoding_message_size(bytes_max);
         let watch = WatchServer::new(WatchService::new(Arc::clone(&context)))
-            .max_decoding_message_size(MESSAGE_BYTES_MAX);
+            .max_decoding_message_size(bytes_max);
         let lock = LockServer::new(LockService::new(Arc::clone(&context)))
-            .max_decoding_message_size(MESSAGE_BYTES_MAX);
+            .max_decoding_message_size(bytes_max);
         let election = ElectionServer::new(ElectionService::new(Arc::clone(&context)))
-            .max_decoding_message_size(MESSAGE_BYTES_MAX);
+            .max_decoding_message_size(bytes_max);
         let placement = PlacementServiceServer::new(PlacementService::new(Arc::clone(&context)))
-            .max_decoding_message_size(MESSAGE_BYTES_MAX);
+            .max_decoding_message_size(bytes_max);
         let coordination = CoordinationService::new(Arc::clone(&context));
-        let coordination = CoordinationServiceServer::new(coordination)
-            .max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let coordination =
+            CoordinationServiceServer::new(coordination).max_decoding_message_size(bytes_max);
         let health = HealthServer::new(HealthService::new(Arc::clone(&context)));
         // The busy services too: the router knows what to say to a method that does not exist.
         let routes = Routes::new(kv.clone())

@@ -18,8 +18,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio_util::task::TaskTracker;
 
-pub use super::dispatch::MESSAGE_BYTES_MAX;
-
 /// Where this listener logs.
 pub(super) const LOG_TARGET: &str = "grpc";
 

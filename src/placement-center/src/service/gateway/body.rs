@@ -2,6 +2,7 @@
 
 use super::SHORT_BYTES_MAX;
 use super::refusal::Refusal;
+use crate::config::LimitsConfig;
 use crate::service::Deadline;
 use bytes::BytesMut;
 use http::StatusCode;
@@ -11,9 +12,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use tonic::body::Body;
-
-/// Longest body: the longest message in base64, with room for long names and spaces.
-pub(super) const BODY_BYTES_MAX: usize = 2 * crate::service::server::MESSAGE_BYTES_MAX;
 
 /// Bytes of all bodies that this node reads at the same time, less their beginnings, which may have as many. What is
 /// made of a body takes a few times its length, so this keeps all of them below a gigabyte.
@@ -25,6 +23,8 @@ const BODIES_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub(super) struct Space {
     beginnings: Arc<Semaphore>,
     rests: Arc<Semaphore>,
+    /// Longest body: the longest message in base64, with room for long names and spaces.
+    body_bytes_max: usize,
 }
 
 /// A body, and the space it takes while it is held.
@@ -36,8 +36,9 @@ pub(super) struct Taken {
 }
 
 impl Space {
-    pub(super) fn new() -> Space {
+    pub(super) fn new(limits: &LimitsConfig) -> Space {
         Space {
+            body_bytes_max: 2 * limits.message_bytes_max(),
             beginnings: Arc::new(Semaphore::new(BODIES_BYTES_MAX)),
             rests: Arc::new(Semaphore::new(BODIES_BYTES_MAX)),
         }
@@ -68,11 +69,11 @@ impl Space {
             let Ok(data) = frame.into_data() else {
                 continue;
             };
-            if taken.bytes.len() + data.len() > BODY_BYTES_MAX {
+            if taken.bytes.len() + data.len() > self.body_bytes_max {
                 return Err(Refusal::new(
                     StatusCode::PAYLOAD_TOO_LARGE,
                     Code::ResourceExhausted,
-                    format!("the body is longer than {BODY_BYTES_MAX} bytes"),
+                    format!("the body is longer than {} bytes", self.body_bytes_max),
                 ));
             }
             let short = SHORT_BYTES_MAX.saturating_sub(taken.bytes.len());
@@ -116,6 +117,9 @@ mod tests {
     use hyper::body::Frame;
     use std::time::Duration;
 
+    /// The longest body with the default limits.
+    const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
+
     fn full(length: usize) -> Body {
         Body::new(Full::new(Bytes::from(vec![b' '; length])))
     }
@@ -132,7 +136,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_has_a_longest_length() {
-        let space = Space::new();
+        let space = Space::new(&LimitsConfig::default());
         let longest = take(&space, full(BODY_BYTES_MAX)).await.expect("allowed");
         assert_eq!(longest.bytes.len(), BODY_BYTES_MAX);
         assert_eq!(status(&space, full(BODY_BYTES_MAX + 1)).await, 413);
@@ -140,7 +144,7 @@ mod tests {
 
     #[tokio::test]
     async fn bodies_together_have_a_bound_and_give_their_space_back() {
-        let space = Space::new();
+        let space = Space::new(&LimitsConfig::default());
         let mut held = Vec::new();
         for length in [BODY_BYTES_MAX, SHORT_BYTES_MAX] {
             while let Ok(taken) = take(&space, full(length)).await {
@@ -156,7 +160,7 @@ mod tests {
 
     #[tokio::test]
     async fn bodies_that_do_not_come_keep_no_short_one_out() {
-        let space = Space::new();
+        let space = Space::new(&LimitsConfig::default());
         let mut waiting = Vec::new();
         for _ in 0..BODIES_BYTES_MAX / BODY_BYTES_MAX {
             let most = Bytes::from(vec![b' '; BODY_BYTES_MAX - 1]);
@@ -171,7 +175,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_that_does_not_come_is_not_waited_for() {
-        let space = Space::new();
+        let space = Space::new(&LimitsConfig::default());
         let first = Ok::<_, std::io::Error>(Frame::data(Bytes::from_static(b"{")));
         let endless = stream::iter([first]).chain(stream::pending());
         let deadline = Deadline::after(Duration::from_millis(1));

@@ -68,9 +68,9 @@ pub(super) struct Gateway {
 impl Gateway {
     pub(super) fn new(context: Arc<Context>, pages: Router) -> Result<Gateway, GatewayError> {
         Ok(Gateway {
+            space: Space::new(context.limits()),
             context,
             routes: Arc::new(Routes::new()?),
-            space: Space::new(),
             pages,
         })
     }

@@ -3,7 +3,6 @@
 use crate::config::LimitsConfig;
 use crate::service::LONG_READS_MAX;
 use crate::service::metrics::Rpc;
-use crate::service::server::MESSAGE_BYTES_MAX;
 use crate::service::testing::*;
 use prost_reflect::DescriptorPool;
 use protocol::etcdserverpb::RangeRequest;
@@ -74,7 +73,7 @@ async fn every_service_of_the_api_can_be_asked_about() {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_is_refused_while_sending_can_read_why() {
     let node = Fixture::start().await;
-    let body = vec![b' '; 4 * MESSAGE_BYTES_MAX];
+    let body = vec![b' '; 4 * LimitsConfig::default().message_bytes_max()];
     let length = body.len();
     let head = format!("POST /v3/kv/put HTTP/1.1\r\nhost: t\r\ncontent-length: {length}\r\n\r\n");
     let mut stream = TcpStream::connect(node.address).await.unwrap();

@@ -1,7 +1,6 @@
 //! The short way answers as the general one does, however the request is cut into frames.
 
 use super::*;
-use crate::service::dispatch::MESSAGE_BYTES_MAX;
 use crate::service::testing::Fixture;
 use http::HeaderMap;
 use http_body_util::StreamBody;
@@ -41,7 +40,8 @@ async fn told(answering: Answering) -> (HeaderMap, Bytes, Option<HeaderMap>) {
 async fn every_cut_of_a_request_is_answered_as_the_general_way_does() {
     let node = Fixture::start().await;
     let service = KvService::new(std::sync::Arc::clone(&node.context));
-    let mut general = KvServer::new(service.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let mut general = KvServer::new(service.clone())
+        .max_decoding_message_size(node.context.limits().message_bytes_max());
     let mut short = ShortKv::new(service, general.clone());
     let range = RangeRequest {
         key: Bytes::from_static(b"key"),
@@ -51,7 +51,7 @@ async fn every_cut_of_a_request_is_answered_as_the_general_way_does() {
     let (damaged, long) = ([0, 0, 0, 0, 3, 0xff, 0xff, 0xff], [0, 0, 1, 0, 0, 7]);
     let refused = framed(&RangeRequest::default(), 0);
     let too_long = RangeRequest {
-        key: vec![7; MESSAGE_BYTES_MAX].into(),
+        key: vec![7; node.context.limits().message_bytes_max()].into(),
         ..RangeRequest::default()
     };
     let too_long = framed(&too_long, 0);
