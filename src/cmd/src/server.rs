@@ -2,6 +2,7 @@
 //! a failure, stop. What the node does in between is the node's.
 
 mod allowance;
+pub(crate) mod preflight;
 mod refusal;
 mod signals;
 
@@ -13,15 +14,14 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use placement_center::auth::Jwt;
 use placement_center::config::Config;
 use placement_center::node::{Listeners, Node, NotReady, Readiness};
-use placement_center::tls::{Renewal, Tls};
+use placement_center::tls::Renewal;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-use crate::logging::{self, Logging, Wanted};
+use crate::logging::{Logging, Wanted};
 use crate::settings::Effective;
 use crate::{args, version};
 use signals::{Hangups, Signals};
@@ -66,12 +66,7 @@ pub fn run(
     let checked = Effective::load(&arguments.layers)
         .map_err(anyhow::Error::from)
         .and_then(|effective| {
-            effective.check_paths()?;
-            logging::check(&Wanted::from_settings(&effective))?;
-            // Read again when the node starts; here nothing was bound or written yet.
-            Tls::open(&effective.settings.node.tls, 1)
-                .context("the files of [tls] cannot serve")?;
-            Jwt::open(&effective.settings.node.auth).context("the files of [auth] cannot serve")?;
+            preflight::check_files(&effective)?;
             Ok(effective)
         });
     let effective = match checked {
@@ -79,10 +74,25 @@ pub fn run(
         Err(error) => return complain(code::WRONG_CONFIGURATION, &error),
     };
     if arguments.check_config {
-        say(&effective.to_toml());
-        return code::STOPPED;
+        return check_config(&effective);
     }
     serve(&effective)
+}
+
+/// Checks what a start would find out by trying, then prints the settings and, on standard error, the warnings.
+fn check_config(effective: &Effective) -> u8 {
+    let checked = preflight::check_data_directory(effective)
+        .and_then(|()| preflight::check_listeners(effective));
+    let ports_in_use = match checked {
+        Ok(warnings) => warnings,
+        Err(error) => return complain(code::WRONG_CONFIGURATION, &error),
+    };
+    say(&effective.to_toml());
+    for warning in effective.warnings().into_iter().chain(ports_in_use) {
+        // With a closed error output there is nowhere to report to.
+        let _ = writeln!(io::stderr(), "placement-center: warning: {warning}");
+    }
+    code::STOPPED
 }
 
 /// Serves until a signal or a failure. The ports come first: a port in use must not leave a log or
@@ -132,11 +142,8 @@ fn remark(effective: &Effective) {
         ["nodes"] => log::info!("of nodes, only this node's own address still counts: {why}"),
         ref ignored => log::info!("{} no longer count: {why}", ignored.join(" and ")),
     }
-    if let Some(listed) = effective.settings.node.strange_address() {
-        log::warn!(
-            "the others are told to reach this node at {listed}, as nodes lists it, and it does not listen there: set \
-             advertise_peer, to the same if that is right"
-        );
+    for warning in effective.warnings() {
+        log::warn!("{warning}");
     }
 }
 

@@ -4,7 +4,9 @@
 
 mod address;
 mod auth;
+mod data_path;
 mod placement;
+mod ports;
 mod tls;
 mod validate;
 

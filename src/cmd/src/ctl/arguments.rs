@@ -7,10 +7,12 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use clap::builder::{OsStringValueParser, TypedValueParser};
+use clap::builder::{OsStringValueParser, PathBufValueParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use placement_center::admin::MemberRef;
+
+use crate::settings::spelling;
 
 use super::api::{self, Api};
 use super::bench::{self, Bench};
@@ -295,7 +297,7 @@ pub struct RestoreSnapshot {
     /// The backup
     pub file: PathBuf,
     /// The new directory, data_path of the node; must not exist, or be empty
-    #[arg(long, value_name = "DIRECTORY")]
+    #[arg(long, value_name = "DIRECTORY", value_parser = PathBufValueParser::new().map(|path| spelling::expanded(&path)))]
     pub data_path: PathBuf,
     /// node_id of the node
     #[arg(long, value_name = "N", default_value_t = 1)]
@@ -329,7 +331,7 @@ const ALONE: &str = "127.0.0.1:8872";
 fn founder(text: &str) -> Result<(u64, String), String> {
     let founder = text.split_once('=').and_then(|(id, address)| {
         let id = id.trim().parse().ok()?;
-        Some((id, address.trim().to_owned()))
+        Some((id, spelling::host_port(address)))
     });
     founder.ok_or_else(|| "expected a node id and its address, such as 1=10.0.0.1:8872".to_owned())
 }

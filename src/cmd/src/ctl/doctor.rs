@@ -2,6 +2,7 @@
 
 mod here;
 mod members;
+mod peer_ports;
 
 use std::path::PathBuf;
 
@@ -77,7 +78,7 @@ impl Finding {
 
 /// Looks at this machine and at the members; exit code 1 when anything is bad.
 pub async fn run(center: &Center, output: &Output, doctor: &Doctor) -> Result<(), Error> {
-    let mut findings = here::look(doctor.conf.as_deref());
+    let mut findings = here::look(doctor.conf.as_deref(), !doctor.here);
     if !doctor.here {
         findings.extend(members::look(&center.client()?).await);
     }

@@ -11,6 +11,7 @@ use serde::Deserialize;
 
 use super::Error;
 use super::suggest;
+use crate::settings::spelling;
 
 /// Names the file when no flag does.
 const VARIABLE: &str = "PLACEMENT_CTL_CONFIG";
@@ -105,7 +106,7 @@ impl Profiles {
                 &mut profile.password_file,
             ];
             for path in paths.into_iter().flatten() {
-                *path = folder.join(&path);
+                *path = folder.join(spelling::expanded(path));
             }
         }
         Ok(profiles)

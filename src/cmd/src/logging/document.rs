@@ -2,8 +2,7 @@
 //! an error, where log4rs alone would drop it and go on.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
 use log::LevelFilter;
@@ -17,6 +16,7 @@ use super::appender::{self, Mode};
 use super::audit::LogFile;
 use super::shared::SharedAppender;
 use super::{BUILT_IN, Error, Wanted};
+use crate::settings::encoding;
 
 /// Stands for the configured level.
 const LEVEL_PLACEHOLDER: &str = "${log_level}";
@@ -101,7 +101,7 @@ impl Document {
     /// Reads the configured file, or the built-in copy when nobody named a file and the default one
     /// does not exist.
     pub fn read(wanted: &Wanted) -> Result<Document, Error> {
-        match read_text(wanted) {
+        match encoding::read(&wanted.file, FILE_BYTES_MAX) {
             Ok(text) => Document::parse(&wanted.file.display().to_string(), &text),
             Err(error) if error.kind() == io::ErrorKind::NotFound && !wanted.file_named => {
                 Document::parse("(built in)", BUILT_IN)
@@ -187,14 +187,6 @@ fn build(
     }
     let append = deserializers.deserialize(&entry.kind, entry.config.clone())?;
     Ok(SharedAppender::new(builder.build(name, append)))
-}
-
-fn read_text(wanted: &Wanted) -> io::Result<String> {
-    let mut text = String::new();
-    File::open(&wanted.file)?
-        .take(FILE_BYTES_MAX)
-        .read_to_string(&mut text)?;
-    Ok(text)
 }
 
 /// Reads a document that a fuzzer writes.

@@ -22,8 +22,13 @@ pub fn of_bind(error: &BindError) -> anyhow::Error {
             address.port()
         ),
         ErrorKind::AddrNotAvailable => anyhow!(
-            "{} is not an address of this machine (addr): choose one that is, or 127.0.0.1",
-            address.ip()
+            "{} is not an address of this machine ({}): choose one that is, or 127.0.0.1",
+            address.ip(),
+            match key {
+                "peer_port" => "peer_addr",
+                "metrics_port" => "metrics_addr",
+                _ => "addr",
+            }
         ),
         _ => anyhow!("cannot listen on {address} ({key}): {}", error.source),
     }

@@ -10,7 +10,7 @@ use toml::de::{DeArray, DeTable, DeValue};
 
 use super::keys::{self, Kind};
 use super::raw::{Form, Raw};
-use super::{Error, KEYS, Key, Origin};
+use super::{Error, KEYS, Key, Origin, encoding};
 
 /// No configuration is larger; the limit keeps a mistyped `--conf=/dev/zero` from reading for ever.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -52,9 +52,9 @@ fn read_text(path: &Path) -> Result<String, Error> {
             limit: FILE_BYTES_MAX,
         });
     }
-    String::from_utf8(bytes).map_err(|error| Error::NotUtf8 {
+    encoding::decode(&bytes).map_err(|offset| Error::NotUtf8 {
         path: path.to_owned(),
-        offset: error.utf8_error().valid_up_to(),
+        offset,
     })
 }
 

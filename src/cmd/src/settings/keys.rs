@@ -5,14 +5,14 @@ mod table;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use log::LevelFilter;
 use placement_center::config::ClusterToken;
 
-use super::Settings;
-use super::environment;
-use super::raw::{Form, Raw};
+use super::quantity::Unit;
+use super::raw::Raw;
+use super::{Settings, environment, spelling};
 
 pub use table::KEYS;
 
@@ -160,10 +160,13 @@ impl Key {
     /// What the key takes, as the end of "expected".
     pub fn allowed(&self) -> String {
         match self.kind {
-            Kind::Whole { min, max, .. } => format!("a whole number from {min} to {max}"),
+            Kind::Whole { min, max, .. } => {
+                let hint = Unit::of(self.name).hint();
+                format!("a whole number from {min} to {max}{hint}")
+            }
             Kind::Text { .. } => "text".to_owned(),
             Kind::Path { .. } => "a path that is not empty and has no control characters".to_owned(),
-            Kind::Address { .. } => "an IP address, such as 127.0.0.1 or ::1".to_owned(),
+            Kind::Address { .. } => "an IP address such as 127.0.0.1 or ::1, or localhost, without a port: ports have keys of their own".to_owned(),
             Kind::Level { .. } => "one of off, error, warn, info, debug, trace".to_owned(),
             Kind::Switch { .. } => "true or false".to_owned(),
             Kind::Members { .. } => {
@@ -186,41 +189,39 @@ impl Key {
     pub fn store(&self, settings: &mut Settings, raw: &Raw) -> Result<(), String> {
         let stored = match self.kind {
             Kind::Whole { min, max, set, .. } => raw
-                .whole()
-                .and_then(|number| u64::try_from(number).ok())
+                .whole(Unit::of(self.name))
                 .filter(|number| (min..=max).contains(number))
                 .map(|number| set(settings, number)),
             Kind::Text { field } => raw.string().map(|text| *field(settings) = text.to_owned()),
-            Kind::Path { field } => raw
-                .string()
-                .filter(|text| path_usable(text))
-                .map(|text| *field(settings) = PathBuf::from(text)),
-            Kind::Address { field } => parsed(raw).map(|address| *field(settings) = address),
-            Kind::Level { field } => parsed(raw).map(|level| *field(settings) = level),
+            Kind::Path { field } => path(raw)?.map(|path| *field(settings) = path),
+            Kind::Address { field } => raw
+                .bare()
+                .and_then(spelling::ip_address)
+                .map(|address| *field(settings) = address),
+            Kind::Level { field } => level(raw).map(|level| *field(settings) = level),
             Kind::Switch { field } => raw.switch().map(|on| *field(settings) = on),
             Kind::Members { field } => members(raw)?.map(|nodes| *field(settings) = nodes),
-            Kind::Addresses { field } | Kind::Origins { field } => {
-                raw.list().map(|texts| *field(settings) = texts)
+            Kind::Addresses { field } => {
+                each(raw, spelling::host_port).map(|addresses| *field(settings) = addresses)
             }
-            Kind::Target { field } => raw.string().map(|text| {
-                *field(settings) = (!text.is_empty()).then(|| text.to_owned());
+            Kind::Origins { field } => {
+                each(raw, spelling::origin).map(|origins| *field(settings) = origins)
+            }
+            Kind::Target { field } => raw.bare().map(|text| {
+                *field(settings) = (!text.is_empty()).then(|| spelling::host_port(text));
             }),
-            Kind::File { field } => raw
-                .string()
-                .filter(|text| text.is_empty() || path_usable(text))
-                .map(|text| *field(settings) = (!text.is_empty()).then(|| PathBuf::from(text))),
+            Kind::File { field } if raw.bare() == Some("") => {
+                *field(settings) = None;
+                Some(())
+            }
+            Kind::File { field } => path(raw)?.map(|path| *field(settings) = Some(path)),
             Kind::Token { field } => raw
                 .string()
                 .map(ClusterToken::new)
                 .transpose()?
                 .map(|token| *field(settings) = token),
         };
-        stored.ok_or_else(|| match (&raw.form, &self.kind) {
-            (Form::Text(_), Kind::Whole { .. } | Kind::Switch { .. }) => {
-                format!("expected {}, without quotes", self.allowed())
-            }
-            _ => format!("expected {}", self.allowed()),
-        })
+        stored.ok_or_else(|| format!("expected {}", self.allowed()))
     }
 
     /// The value in force, as TOML; of a secret only that there is one.
@@ -269,8 +270,22 @@ pub fn is_section(name: &str) -> bool {
         .any(|key| !name.is_empty() && key.section() == name)
 }
 
-fn parsed<T: std::str::FromStr>(raw: &Raw) -> Option<T> {
-    raw.string().and_then(|text| text.parse().ok())
+fn level(raw: &Raw) -> Option<LevelFilter> {
+    match raw.bare()? {
+        text if text.eq_ignore_ascii_case("warning") => Some(LevelFilter::Warn),
+        text => text.parse().ok(),
+    }
+}
+
+fn each(raw: &Raw, clean: fn(&str) -> String) -> Option<Vec<String>> {
+    Some(raw.list()?.iter().map(|text| clean(text)).collect())
+}
+
+/// Spaces and quotes around a path are dropped, unless they are part of a name that exists.
+fn path(raw: &Raw) -> Result<Option<PathBuf>, String> {
+    let existing = raw.string().filter(|text| Path::new(text).exists());
+    let text = existing.or(raw.bare()).filter(|text| path_usable(text));
+    text.map(spelling::path).transpose()
 }
 
 fn path_usable(text: &str) -> bool {
@@ -299,7 +314,7 @@ fn members(raw: &Raw) -> Result<Option<BTreeMap<u64, String>>, String> {
                 i64::MAX
             ));
         };
-        if nodes.insert(id, address).is_some() {
+        if nodes.insert(id, spelling::host_port(&address)).is_some() {
             return Err(format!("node {id} is listed twice"));
         }
     }

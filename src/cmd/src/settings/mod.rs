@@ -4,17 +4,21 @@
 //! The typed result for the node is `placement_center::config::Config`, which also owns the rules
 //! between its values; `logging` owns the content of log4rs.yaml.
 
+pub(crate) mod encoding;
 mod environment;
 mod error;
 mod file;
 pub(crate) mod keys;
 mod logs;
 mod paths;
+mod quantity;
 mod raw;
 mod show;
+pub(crate) mod spelling;
 mod token;
+mod warnings;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -91,21 +95,28 @@ pub struct Effective {
     pub settings: Settings,
     /// One origin per entry of [`KEYS`], in its order.
     origins: Vec<Origin>,
+    /// Keys whose value was written with `https://`, which the stored `host:port` no longer shows.
+    https_keys: BTreeSet<&'static str>,
 }
 
 impl Effective {
+    fn defaults() -> Effective {
+        Effective {
+            settings: Settings::default(),
+            origins: vec![Origin::Default; KEYS.len()],
+            https_keys: BTreeSet::new(),
+        }
+    }
+
     /// Applies the layers in order of precedence and checks the result. Reads the token file, and looks
     /// whether the data directory exists; whether it can be used, [`Effective::check_paths`] tells.
     ///
     /// # Errors
     /// The first thing a user must correct, with its origin.
     pub fn load(layers: &Layers) -> Result<Effective, Error> {
-        let mut effective = Effective {
-            settings: Settings::default(),
-            origins: vec![Origin::Default; KEYS.len()],
-        };
+        let mut effective = Effective::defaults();
         if let Some(path) = &layers.file {
-            for (key, raw, origin) in file::read(path)? {
+            for (key, raw, origin) in file::read(&spelling::expanded(path))? {
                 effective.apply(key, &raw, origin)?;
             }
         }
@@ -136,6 +147,10 @@ impl Effective {
                 let position = KEYS.iter().position(|known| known.name == key.name);
                 self.origins[position.expect("every key handed around is an entry of the table")] =
                     origin;
+                match raw.text.contains("https://") {
+                    true => self.https_keys.insert(key.name),
+                    false => self.https_keys.remove(key.name),
+                };
                 Ok(())
             }
             Err(allowed) => Err(Error::Invalid {
@@ -150,7 +165,8 @@ impl Effective {
     /// Defaults that follow another value.
     fn derive(&mut self) {
         let unset = |name: &str| *self.origin(name) == Origin::Default;
-        let [alias, peer_addr, nodes] = ["node_alias", "peer_addr", "nodes"].map(unset);
+        let [alias, peer_addr, metrics_addr, nodes] =
+            ["node_alias", "peer_addr", "metrics_addr", "nodes"].map(unset);
         let node = &mut self.settings.node;
         if alias {
             node.node_alias = format!("node-{}", node.node_id);
@@ -163,6 +179,9 @@ impl Effective {
             } else {
                 Ipv4Addr::LOCALHOST.into()
             };
+        }
+        if metrics_addr {
+            node.metrics_addr = node.addr;
         }
         if nodes {
             node.nodes = if node.join.is_empty() {
@@ -214,7 +233,7 @@ impl Effective {
         keys.filter(|_| founded).collect()
     }
 
-    fn located(&self, invalid: Invalid) -> Error {
+    pub(crate) fn located(&self, invalid: Invalid) -> Error {
         let origin = self.origin(invalid.key).clone();
         Error::Invalid {
             key: invalid.key,
@@ -229,10 +248,7 @@ impl Effective {
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn fuzz_settings(text: &str) {
     let load = |text: &str| {
-        let mut effective = Effective {
-            settings: Settings::default(),
-            origins: vec![Origin::Default; KEYS.len()],
-        };
+        let mut effective = Effective::defaults();
         for (key, raw, origin) in file::parse(std::path::Path::new("fuzzed.toml"), text)? {
             effective.apply(key, &raw, origin)?;
         }

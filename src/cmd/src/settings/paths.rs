@@ -1,7 +1,7 @@
 //! Checks that the directories of the settings can be written, without leaving a trace in them.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use placement_center::config::Invalid;
 
@@ -28,8 +28,43 @@ impl Effective {
                 })
             })?;
         }
-        Ok(())
+        self.check_logs_apart()
     }
+
+    /// The logs are opened first, and a new data directory must still be empty after that.
+    fn check_logs_apart(&self) -> Result<(), Error> {
+        let (node, logs) = (&self.settings.node, &self.settings.log.path);
+        let is_inside = match (resolved(logs), resolved(&node.data_path)) {
+            (Some(logs), Some(data)) => logs.starts_with(data),
+            _ => false,
+        };
+        // A directory that has been formatted may hold other files, also before the node has an identity.
+        if !is_inside || node.data_path.join("FORMAT").exists() {
+            return Ok(());
+        }
+        Err(self.located(Invalid {
+            key: "log.log_path",
+            value: format!("{:?}", logs.display().to_string()),
+            allowed: format!(
+                "it is inside data_path ({}), which must be empty at the first start: choose two separate directories",
+                node.data_path.display()
+            ),
+        }))
+    }
+}
+
+/// The path without links and `..`; its end need not exist.
+fn resolved(path: &Path) -> Option<PathBuf> {
+    let mut resolved = PathBuf::new();
+    for component in std::path::absolute(path).ok()?.components() {
+        if component == Component::ParentDir {
+            resolved.pop();
+        } else {
+            resolved.push(component);
+            resolved = resolved.canonicalize().unwrap_or(resolved);
+        }
+    }
+    Some(resolved)
 }
 
 /// Probes the directory, or the nearest one above it when it does not exist yet, with a file that has

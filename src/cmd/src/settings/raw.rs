@@ -1,5 +1,8 @@
 //! A value as a layer gave it, before the key's type is known.
 
+use super::quantity::Unit;
+use super::spelling;
+
 /// A value as a layer gave it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Raw {
@@ -29,20 +32,19 @@ pub enum Form {
 }
 
 impl Raw {
-    /// A value from the command line or the environment.
+    /// A value from the command line or the environment. It may end with the line end of the file that it came from.
     pub fn word(text: &str) -> Raw {
         Raw {
             text: format!("{text:?}"),
-            form: Form::Word(text.to_owned()),
+            form: Form::Word(text.trim_end_matches(['\r', '\n']).to_owned()),
         }
     }
 
-    /// The number, when this is or spells one. Negative numbers are kept for the range check.
-    pub fn whole(&self) -> Option<i64> {
+    /// The number in `unit`, when this is or spells one that is not negative.
+    pub fn whole(&self, unit: Unit) -> Option<u64> {
         match &self.form {
-            Form::Whole(number) => Some(*number),
-            Form::Word(word) => word.parse().ok(),
-            _ => None,
+            Form::Whole(number) => u64::try_from(*number).ok(),
+            _ => unit.parse(self.bare()?),
         }
     }
 
@@ -54,39 +56,45 @@ impl Raw {
         }
     }
 
+    /// The text without surrounding spaces, and without the quotes that `docker --env-file` leaves in a variable. Not
+    /// for names and secrets, where quotes may be part of the value.
+    pub fn bare(&self) -> Option<&str> {
+        let text = self.string()?.trim();
+        let inside = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
+        match self.form {
+            Form::Word(_) => Some(inside('"').or_else(|| inside('\'')).unwrap_or(text)),
+            _ => Some(text),
+        }
+    }
+
     /// The boolean, when this is or spells one.
     pub fn switch(&self) -> Option<bool> {
         match &self.form {
             Form::Switch(on) => Some(*on),
-            Form::Word(word) => word.parse().ok(),
-            _ => None,
+            _ => spelling::switch(self.bare()?),
         }
     }
 
-    /// Texts of an array, or of a word such as `host:port,host:port`; an empty word has none.
+    /// Texts of an array, or of a text such as `host:port,host:port`; an empty text has none.
     pub fn list(&self) -> Option<Vec<String>> {
-        match &self.form {
-            Form::List(texts) => Some(texts.clone()),
-            Form::Word(word) | Form::Text(word) if word.is_empty() => Some(Vec::new()),
-            Form::Word(word) | Form::Text(word) => {
-                Some(word.split(',').map(|text| text.trim().to_owned()).collect())
-            }
-            _ => None,
+        if let Form::List(texts) = &self.form {
+            return Some(texts.clone());
         }
+        let texts = self.bare()?.split(',').map(str::trim);
+        let texts = texts.filter(|text| !text.is_empty());
+        Some(texts.map(str::to_owned).collect())
     }
 
-    /// Pairs of a table, or of a word such as `1=host:port,2=host:port`.
+    /// Pairs of a table, or of a text such as `1=host:port,2=host:port`.
     pub fn pairs(&self) -> Option<Vec<(String, String)>> {
-        match &self.form {
-            Form::Table(pairs) => Some(pairs.clone()),
-            Form::Word(word) => word
-                .split(',')
-                .map(|pair| pair.split_once('='))
-                .map(|pair| {
-                    pair.map(|(id, address)| (id.trim().to_owned(), address.trim().to_owned()))
-                })
-                .collect(),
-            _ => None,
+        if let Form::Table(pairs) = &self.form {
+            return Some(pairs.clone());
         }
+        let pair = |text: &String| {
+            let (id, address) = text.split_once('=')?;
+            Some((id.trim().to_owned(), address.trim().to_owned()))
+        };
+        let texts = self.list().filter(|texts| !texts.is_empty())?;
+        texts.iter().map(pair).collect()
     }
 }

@@ -5,6 +5,8 @@ use std::net::Ipv4Addr;
 
 mod cluster;
 mod on_disk;
+mod peer_ports;
+mod spellings;
 
 use super::keys::Kind;
 use super::*;
@@ -233,8 +235,8 @@ fn wrong_values_in_the_file_are_named_with_their_line() {
             "grpc_port = 70000 is not allowed: expected a whole number from 1 to 65535",
         ),
         (
-            "grpc_port = \"8871\"",
-            "grpc_port = \"8871\" is not allowed: expected a whole number from 1 to 65535, without quotes",
+            "grpc_port = \"8871s\"",
+            "grpc_port = \"8871s\" is not allowed: expected a whole number from 1 to 65535",
         ),
         ("grpc_port = 8871.5", "grpc_port = 8871.5 is not allowed"),
         (
@@ -251,8 +253,8 @@ fn wrong_values_in_the_file_are_named_with_their_line() {
         ),
         ("cluster_name = \"\"", "cluster_name = \"\" is not allowed"),
         (
-            "addr = \"localhost\"",
-            "addr = \"localhost\" is not allowed: expected an IP address",
+            "addr = \"localhost:8871\"",
+            "addr = \"localhost:8871\" is not allowed: expected an IP address",
         ),
         (
             "addr = \"0.0.0.0\"",

@@ -1,11 +1,8 @@
 //! The file of the cluster token. What a token looks like is the node's business.
 
-use std::fs::File;
-use std::io::Read;
-
 use placement_center::config::{ClusterToken, Invalid};
 
-use super::{Effective, Error};
+use super::{Effective, Error, encoding};
 
 /// No token is longer; the limit keeps a mistyped path such as /dev/zero from being read for ever.
 const FILE_BYTES_MAX: u64 = 4096;
@@ -28,12 +25,10 @@ impl Effective {
                 "cluster_token is set too: give one of them".to_owned(),
             ));
         }
-        let mut text = String::new();
-        let read =
-            File::open(&path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text));
+        let read = encoding::read(&path, FILE_BYTES_MAX);
         // The reason names no byte of the content.
-        read.map_err(|error| refused(format!("cannot read it: {error}")))?;
-        let token = ClusterToken::new(text.trim_end_matches(['\n', '\r']))
+        let text = read.map_err(|error| refused(format!("cannot read it: {error}")))?;
+        let token = ClusterToken::new(text.trim())
             .map_err(|allowed| refused(format!("its content is no token: {allowed}")))?;
         if !token.is_set() {
             return Err(refused("it is empty".to_owned()));

@@ -99,13 +99,13 @@ fn bracketed(host: &str) -> Option<&str> {
 }
 
 /// The address in a checked `host:port`, when its host is not a name.
-fn ip_of(address: &str) -> Option<IpAddr> {
+pub(super) fn ip_of(address: &str) -> Option<IpAddr> {
     let host = host_of(address);
     bracketed(host).unwrap_or(host).parse().ok()
 }
 
 /// Whether a socket can have the address; in doubt, yes.
-fn is_of_this_machine(ip: IpAddr) -> bool {
+pub(super) fn is_of_this_machine(ip: IpAddr) -> bool {
     let refused = UdpSocket::bind((ip, 0)).err();
     refused.is_none_or(|error| error.kind() != ErrorKind::AddrNotAvailable)
 }

@@ -129,6 +129,13 @@ fn each_limit_that_cannot_be_names_its_key() {
             c.storage.corruption_check_interval = Duration::from_millis(99)
         }),
         ("limits.range_bytes_max", |c| c.limits.range_bytes_max = 0),
+        ("limits.range_bytes_max", |c| {
+            c.limits.range_bytes_max = c.limits.request_bytes_max - 1
+        }),
+        ("limits.request_bytes_max", |c| {
+            c.limits.request_bytes_max = REQUEST_BYTES_LIMIT + 1
+        }),
+        ("metrics_port", |c| c.metrics_port = Some(c.http_port)),
         ("limits.txn_ops_max", |c| c.limits.txn_ops_max = 0),
         ("limits.leases_max", |c| c.limits.leases_max = 0),
         ("limits.request_bytes_max", |c| {

@@ -7,7 +7,7 @@ use storage::DataDir;
 use super::address::{check_host_port, is_loopback, is_unspecified};
 use super::{
     CORRUPTION_CHECK_INTERVAL_MIN, Config, HEARTBEATS_PER_ELECTION_MIN, Invalid, LimitsConfig,
-    NAME_BYTES_MAX, WATCH_PROGRESS_INTERVAL_MIN,
+    NAME_BYTES_MAX, REQUEST_BYTES_LIMIT, WATCH_PROGRESS_INTERVAL_MIN,
 };
 
 impl Config {
@@ -24,6 +24,7 @@ impl Config {
         self.check_members()?;
         self.check_ports()?;
         self.check_advertised()?;
+        self.check_peer_ports()?;
         self.check_origins()?;
         self.check_token()?;
         self.check_tls()?;
@@ -49,7 +50,8 @@ impl Config {
             ));
         }
         if self.join.is_empty() {
-            return self.check_founding_by_nodes();
+            self.check_founding_by_nodes()?;
+            return self.check_founding_ports();
         }
         if !self.nodes.is_empty() {
             return Err(invalid(
@@ -67,7 +69,7 @@ impl Config {
                 format!("{own} is this node itself; name a member that runs already"),
             ));
         }
-        Ok(())
+        self.check_founding_ports()
     }
 
     /// Checks only what a cluster is founded from: its name and its founding members.
@@ -233,27 +235,6 @@ impl Config {
         format!("{:?}", self.join)
     }
 
-    fn check_ports(&self) -> Result<(), Invalid> {
-        let ports = [
-            ("grpc_port", self.grpc_port),
-            ("http_port", self.http_port),
-            ("peer_port", self.peer_port),
-        ];
-        for (position, (key, port)) in ports.iter().enumerate() {
-            if let Some((other, _)) = ports[..position]
-                .iter()
-                .find(|(_, earlier)| earlier == port && *port != 0)
-            {
-                return Err(Invalid {
-                    key,
-                    value: port.to_string(),
-                    allowed: format!("it must differ from {other}, which has the same port"),
-                });
-            }
-        }
-        Ok(())
-    }
-
     fn check_raft(&self) -> Result<(), Invalid> {
         let zero = [
             ("raft.heartbeat_ms", self.raft.heartbeat.is_zero()),
@@ -359,6 +340,23 @@ impl Config {
                 ),
             ));
         }
+        if limits.request_bytes_max > REQUEST_BYTES_LIMIT {
+            return Err(invalid(
+                "limits.request_bytes_max",
+                limits.request_bytes_max.to_string(),
+                format!("it must be at most {REQUEST_BYTES_LIMIT}"),
+            ));
+        }
+        if limits.range_bytes_max < limits.request_bytes_max {
+            return Err(invalid(
+                "limits.range_bytes_max",
+                limits.range_bytes_max.to_string(),
+                format!(
+                    "it must be at least limits.request_bytes_max ({}), or the largest value could never be read",
+                    limits.request_bytes_max
+                ),
+            ));
+        }
         if self.raft.peer_queue_bytes < limits.request_bytes_max {
             return Err(invalid(
                 "raft.peer_queue_bytes",
@@ -421,7 +419,11 @@ pub fn check_reachable(address: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-fn invalid(key: &'static str, value: impl Into<String>, allowed: impl Into<String>) -> Invalid {
+pub(super) fn invalid(
+    key: &'static str,
+    value: impl Into<String>,
+    allowed: impl Into<String>,
+) -> Invalid {
     Invalid {
         key,
         value: value.into(),

@@ -73,6 +73,13 @@ pub fn router(shared: Shared) -> Router {
     guarded(routes, limits)
 }
 
+/// Health and metrics, which need no user, and nothing else.
+pub(crate) fn probe_router(shared: Shared) -> Router {
+    let limits = shared.limits.clone();
+    let routes = health::routes().merge(metrics::routes());
+    guarded(routes.with_state(shared).into_bare_router(), limits)
+}
+
 /// The API, but for the administration of members.
 fn api() -> Api<Shared> {
     health::routes()

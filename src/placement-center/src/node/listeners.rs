@@ -1,6 +1,7 @@
 //! The sockets a node serves on, bound before anything else exists, so that a port in use is found
 //! before a directory is touched.
 
+use super::error::StartError;
 use crate::config::Config;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
@@ -14,6 +15,8 @@ pub struct Listeners {
     pub http: TcpListener,
     /// The other members.
     pub peer: TcpListener,
+    /// Health and metrics without TLS, if `metrics_port` is set.
+    pub metrics: Option<TcpListener>,
 }
 
 /// Where a node listens.
@@ -50,7 +53,25 @@ impl Listeners {
             grpc: bind("grpc_port", config.addr, config.grpc_port)?,
             http: bind("http_port", config.addr, config.http_port)?,
             peer: bind("peer_port", config.peer_addr, config.peer_port)?,
+            metrics: config
+                .metrics_port
+                .map(|port| bind("metrics_port", config.metrics_addr, port))
+                .transpose()?,
         })
+    }
+
+    /// Finds out for each listener whether it could be bound, and releases it at once. Returns the failures.
+    pub fn probe(config: &Config) -> Vec<BindError> {
+        let listeners = [
+            ("grpc_port", config.addr, Some(config.grpc_port)),
+            ("http_port", config.addr, Some(config.http_port)),
+            ("peer_port", config.peer_addr, Some(config.peer_port)),
+            ("metrics_port", config.metrics_addr, config.metrics_port),
+        ];
+        listeners
+            .into_iter()
+            .filter_map(|(key, address, port)| bind(key, address, port?).err())
+            .collect()
     }
 
     /// Where the sockets are bound.
@@ -71,6 +92,20 @@ fn bind(key: &'static str, address: IpAddr, port: u16) -> Result<TcpListener, Bi
     TcpListener::bind(address).map_err(|source| BindError {
         key,
         address,
+        source,
+    })
+}
+
+/// Hands a listener to the runtime.
+pub(super) fn into_tokio(
+    name: &'static str,
+    listener: TcpListener,
+) -> Result<tokio::net::TcpListener, StartError> {
+    let converted = listener
+        .set_nonblocking(true)
+        .and_then(|()| tokio::net::TcpListener::from_std(listener));
+    converted.map_err(|source| StartError::Listener {
+        listener: name,
         source,
     })
 }

@@ -9,6 +9,7 @@ mod error;
 mod founding;
 mod listeners;
 pub(crate) mod peers;
+mod probes;
 mod promotion;
 mod round_trips;
 mod start;

@@ -4,11 +4,12 @@ use super::announce::announce;
 use super::compaction::compact;
 use super::error::StartError;
 use super::founding::{self, Founding};
+use super::listeners::into_tokio;
 use super::peers::{NodeHost, Requester, follow_members, watch_transport};
 use super::promotion::promote;
 use super::round_trips::measure_round_trips;
 use super::tasks::Tasks;
-use super::{Addresses, Listeners, Node};
+use super::{Addresses, Listeners, Node, probes};
 use crate::admin::{AuditLog, Cluster};
 use crate::auth::Jwt;
 use crate::config::{Config, PlacementConfig, TlsFiles};
@@ -23,7 +24,6 @@ use crate::service::upkeep::look_after;
 use crate::service::{self, Brokers, Context, Identity, Leases};
 use crate::tls::Tls;
 use crate::watch;
-use axum::Router;
 use consensus::{Group, Handle, Priority};
 use replica::{Wire, wire};
 use std::convert::Infallible;
@@ -70,6 +70,10 @@ pub(super) async fn start(
     let sockets = Sockets {
         grpc: into_tokio("gRPC", listeners.grpc)?,
         http: into_tokio("HTTP", listeners.http)?,
+        metrics: listeners
+            .metrics
+            .map(|it| into_tokio("metrics", it))
+            .transpose()?,
         addresses,
         bounds: http::Bounds {
             connections_per_address_max: config.limits.connections_per_address_max,
@@ -101,6 +105,7 @@ pub(super) async fn start(
 struct Sockets {
     grpc: tokio::net::TcpListener,
     http: tokio::net::TcpListener,
+    metrics: Option<tokio::net::TcpListener>,
     addresses: Addresses,
     bounds: http::Bounds,
     log_level: Arc<dyn LogLevel>,
@@ -190,7 +195,7 @@ fn serve(
     tasks.spawn("brokers", steer(opened.brokers, stop.clone()));
     tasks.spawn("registry", look_after(context.upkeep(), stop.clone()));
     let (addresses, renewal) = (sockets.addresses, sockets.tls.renewal());
-    let pages = http::router(http::Shared::new(http::Parts {
+    let shared = http::Shared::new(http::Parts {
         config: Arc::new(config),
         context: Arc::clone(&context),
         addresses,
@@ -198,8 +203,8 @@ fn serve(
         log_level: Arc::clone(&sockets.log_level),
         tls: sockets.tls.clone(),
         cut: cut.clone(),
-    }));
-    listen(sockets, context, pages, &mut tasks, &stop);
+    });
+    listen(sockets, context, shared, &mut tasks, &stop);
     Node {
         addresses,
         renewal,
@@ -215,15 +220,16 @@ fn serve(
     }
 }
 
-/// Serves clients on both ports.
+/// Serves clients on all their ports.
 fn listen(
     sockets: Sockets,
     context: Arc<Context>,
-    pages: Router,
+    shared: http::Shared,
     tasks: &mut Tasks,
     stop: &CancellationToken,
 ) {
-    let tls = sockets.tls;
+    probes::serve(sockets.metrics, &shared, tasks, stop);
+    let (tls, pages) = (sockets.tls, http::router(shared));
     tasks.spawn("certificates", tls.clone().keep(stop.clone()));
     let stopping = stop.clone().cancelled_owned();
     let door = tls.grpc_door();
@@ -397,19 +403,6 @@ fn connect(
     })?;
     cluster.requester.set(transport);
     Ok(record)
-}
-
-fn into_tokio(
-    name: &'static str,
-    listener: TcpListener,
-) -> Result<tokio::net::TcpListener, StartError> {
-    let converted = listener
-        .set_nonblocking(true)
-        .and_then(|()| tokio::net::TcpListener::from_std(listener));
-    converted.map_err(|source| StartError::Listener {
-        listener: name,
-        source,
-    })
 }
 
 /// Runs what blocks on the disk off the runtime's workers.

@@ -11,7 +11,8 @@ use std::time::Duration;
 use placement_center::config::Config;
 use tokio::time::Instant;
 
-use super::{Finding, Verdict};
+use super::{Finding, Verdict, peer_ports};
+use crate::server::preflight;
 use crate::settings::{Effective, Layers};
 
 /// Where a package puts the configuration.
@@ -31,8 +32,9 @@ const SYNC_BAD: Duration = Duration::from_millis(250);
 /// Longest wait for whoever listens on a port of ours.
 const CONNECT_TIME: Duration = Duration::from_secs(1);
 
-/// All checks of this machine; one that says so when it has no member.
-pub fn look(conf: Option<&Path>) -> Vec<Finding> {
+/// All checks of this machine; one that says so when it has no member. With `ask_members`, also whether the peer
+/// addresses in its configuration lead to peer ports.
+pub fn look(conf: Option<&Path>, ask_members: bool) -> Vec<Finding> {
     let usual = || Some(PathBuf::from(USUAL)).filter(|path| path.exists());
     let Some(file) = conf.map(Path::to_path_buf).or_else(usual) else {
         let told = "no configuration here: only the members are looked at";
@@ -59,11 +61,38 @@ pub fn look(conf: Option<&Path>) -> Vec<Finding> {
         }
     };
     let node = &effective.settings.node;
-    let told = format!("{} is right", file.display());
-    let mut findings = vec![Finding::good("configuration", told)];
+    let mut findings = configuration(&effective);
+    if ask_members {
+        findings.extend(peer_ports::look(node));
+    }
+    if findings.is_empty() {
+        let found = format!("{} is right", file.display());
+        findings.push(Finding::good("configuration", found));
+    }
     findings.push(disk(&node.data_path));
     findings.extend(ports(node));
     findings
+}
+
+/// What `--check-config` would refuse or warn about, apart from the ports.
+fn configuration(effective: &Effective) -> Vec<Finding> {
+    let what = "configuration";
+    let checked =
+        preflight::check_files(effective).and_then(|()| preflight::check_data_directory(effective));
+    let refused = checked.err().map(|error| {
+        // A server that runs has passed these checks, so the cause is more likely who runs this command, or where.
+        let verdict = match is_locked(&effective.settings.node.data_path) {
+            true => Verdict::Warning,
+            false => Verdict::Bad,
+        };
+        Finding::new(what, verdict, format!("{error:#}")).advise(
+            "correct it, or run this command as the server's user and in the server's working directory",
+        )
+    });
+    let warnings = effective.warnings().into_iter().map(|warning| {
+        Finding::new(what, Verdict::Warning, warning).advise("correct it, unless it is intended")
+    });
+    refused.into_iter().chain(warnings).collect()
 }
 
 fn disk(data: &Path) -> Finding {
@@ -122,9 +151,14 @@ fn ports(node: &Config) -> Vec<Finding> {
         ("port for members", node.peer_addr, node.peer_port),
     ];
     let runs = node.is_founded() && is_locked(&node.data_path);
+    let metrics = node
+        .metrics_port
+        .map(|port| ("port for metrics", node.metrics_addr, port));
     ports
+        .into_iter()
+        .chain(metrics)
         .map(|(what, addr, port)| judge_port(what, addr, port, runs))
-        .into()
+        .collect()
 }
 
 fn judge_port(what: &'static str, addr: IpAddr, port: u16, runs: bool) -> Finding {

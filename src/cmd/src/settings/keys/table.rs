@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use placement_center::config::REQUEST_BYTES_LIMIT;
+
 use super::{Key, Kind};
 
 const MIB: u64 = 1024 * 1024;
@@ -76,6 +78,23 @@ pub const KEYS: &[Key] = &[
             set: |s, n| s.node.peer_port = n as u16,
         },
         help: "Port on which other members of the cluster reach this one.",
+    },
+    Key {
+        name: "metrics_addr",
+        kind: Kind::Address {
+            field: |s| &mut s.node.metrics_addr,
+        },
+        help: "Address that the metrics listener binds. When not set: addr.",
+    },
+    Key {
+        name: "metrics_port",
+        kind: Kind::Whole {
+            min: 0,
+            max: 65535,
+            get: |s| s.node.metrics_port.map_or(0, u64::from),
+            set: |s, n| s.node.metrics_port = (n != 0).then_some(n as u16),
+        },
+        help: "Port that serves health and metrics only, without TLS, for probes and Prometheus; 0: none.",
     },
     Key {
         name: "data_path",
@@ -390,11 +409,11 @@ pub const KEYS: &[Key] = &[
         name: "limits.request_bytes_max",
         kind: Kind::Whole {
             min: 1024,
-            max: 2_097_152,
+            max: REQUEST_BYTES_LIMIT as u64,
             get: |s| s.node.limits.request_bytes_max as u64,
             set: |s, n| s.node.limits.request_bytes_max = n as usize,
         },
-        help: "Largest request in bytes; a gRPC frame carries 2 MiB.",
+        help: "Largest request in bytes, up to 12 MiB; the same on every member.",
     },
     Key {
         name: "limits.range_bytes_max",

@@ -135,6 +135,11 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
 }
 
 impl Api {
+    /// The routes alone.
+    pub(super) fn into_bare_router(self) -> Router {
+        self.router
+    }
+
     /// The routes, with one more that hands out the reference.
     pub(super) fn into_router(mut self) -> Router {
         let text = "This document: every route of the API, what it takes and what it answers.";

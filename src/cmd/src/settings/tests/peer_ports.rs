@@ -1,0 +1,55 @@
+//! Peer addresses that have the port of another listener.
+
+use super::{TOKEN, load, refusal};
+
+#[test]
+fn an_address_that_cannot_work_is_refused_with_the_listener_it_leads_to() {
+    let table = [
+        ("--nodes=1=a:8871,2=b:8871,3=c:8871", "nodes", "grpc_port"),
+        ("--nodes=1=a:8971,2=b:8971,3=c:8971", "nodes", "http_port"),
+        ("--nodes=1=localhost:8871", "nodes", "grpc_port"),
+        ("--nodes=1=a:8872,2=127.0.0.1:8871", "nodes", "grpc_port"),
+        (
+            "--nodes=1=127.0.0.1:8872,2=localhost:8872",
+            "nodes",
+            "own peer_port",
+        ),
+        ("--join=localhost:8871", "join", "grpc_port"),
+        (
+            "--advertise-peer=localhost:8971",
+            "advertise_peer",
+            "http_port",
+        ),
+    ];
+    for (flag, key, listener) in table {
+        let message = refusal(&[TOKEN, flag], &[], None);
+        assert!(message.starts_with(&format!("{key} = ")), "{message}");
+        assert!(message.contains(listener), "{message}");
+        assert!(message.contains("peer port"), "{message}");
+    }
+}
+
+#[test]
+fn an_address_that_a_proxy_could_make_work_gets_a_warning() {
+    let table = [
+        ("--nodes=1=localhost:8872,2=b:8871", "grpc_port"),
+        ("--join=b:8971", "http_port"),
+        ("--advertise-peer=proxy:8871", "grpc_port"),
+        ("--advertise-client=a:8971", "not its grpc_port"),
+        ("--advertise-http=a:8872", "not its http_port"),
+        ("--nodes=1=localhost:9,2=b:8872", "peer_port = 8872"),
+        ("--nodes=1=a:8872,2=b:8872", "peer_addr = 127.0.0.1"),
+    ];
+    for (flag, expected) in table {
+        let warnings = load(&[TOKEN, flag], &[], None).expect(flag).warnings();
+        assert_eq!(warnings.len(), 1, "{flag}: {warnings:?}");
+        assert!(warnings[0].contains(expected), "{warnings:?}");
+    }
+}
+
+#[test]
+fn correct_addresses_get_no_warning() {
+    let nodes = "--nodes=1=a:8872,2=b:8872,3=c:8872";
+    let flags = [TOKEN, "--addr=0.0.0.0", "--insecure-listen", nodes];
+    assert_eq!(load(&flags, &[], None).expect("valid").warnings(), [""; 0]);
+}

@@ -1,0 +1,168 @@
+//! Checks the ports against each other, and against the addresses that are meant to lead to them.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use super::address::{ip_of, is_loopback, is_of_this_machine};
+use super::validate::invalid;
+use super::{Config, Invalid};
+
+impl Config {
+    /// The key and the port of each listener.
+    fn ports(&self) -> impl Iterator<Item = (&'static str, u16)> {
+        let ports = [
+            ("grpc_port", self.grpc_port),
+            ("http_port", self.http_port),
+            ("peer_port", self.peer_port),
+            ("metrics_port", self.metrics_port.unwrap_or(0)),
+        ];
+        ports.into_iter().filter(|(_, port)| *port != 0)
+    }
+
+    /// The key of this node's listener that has the port of `address`.
+    fn listener_at(&self, address: &str) -> Option<&'static str> {
+        let port: u16 = address.rsplit_once(':')?.1.parse().ok()?;
+        self.ports()
+            .find_map(|(key, own)| (own == port).then_some(key))
+    }
+
+    /// As [`Config::listener_at`], for the listeners that do not speak the peer protocol.
+    fn client_listener_at(&self, address: &str) -> Option<&'static str> {
+        self.listener_at(address).filter(|key| *key != "peer_port")
+    }
+
+    /// Where other members are told to reach this node, and the key that says so.
+    fn own_peer_address(&self) -> Option<(&'static str, &String)> {
+        let listed = self.nodes.get(&self.node_id);
+        let listed = listed.filter(|_| self.join.is_empty());
+        let advertised = self.advertise.peer.as_ref();
+        let advertised = advertised.map(|address| ("advertise_peer", address));
+        advertised.or(listed.map(|address| ("nodes", address)))
+    }
+
+    /// The configured peer addresses of other members, each with the key that lists it.
+    pub fn other_peer_addresses(&self) -> impl Iterator<Item = (&'static str, &String)> {
+        let founders = self.nodes.iter().filter(|(id, _)| **id != self.node_id);
+        let founders = founders.map(|(_, address)| ("nodes", address));
+        founders.chain(self.join.iter().map(|address| ("join", address)))
+    }
+
+    pub(super) fn check_ports(&self) -> Result<(), Invalid> {
+        for (position, (key, port)) in self.ports().enumerate() {
+            let mut earlier = self.ports().take(position);
+            if let Some((other, _)) = earlier.find(|(_, earlier)| *earlier == port) {
+                let reason = format!("it must differ from {other}, which has the same port");
+                return Err(invalid(key, port.to_string(), reason));
+            }
+        }
+        Ok(())
+    }
+
+    /// A member of several must be reachable. A single node that has data already only gets a warning.
+    pub(super) fn check_peer_ports(&self) -> Result<(), Invalid> {
+        match self.other_peer_addresses().next() {
+            Some(_) => self.check_own_peer_port(),
+            None => Ok(()),
+        }
+    }
+
+    fn check_own_peer_port(&self) -> Result<(), Invalid> {
+        let Some((key, address)) = self.own_peer_address() else {
+            return Ok(());
+        };
+        let Some(listener) = self.client_listener_at(address) else {
+            return Ok(());
+        };
+        let is_local = is_loopback(address) || ip_of(address).is_some_and(is_of_this_machine);
+        let value = match key {
+            "nodes" => self.nodes_text(),
+            _ if is_local => format!("{address:?}"),
+            // An address that was advertised on purpose may belong to a proxy that maps ports.
+            _ => return Ok(()),
+        };
+        let reason = format!(
+            "{address} has this node's {listener}, but members connect to each other's peer port (peer_port = {}): \
+             use the peer port of every member",
+            self.peer_port
+        );
+        Err(invalid(key, value, reason))
+    }
+
+    /// No address of another member may lead to this node.
+    pub(super) fn check_founding_ports(&self) -> Result<(), Invalid> {
+        self.check_own_peer_port()?;
+        for (key, address) in self.other_peer_addresses() {
+            let Some(listener) = self.listener_at(address) else {
+                continue;
+            };
+            let bound = match listener {
+                "peer_port" => self.peer_addr,
+                "metrics_port" => self.metrics_addr,
+                _ => self.addr,
+            };
+            // The same `join` list on every member may include the member itself, if it has others too.
+            let is_harmless = key == "join" && listener == "peer_port" && self.join.len() > 1;
+            if leads_to(address, bound) && !is_harmless {
+                let reason = format!(
+                    "that is this node's own {listener}; expected the peer port (peer_port) of another member"
+                );
+                return Err(invalid(key, format!("{address:?}"), reason));
+            }
+        }
+        Ok(())
+    }
+
+    /// Addresses that are probably wrong. They are not refused, because a proxy or another member's own choice of
+    /// ports can make them right.
+    pub fn address_warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (key, address) in self.other_peer_addresses().chain(self.own_peer_address()) {
+            if let Some(listener) = self.client_listener_at(address) {
+                warnings.push(format!(
+                    "{key} has {address}, whose port is this node's {listener}: members connect to each other's peer \
+                     port (peer_port = {})",
+                    self.peer_port
+                ));
+            }
+        }
+        let advertised = [
+            ("advertise_client", &self.advertise.client, "grpc_port"),
+            ("advertise_http", &self.advertise.http, "http_port"),
+        ];
+        for (key, address, expected) in advertised {
+            if let Some(address) = address
+                && let Some(listener) = self.listener_at(address)
+                && listener != expected
+            {
+                warnings.push(format!(
+                    "{key} has {address}, whose port is this node's {listener} and not its {expected}"
+                ));
+            }
+        }
+        if let Some(listed) = self.strange_address().or_else(|| self.unserved_address()) {
+            warnings.push(format!(
+                "the others are told to reach this node at {listed}, as nodes lists it, and it does not listen there \
+                 (peer_addr = {}, peer_port = {}): correct that, or set advertise_peer to the same if it is right",
+                self.peer_addr, self.peer_port
+            ));
+        }
+        warnings
+    }
+
+    /// This node's entry in a list of several founders, if it has an unknown port, or names a host that cannot reach a
+    /// listener on loopback.
+    fn unserved_address(&self) -> Option<&str> {
+        let (key, address) = self.own_peer_address()?;
+        let is_unserved = self.listener_at(address).is_none()
+            || (self.peer_addr.is_loopback() && !is_loopback(address));
+        (key == "nodes" && self.nodes.len() > 1 && is_unserved).then_some(address.as_str())
+    }
+}
+
+/// Whether the host of `address` certainly reaches a listener of this machine that is bound to `bound`.
+fn leads_to(address: &str, bound: IpAddr) -> bool {
+    let localhost = is_loopback(address).then_some(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    let Some(ip) = ip_of(address).or(localhost) else {
+        return false;
+    };
+    ip == bound || (bound.is_unspecified() && ip.is_loopback() && ip.is_ipv4() == bound.is_ipv4())
+}

@@ -1,0 +1,35 @@
+//! The optional listener without TLS that serves health and metrics, for probes and scrapers that have no certificate.
+
+use super::tasks::Tasks;
+use crate::http::{self, Bounds, Shared};
+use crate::tls::Door;
+use std::convert::Infallible;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+/// Anyone may connect, so the bound is small enough to fit into the open files that are kept from clients.
+const CONNECTIONS_MAX: usize = 128;
+/// One address cannot lock the probes out.
+const CONNECTIONS_PER_ADDRESS_MAX: usize = 32;
+
+/// Serves on `listener`, if there is one, until `stop`.
+pub(super) fn serve(
+    listener: Option<TcpListener>,
+    shared: &Shared,
+    tasks: &mut Tasks,
+    stop: &CancellationToken,
+) {
+    let Some(listener) = listener else {
+        return;
+    };
+    let bounds = Bounds {
+        connections_per_address_max: CONNECTIONS_PER_ADDRESS_MAX,
+        ..Bounds::with_connections(CONNECTIONS_MAX)
+    };
+    let router = http::probe_router(shared.clone());
+    let serving = http::serve(listener, Door::default(), router, bounds, stop.clone());
+    tasks.spawn("metrics listener", async move {
+        serving.await;
+        Ok::<(), Infallible>(())
+    });
+}

@@ -1,0 +1,148 @@
+//! A machine as a container platform prepares it: a working directory, free ports, and a user without privileges.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use anyhow::{Result, ensure};
+use harness::process::{Process, Signal};
+use harness::server::{START_DEADLINE, STOP_DEADLINE};
+use harness::{binary, ports, wait};
+use tempfile::TempDir;
+
+/// User and group of the programs when the tests run as root, whom no permission stops.
+const NOBODY: u32 = 65_534;
+
+/// A working directory with both programs, `node.toml` and a home directory.
+pub struct Host {
+    directory: TempDir,
+    is_root: bool,
+    pub grpc_port: u16,
+    pub http_port: u16,
+    pub peer_port: u16,
+}
+
+impl Host {
+    pub fn new() -> Result<Host> {
+        // Not in the build directory, which may be closed to other users.
+        let directory = TempDir::new()?;
+        let [grpc_port, http_port, peer_port] = ports::several()?;
+        let host = Host {
+            is_root: directory.path().metadata()?.uid() == 0,
+            directory,
+            grpc_port,
+            http_port,
+            peer_port,
+        };
+        let programs = [
+            ("placement-center", binary::placement_center()?),
+            ("placement-ctl", binary::placement_ctl()?),
+        ];
+        for (name, program) in programs {
+            if fs::hard_link(&program, host.path(name)).is_err() {
+                // By another process: a file that any thread here has open for writing cannot be executed.
+                succeed(Command::new("cp").arg(program).arg(host.path(name)))?;
+            }
+        }
+        host.volume("", 0o2775)?;
+        host.volume("home", 0o2775)?;
+        host.configure("")?;
+        Ok(host)
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    /// Makes a directory that belongs to whoever runs the tests, and to the group of the programs.
+    pub fn volume(&self, name: &str, mode: u32) -> Result<PathBuf> {
+        let path = self.path(name);
+        fs::create_dir_all(&path)?;
+        self.share(&path, mode)?;
+        Ok(path)
+    }
+
+    /// Gives a file to the group of the programs, as `fsGroup` does.
+    pub fn share(&self, path: &Path, mode: u32) -> Result<()> {
+        chown(path, None, self.is_root.then_some(NOBODY))?;
+        Ok(fs::set_permissions(path, Permissions::from_mode(mode))?)
+    }
+
+    /// Writes `node.toml`: the ports, and these lines.
+    pub fn configure(&self, lines: &str) -> Result<()> {
+        let text = format!(
+            "grpc_port = {}\nhttp_port = {}\npeer_port = {}\n{lines}\n",
+            self.grpc_port, self.http_port, self.peer_port
+        );
+        fs::write(self.path("node.toml"), text)?;
+        self.share(&self.path("node.toml"), 0o640)
+    }
+
+    fn command(&self, program: &str) -> Command {
+        let mut command = Command::new(self.path(program));
+        command.current_dir(self.directory.path());
+        command.env_clear().env("HOME", self.path("home"));
+        if self.is_root {
+            command.uid(NOBODY).gid(NOBODY);
+        }
+        command
+    }
+
+    /// The server with `node.toml`.
+    pub fn server(&self) -> Command {
+        let mut command = self.command("placement-center");
+        command.arg("--conf=node.toml");
+        command
+    }
+
+    /// `placement-ctl` with the words of `line`, for the server of this host.
+    pub fn ctl(&self, line: &str) -> Command {
+        let mut command = self.command("placement-ctl");
+        command.arg(format!("--endpoint=127.0.0.1:{}", self.grpc_port));
+        command.arg(format!("--http-endpoint=127.0.0.1:{}", self.http_port));
+        command.args(line.split_whitespace());
+        command
+    }
+
+    /// Starts the server and waits until it serves.
+    pub fn serve(&self) -> Result<Process> {
+        let output = self.path("output.txt");
+        fs::write(&output, "")?;
+        let mut process = Process::spawn("placement-center", self.server(), &output)?;
+        let serves = wait::until(
+            "the server to serve or end",
+            START_DEADLINE,
+            || match process.printed().contains(" serving: ") {
+                true => Some(true),
+                false => process.ended().ok()?.map(|_| false),
+            },
+        )?;
+        ensure!(serves, "{}", process.printed());
+        Ok(process)
+    }
+}
+
+/// Stops a server in order, and returns all that it printed.
+pub fn stop(mut server: Process) -> Result<String> {
+    server.signal(Signal::Terminate)?;
+    ensure!(
+        server.wait(STOP_DEADLINE)?.success(),
+        "{}",
+        server.printed()
+    );
+    Ok(server.printed())
+}
+
+/// Standard output and standard error.
+pub fn printed(output: &Output) -> String {
+    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
+}
+
+/// Runs a command that must succeed, and returns what it printed.
+pub fn succeed(command: &mut Command) -> Result<String> {
+    let output = command.output()?;
+    ensure!(output.status.success(), "{command:?}: {}", printed(&output));
+    Ok(printed(&output))
+}

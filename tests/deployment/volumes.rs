@@ -1,0 +1,120 @@
+//! Directories and files whose owner and mode the platform decides. Run as root, the tests make them root's and start the
+//! programs as another user; otherwise only the modes differ from what the server would choose.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt, symlink};
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+
+use crate::host::{Host, printed, stop, succeed};
+
+fn put_and_stop(host: &Host) -> Result<()> {
+    let server = host.serve()?;
+    succeed(&mut host.ctl("kv put color blue"))?;
+    stop(server).map(drop)
+}
+
+/// Starts the server, finds the key of [`put_and_stop`], and returns what the server printed.
+fn get_and_stop(host: &Host) -> Result<String> {
+    let server = host.serve()?;
+    ensure!(succeed(&mut host.ctl("kv get color"))?.contains("blue"));
+    stop(server)
+}
+
+#[test]
+fn group_write_access_granted_between_starts_is_no_obstacle() -> Result<()> {
+    let host = Host::new()?;
+    put_and_stop(&host)?;
+    let directories = ["data", "logs"].map(|name| host.path(name));
+    succeed(Command::new("chmod").args(["-R", "g+rw"]).args(directories))?;
+    succeed(host.server().arg("--check-config"))?;
+    get_and_stop(&host).map(drop)
+}
+
+#[test]
+fn a_pod_with_volumes_and_secrets_of_root_serves() -> Result<()> {
+    let host = Host::new()?;
+    host.volume("data", 0o2775)?;
+    host.volume("data/lost+found", 0o700)?;
+    host.volume("logs", 0o2777)?;
+    // A Secret is a read-only directory of links into a directory that is replaced as a whole.
+    host.volume("secret", 0o2775)?;
+    let current = host.volume("secret/..data", 0o2775)?;
+    succeed(&mut host.ctl("cert init --dir secret/..data"))?;
+    succeed(&mut host.ctl("cert issue --dir secret/..data member 1"))?;
+    fs::write(current.join("token"), "0123456789abcdef\n")?;
+    let settings = [
+        ("cluster_token_file", "token"),
+        ("tls.peer_cert", "node-1-peer.crt"),
+        ("tls.peer_key", "node-1-peer.key"),
+        ("tls.peer_ca", "peer-ca.crt"),
+    ];
+    for (_, name) in settings {
+        host.share(&current.join(name), 0o440)?;
+        symlink(format!("..data/{name}"), host.path("secret").join(name))?;
+    }
+    let lines = settings.map(|(key, name)| format!("{key} = \"secret/{name}\""));
+    host.configure(&lines.join("\n"))?;
+
+    succeed(host.server().arg("--check-config"))?;
+    put_and_stop(&host)?;
+    let found = printed(&host.ctl("doctor --here --conf node.toml").output()?);
+    ensure!(found.contains("node.toml is right"), "{found}");
+    get_and_stop(&host).map(drop)
+}
+
+#[test]
+fn a_directory_that_everyone_may_write_to_is_closed_or_gets_a_warning() -> Result<()> {
+    let host = Host::new()?;
+    let data = host.volume("data", 0o777)?;
+    put_and_stop(&host)?;
+    let warned = get_and_stop(&host)?.contains("may write to the data directory");
+    let is_open = data.metadata()?.mode() & 0o002 != 0;
+    ensure!(warned == is_open, "warned: {warned}, open: {is_open}");
+    Ok(())
+}
+
+#[test]
+fn a_backup_is_restored_into_a_volume_that_cannot_be_replaced() -> Result<()> {
+    let host = Host::new()?;
+    let server = host.serve()?;
+    succeed(&mut host.ctl("kv put color blue"))?;
+    succeed(&mut host.ctl("snapshot save backup"))?;
+    stop(server)?;
+    let backup = fs::read(host.path("backup"))?;
+    fs::write(host.path("cut"), &backup[..backup.len() - 1])?;
+    host.share(&host.path("cut"), 0o640)?;
+
+    let volume = host.volume("mnt/volume", 0o2775)?;
+    host.volume("mnt/volume/lost+found", 0o700)?;
+    host.volume("mnt", 0o555)?;
+    let inode = volume.metadata()?.ino();
+    let restore = |file| host.ctl(&format!("snapshot restore {file} --data-path mnt/volume"));
+    let (failed, left) = (restore("cut").output()?, fs::read_dir(&volume)?.count());
+    let restored = succeed(&mut restore("backup"));
+    // So that the temporary directory can be removed.
+    host.volume("mnt", 0o755)?;
+    restored?;
+    ensure!(!failed.status.success() && left == 1, "{failed:?}, {left}");
+    ensure!(volume.metadata()?.ino() == inode && volume.join("lost+found").is_dir());
+    ensure!(printed(&restore("backup").output()?).contains("not empty"));
+
+    host.configure("data_path = \"mnt/volume\"")?;
+    get_and_stop(&host).map(drop)
+}
+
+#[test]
+fn a_tilde_is_the_home_directory_unless_an_earlier_version_stored_data_under_it() -> Result<()> {
+    let host = Host::new()?;
+    host.configure("data_path = \"~/data\"\nlog.log_path = \"~/logs\"")?;
+    put_and_stop(&host)?;
+    ensure!(host.path("home/data/identity").exists() && host.path("home/logs").exists());
+    ensure!(!host.path("~").exists());
+
+    host.volume("~", 0o755)?;
+    fs::rename(host.path("home/data"), host.path("~/data"))?;
+    let output = get_and_stop(&host)?;
+    ensure!(output.contains("data_path is not expanded"), "{output}");
+    Ok(())
+}
