@@ -25,10 +25,10 @@ pub fn postponed(path: &str, text: &str) -> Vec<Finding> {
     findings
 }
 
-/// No stub, no debugging print, no test that does not run.
+/// No stub, no debugging print, no test that is ignored without a reason.
 pub fn unfinished(path: &str, source: &Masked) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for call in ["todo!", "unimplemented!", "dbg!", "#[ignore"] {
+    for call in ["todo!", "unimplemented!", "dbg!", "#[ignore]"] {
         for at in source.words(call) {
             let message = format!("`{call}` does not belong in a commit");
             findings.push(Finding::at(path, source.line(at), call, message));
