@@ -103,6 +103,8 @@ impl Browser {
             port.split_once('.')?.0.parse().ok()
         })?;
         let mut arguments = vec!["--headless=new", "--hide-scrollbars", "--disable-gpu"];
+        // A name for the loopback that the browser does not treat as a secure origin.
+        arguments.push("--host-resolver-rules=MAP proxy.test 127.0.0.1");
         if fs::metadata("/proc/self")?.uid() == 0 {
             // Chromium refuses to run as root otherwise.
             arguments.push("--no-sandbox");

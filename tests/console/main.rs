@@ -9,6 +9,7 @@ mod mishaps;
 mod pages;
 mod peers;
 mod place;
+mod proxy;
 
 use anyhow::Result;
 use browser::Browser;

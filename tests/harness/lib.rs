@@ -16,6 +16,7 @@ pub mod fleet;
 pub mod history;
 pub mod load;
 pub mod network;
+pub mod nginx;
 pub mod placement;
 pub mod ports;
 pub mod process;

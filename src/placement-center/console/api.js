@@ -1,7 +1,11 @@
 // Asks the HTTP API. Keeps the token of whoever signed in, in this tab alone and never in an address.
 
-const TOKEN = 'placement-token';
-const USER = 'placement-user';
+/** The path under which a reverse proxy serves the console; empty without one. */
+export const ROOT = location.pathname.replace(/\/$/, '');
+
+// Consoles under different paths of one origin belong to different clusters, and must not get each other's token.
+const TOKEN = `placement-token${ROOT}`;
+const USER = `placement-user${ROOT}`;
 
 /** What the server refused, or that it did not answer. */
 export class Refused extends Error {
@@ -43,7 +47,10 @@ export async function send(path, options = {}) {
     headers.set('x-requested-with', 'XMLHttpRequest');
     const token = sessionStorage.getItem(TOKEN);
     if (token) headers.set('authorization', `Bearer ${token}`);
-    return unbroken(fetch(path, { cache: 'no-store', ...options, headers }), options.method);
+    // A proxy would decode an escaped slash or dot and then normalize the path, and would refuse an escaped NUL.
+    const target = path.replace(/^[^?]*%(2F|2E|00)[^?]*/i, (plain) => plain.replaceAll('%', '%25'));
+    if (target !== path) headers.set('placement-path-encoding', 'double');
+    return unbroken(fetch(ROOT + target, { cache: 'no-store', ...options, headers }), options.method);
 }
 
 /** Says what it means that the connection breaks: before the answer or within it. */

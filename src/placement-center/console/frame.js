@@ -56,7 +56,7 @@ export function drawTop() {
         'aria-expanded': String(isOpen),
         onclick: () => open(!isOpen),
     };
-    const icon = h('img', { src: '/console/icon.svg', alt: '', width: 20, height: 20 });
+    const icon = h('img', { src: 'console/icon.svg', alt: '', width: 20, height: 20 });
     show(
         top,
         h('button', properties, '☰'),

@@ -138,6 +138,9 @@ fn is_own(headers: &HeaderMap, host: Option<&str>) -> bool {
     };
     match (said(SITE), said("origin")) {
         (Some(site), _) => ["same-origin", "none"].contains(&site),
+        // A proxy may have changed Host. A page of another site cannot add this header, as the console does: its
+        // browser would first ask for permission, which only allowed origins get.
+        (None, Some(_)) if said("x-requested-with") == Some("XMLHttpRequest") => true,
         (None, Some(origin)) => {
             let authority = origin.split_once("://").map(|(_, authority)| authority);
             authority.is_some() && authority == host

@@ -1,6 +1,6 @@
 // Every route of the HTTP API as this member describes it, and a form to try each of them.
 
-import { query, send, user } from '../api.js';
+import { ROOT, query, send, user } from '../api.js';
 import { indented } from '../bytes.js';
 import { choose, detail } from '../detail.js';
 import { h } from '../dom.js';
@@ -36,7 +36,7 @@ export default {
                 'p',
                 { class: 'more', 'data-key': 'about' },
                 'What is described here is also an OpenAPI document for programs: ',
-                h('a', { href: '/v1/openapi.json' }, '/v1/openapi.json'),
+                h('a', { href: 'v1/openapi.json' }, '/v1/openapi.json'),
             ),
             chosen && trial(chosen, document, visit),
             found.length === 0 && h('p', { class: 'none' }, 'No route is described by these words.'),
@@ -154,7 +154,7 @@ function written({ method, path, parameters, requestBody }, form) {
 /** The same request for a shell. */
 function curl({ method, path, headers, body }) {
     const quoted = (text) => `'${text.replaceAll("'", "'\\''")}'`;
-    const parts = ['curl', method !== 'GET' && `-X ${method}`, quoted(`${location.origin}${path}`)];
+    const parts = ['curl', method !== 'GET' && `-X ${method}`, quoted(`${location.origin}${ROOT}${path}`)];
     if (user()) parts.push('-H "authorization: Bearer $TOKEN"');
     for (const [name, value] of Object.entries(headers)) parts.push(`-H ${quoted(`${name}: ${value}`)}`);
     if (body) parts.push(`--data-binary ${quoted(body)}`);

@@ -5,15 +5,16 @@ use super::Shared;
 use super::error::ApiError;
 use axum::Router;
 use axum::extract::Path;
-use axum::response::{IntoResponse, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// What a page of the console may do: load its own files and ask this server. Names and values of other people cannot
 /// become markup or code, whatever a mistake in the console does with them.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
-                      base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
+const POLICY: &str = "default-src 'none'; script-src 'self' 'sha256-MDI1FhfwcPyU5K4BUYjKyml/oGwfum+DkZArfwkuR34='; \
+                      style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
+                      frame-ancestors 'none'; require-trusted-types-for 'script'";
 
 const INDEX: &str = "index.html";
 
@@ -165,6 +166,10 @@ async fn index(headers: HeaderMap) -> Result<Response, ApiError> {
 }
 
 async fn file(Path(name): Path<String>, headers: HeaderMap) -> Result<Response, ApiError> {
+    if name == INDEX {
+        // Its relative URLs work only from the root.
+        return Ok(Redirect::temporary("../").into_response());
+    }
     answer(&name, &headers)
 }
 
@@ -234,6 +239,17 @@ mod tests {
             assert_ne!(kind, "application/octet-stream", "{name}");
         }
         assert_eq!(found.len(), FILES.len());
+    }
+
+    #[test]
+    fn the_policy_allows_the_inline_script() {
+        use base64::prelude::{BASE64_STANDARD, Engine};
+        use sha2::{Digest, Sha256};
+        let page = include_str!("../../console/index.html");
+        let (_, script) = page.split_once("<script>").expect("an inline script");
+        let (script, _) = script.split_once("</script>").expect("its end");
+        let hash = BASE64_STANDARD.encode(Sha256::digest(script));
+        assert!(POLICY.contains(&format!("'sha256-{hash}'")), "{hash}");
     }
 
     #[test]

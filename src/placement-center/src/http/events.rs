@@ -92,7 +92,9 @@ async fn events(
         _slot: slot,
     };
     let alive = KeepAlive::new().interval(SIGN_OF_LIFE);
-    Ok(Sse::new(reader.follow()).keep_alive(alive))
+    // Otherwise nginx holds events back until its buffer is full.
+    let unbuffered = [("x-accel-buffering", "no")];
+    Ok((unbuffered, Sse::new(reader.follow()).keep_alive(alive)))
 }
 
 struct Reader {

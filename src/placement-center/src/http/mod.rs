@@ -28,6 +28,7 @@ mod metrics;
 mod origin;
 mod overtime;
 mod path;
+mod proxy;
 mod reference;
 mod roles;
 mod server;
@@ -70,7 +71,7 @@ pub fn router(shared: Shared) -> Router {
         // Inside of the next layer, or it would not see what browsers ask by OPTIONS, which no route has.
         .method_not_allowed_fallback(layers::method_not_allowed)
         .layer(from_fn_with_state(context, origin::own_pages_only));
-    guarded(routes, limits)
+    proxy::decoding_paths(guarded(routes, limits))
 }
 
 /// Health and metrics, which need no user, and nothing else.

@@ -26,7 +26,7 @@ async fn the_console_is_served_and_hides_no_route() {
     let kind = page.header("content-type");
     assert_eq!(kind.as_deref(), Some("text/html; charset=utf-8"));
     let policy = page.header("content-security-policy").expect("a policy");
-    assert!(policy.starts_with("default-src 'none'; script-src 'self';"));
+    assert!(policy.starts_with("default-src 'none'; script-src 'self' 'sha256-"));
     assert!(!policy.contains("unsafe"), "{policy}");
     let script = node.get("/console/pages/keys.js").await;
     let kind = script.header("content-type");

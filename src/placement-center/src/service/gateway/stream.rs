@@ -39,7 +39,10 @@ pub(super) async fn respond(mut replies: Replies, output: MessageDescriptor) -> 
         Some((Ok::<_, Infallible>(Frame::data(line)), rest))
     });
     let mut response = Response::new(Body::new(StreamBody::new(lines)));
-    response.headers_mut().insert(header::CONTENT_TYPE, JSON);
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, JSON);
+    // Otherwise nginx holds messages back until its buffer is full.
+    headers.insert("x-accel-buffering", http::HeaderValue::from_static("no"));
     response
 }
 
