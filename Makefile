@@ -50,6 +50,7 @@ demo-stop: ## stop them
 # The programs first: a test that finds them missing has them built within its own time. Two tests for each processor:
 # most of them wait for elections, leases and silence.
 test: setup ## run every test; ARGS=name runs those whose name contains it
+	@bin/setup.sh test
 	@$(CARGO) build $(FLAGS) --workspace --bins --examples
 	@if $(CARGO) nextest --version >/dev/null 2>&1; then \
 	    $(CARGO) test $(FLAGS) --workspace --doc --quiet $(ARGS); \

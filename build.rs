@@ -1,5 +1,6 @@
 //! Stamps the product version (version.ini) and the git revision into the binaries. Used by the root
 //! package and by `src/cmd`. It decides nothing: a version that Cargo.toml contradicts ends the build.
+//! Also links the server's C++ allocations to mimalloc.
 
 use std::env;
 use std::fs;
@@ -27,7 +28,48 @@ fn main() -> Result<(), String> {
     for source in SOURCES {
         println!("cargo::rerun-if-changed={}", root.join(source).display());
     }
+    let is_lp64_linux = variable("CARGO_CFG_TARGET_OS")? == "linux"
+        && variable("CARGO_CFG_TARGET_POINTER_WIDTH")? == "64";
+    if variable("CARGO_PKG_NAME")? == "cmd" && is_lp64_linux {
+        link_cxx_allocator();
+    }
     Ok(())
+}
+
+/// Defines every C++ `operator new` and `operator delete` of the server as its mimalloc equivalent, so that RocksDB
+/// allocates there. `malloc` and `free` remain the C library's: a preloaded library may call them before mimalloc is
+/// initialized. RocksDB must be built without `ROCKSDB_MALLOC_USABLE_SIZE`, which passes memory from `new` to the C
+/// library.
+fn link_cxx_allocator() {
+    // Parameters as the Itanium ABI mangles them; mimalloc's functions ignore the trailing ones.
+    const NEW: [(&str, &str); 4] = [
+        ("m", "mi_new"),
+        ("mRKSt9nothrow_t", "mi_new_nothrow"),
+        ("mSt11align_val_t", "mi_new_aligned"),
+        ("mSt11align_val_tRKSt9nothrow_t", "mi_new_aligned_nothrow"),
+    ];
+    const DELETE: [&str; 6] = [
+        "Pv",
+        "Pvm",
+        "PvRKSt9nothrow_t",
+        "PvSt11align_val_t",
+        "PvmSt11align_val_t",
+        "PvSt11align_val_tRKSt9nothrow_t",
+    ];
+    let define = |symbol: String, target: &str| {
+        // Exported, because libstdc++ frees what RocksDB allocates and the other way round.
+        println!(
+            "cargo::rustc-link-arg-bin=placement-center=-Wl,--defsym={symbol}={target},--export-dynamic-symbol={symbol}"
+        );
+    };
+    for (new, delete) in [("_Znw", "_Zdl"), ("_Zna", "_Zda")] {
+        for (parameters, target) in NEW {
+            define(format!("{new}{parameters}"), target);
+        }
+        for parameters in DELETE {
+            define(format!("{delete}{parameters}"), "mi_free");
+        }
+    }
 }
 
 /// The folder of version.ini: the package's own, or one above it.

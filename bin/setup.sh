@@ -1,7 +1,7 @@
 #!/bin/bash
 # Installs what the build needs and this machine lacks: a C and C++ compiler (RocksDB), libclang (its
 # bindings), protoc and the types it takes for known (the .proto files). Does nothing, quickly, when all of it
-# is present. With `browser`, also what the tests of the console need.
+# is present. With `test`, also what `make test` needs; with `browser`, also what the tests of the console need.
 set -euo pipefail
 
 wanted=${1:-}
@@ -38,6 +38,12 @@ missing_packages() {
   fi
   # The release tests read stored data with etcdctl.
   command -v etcdctl >/dev/null || echo etcd-client
+  if [ "$wanted" = test ] || [ "$wanted" = browser ]; then
+    compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || [ -d /usr/lib/faketime ] ||
+      [ -d /usr/local/lib/faketime ] || echo libfaketime
+    command -v nginx >/dev/null || [ -x /usr/sbin/nginx ] || echo nginx
+    command -v openssl >/dev/null || echo openssl
+  fi
   if [ "$wanted" = browser ]; then
     command -v chromium >/dev/null || echo chromium
     command -v chromedriver >/dev/null || echo chromium-driver
@@ -74,6 +80,11 @@ say "installing ${packages[*]}"
 "${as_root[@]}" apt-get update --quiet --quiet
 "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
   apt-get install --yes --quiet --quiet --no-install-recommends "${packages[@]}"
+
+# The package starts a web server on port 80. The tests need only the program.
+if [[ " ${packages[*]} " == *" nginx "* ]] && [ -d /run/systemd/system ]; then
+  "${as_root[@]}" systemctl disable --now nginx
+fi
 
 mapfile -t packages < <(missing_packages)
 if [ "${#packages[@]}" -ne 0 ]; then

@@ -1,11 +1,10 @@
 //! Wall clocks that jump, by a day and back, on the leader and on all others: nobody calls an election, leases keep
-//! their time, only a dead broker is fenced, and what clients see stays linearizable. Needs libfaketime; elsewhere the
-//! test says that it is skipped.
+//! their time, only a dead broker is fenced, and what clients see stays linearizable. Needs libfaketime.
 
 use anyhow::{Result, ensure};
 use harness::cluster::Plan;
 use harness::fleet::Fleet;
-use harness::{Cluster, client, clock, wait};
+use harness::{Cluster, client, wait};
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest};
 
@@ -25,10 +24,6 @@ const TTL: i64 = 3600;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clocks_that_jump_change_nothing() -> Result<()> {
-    if let Some(reason) = clock::unavailable() {
-        println!("skipped: {reason}");
-        return Ok(());
-    }
     let cluster = Cluster::start(Plan {
         with_clocks: true,
         ..Plan::default()

@@ -1,4 +1,4 @@
-//! The wall clock of one server, which a test can set: libfaketime, where it is installed. What only ever goes
+//! The wall clock of one server, which a test can set: libfaketime. What only ever goes
 //! forward stays the machine's.
 
 use std::fs;
@@ -24,15 +24,11 @@ pub struct Clock {
     file: PathBuf,
 }
 
-/// Why no clock can be set here, if so.
-pub fn unavailable() -> Option<String> {
-    let missing = library().is_none();
-    missing.then(|| "libfaketime is not installed here, so no clock can be set".to_owned())
-}
-
-fn library() -> Option<PathBuf> {
+/// The library to preload.
+pub fn library() -> Result<PathBuf> {
     let found = FOLDERS.map(|folder| Path::new(folder).join("libfaketimeMT.so.1"));
-    found.into_iter().find(|library| library.is_file())
+    let found = found.into_iter().find(|library| library.is_file());
+    found.context("libfaketime is not installed: `bin/setup.sh test` installs it")
 }
 
 impl Clock {
@@ -53,7 +49,7 @@ impl Clock {
 
     /// What has a program go by this clock.
     pub(crate) fn environment(&self) -> Result<Vec<(String, String)>> {
-        let library = library().context("libfaketime is not installed")?;
+        let library = library()?;
         let text = |path: &Path| path.display().to_string();
         let cached = SEEN_WITHIN.as_secs().to_string();
         let settings = [
