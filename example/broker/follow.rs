@@ -83,7 +83,9 @@ async fn follow_over_connection(broker: &Broker, leader: u32, address: &str) -> 
         let stream = match &mut stream {
             Some(stream) => stream,
             None => {
-                let opened = timeout(ANSWER_WAIT, TcpStream::connect(address)).await??;
+                // A slow name lookup must not use up the connect deadline.
+                let resolved: Vec<_> = tokio::net::lookup_host(address).await?.collect();
+                let opened = timeout(ANSWER_WAIT, TcpStream::connect(&resolved[..])).await??;
                 opened.set_nodelay(true)?;
                 stream.insert(opened)
             }

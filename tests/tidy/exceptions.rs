@@ -54,7 +54,7 @@ pub const SILENCED_LINTS: &[Exception] = &[
         "the module through which this crate reads time",
     ),
     row(
-        "src/placement-center/src/tls/mod.rs",
+        "src/network/src/tls/mod.rs",
         "deprecated",
         "ring builds in seconds, the provider that rustls prefers takes minutes",
     ),

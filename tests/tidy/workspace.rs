@@ -20,18 +20,20 @@ const EMPTY_NAMES: [&str; 9] = [
 ];
 
 /// Which crates of ours each crate may use. A new crate takes its place here.
-const DIRECTION: [(&str, &[&str]); 10] = [
+const DIRECTION: [(&str, &[&str]); 11] = [
     ("storage", &[]),
     ("protocol", &[]),
     ("scheduler", &[]),
-    ("placement-client", &["protocol"]),
+    ("network", &[]),
+    ("placement-client", &["network", "protocol"]),
     ("registry", &["scheduler"]),
     ("consensus", &["storage"]),
-    ("replica", &["consensus", "protocol", "storage"]),
+    ("replica", &["consensus", "network", "protocol", "storage"]),
     (
         "placement-center",
         &[
             "consensus",
+            "network",
             "protocol",
             "registry",
             "replica",
@@ -39,7 +41,7 @@ const DIRECTION: [(&str, &[&str]); 10] = [
             "storage",
         ],
     ),
-    ("cmd", &["placement-center", "protocol"]),
+    ("cmd", &["network", "placement-center", "protocol"]),
     (
         "simulator",
         &[

@@ -241,7 +241,7 @@ impl Client {
             let request = request(question.clone(), how, token, time);
             let status = match timeout(time, call(member.channel(), request)).await {
                 Ok(Ok(answer)) => return Ok((turn, answer.into_inner())),
-                Ok(Err(status)) => status,
+                Ok(Err(status)) => member.connector.explain(status),
                 Err(_) => Status::deadline_exceeded("no answer in time"),
             };
             trouble.add(member.address.url(), &status);
@@ -380,12 +380,22 @@ pub(crate) fn refused(status: &Status) -> Error {
 #[derive(Default)]
 struct Trouble {
     said: BTreeMap<String, String>,
+    /// The last failure of each that was not a timeout.
+    causes: BTreeMap<String, String>,
     leader: Option<String>,
 }
 
 impl Trouble {
     fn add(&mut self, member: &str, status: &Status) {
-        self.said.insert(member.to_owned(), verdict::text(status));
+        let mut text = verdict::text(status);
+        let is_timeout = matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled);
+        // The last attempt gets whatever time is left. Its timeout must not hide why the earlier ones failed.
+        if !is_timeout {
+            self.causes.insert(member.to_owned(), text.clone());
+        } else if let Some(cause) = self.causes.get(member) {
+            text = format!("{text}, and before that: {cause}");
+        }
+        self.said.insert(member.to_owned(), text);
         if let Some(leader) = verdict::leader(status) {
             self.leader = Some(leader.to_owned());
         }

@@ -38,6 +38,11 @@ impl Address {
         }
     }
 
+    /// The address without its scheme.
+    pub(crate) fn host_and_port(&self) -> &str {
+        self.0.split_once("://").map_or(&self.0, |(_, rest)| rest)
+    }
+
     /// The address as a URL.
     pub(crate) fn url(&self) -> &str {
         &self.0

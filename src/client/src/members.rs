@@ -1,6 +1,7 @@
 //! The members of the center as this client knows them, and which of them is asked at the moment.
 
 use crate::endpoint::Address;
+use network::Connector;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tonic::transport::{Channel, Endpoint};
@@ -17,23 +18,28 @@ pub(crate) struct Members {
 pub(crate) struct Member {
     pub(crate) address: Address,
     endpoint: Endpoint,
+    pub(crate) connector: Connector,
     /// Made when first used, because that needs a runtime.
     channel: OnceLock<Channel>,
 }
 
 impl Member {
-    pub(crate) fn new(address: Address, endpoint: Endpoint) -> Member {
+    pub(crate) fn new(address: Address, endpoint: Endpoint, connector: Connector) -> Member {
         Member {
             address,
             endpoint,
+            connector,
             channel: OnceLock::new(),
         }
     }
 
     /// Connects when something is sent, and again after a connection has ended.
     pub(crate) fn channel(&self) -> Channel {
-        let channel = self.channel.get_or_init(|| self.endpoint.connect_lazy());
-        channel.clone()
+        let open = || {
+            self.endpoint
+                .connect_with_connector_lazy(self.connector.clone())
+        };
+        self.channel.get_or_init(open).clone()
     }
 }
 
@@ -90,8 +96,7 @@ mod tests {
     fn members(start: usize) -> Members {
         let member = |port: u16| {
             let address = Address::parse(&format!("127.0.0.1:{port}"), false).expect("valid");
-            let endpoint = Endpoint::from_shared(address.url().to_owned()).expect("valid");
-            Member::new(address, endpoint)
+            crate::options::member(&address, None).expect("valid")
         };
         Members::new((1..=3).map(member).collect(), start)
     }

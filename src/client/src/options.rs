@@ -5,13 +5,14 @@ use crate::endpoint::Address;
 use crate::login::Login;
 use crate::members::{Member, Members};
 use crate::{Error, chance};
+use network::Connector;
+use std::io;
 use std::time::Duration;
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 /// How long a request may take unless [`Options::deadline`] says otherwise: an election of a new leader, with time to
 /// spare.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// Longest wait for a connection: a machine that is off does not even refuse.
+/// Longest wait for a connection, after the name lookup: a machine that is off does not even refuse.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 /// Finds out that the member behind a quiet stream hangs.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
@@ -85,16 +86,11 @@ impl Tls {
         }
     }
 
-    fn config(&self) -> ClientTlsConfig {
-        let authorities = Certificate::from_pem(&self.authorities);
-        let mut config = ClientTlsConfig::new().ca_certificate(authorities);
-        if let Some((certificate, key)) = &self.identity {
-            config = config.identity(Identity::from_pem(certificate, key));
-        }
-        if let Some(name) = &self.server_name {
-            config = config.domain_name(name);
-        }
-        config
+    fn secure(&self, connector: Connector) -> io::Result<Connector> {
+        let identity = self.identity.as_ref();
+        let identity = identity.map(|(certificate, key)| (&certificate[..], &key[..]));
+        let config = network::tls::client_config(&self.authorities, identity)?;
+        connector.tls(config, self.server_name.as_deref())
     }
 }
 
@@ -146,11 +142,10 @@ impl Options {
                 "a deadline of no time is never met".to_owned(),
             ));
         }
-        let tls = self.tls.as_ref().map(Tls::config);
         let member = |text: &String| {
-            let address = Address::parse(text, tls.is_some())?;
-            let endpoint = endpoint(&address, tls.as_ref())?;
-            Ok(Member::new(address, endpoint))
+            let address = Address::parse(text, self.tls.is_some())?;
+            member(&address, self.tls.as_ref())
+                .map_err(|error| Error::Invalid(format!("{}: {error}", address.url())))
         };
         let members: Vec<Member> = self
             .endpoints
@@ -166,28 +161,18 @@ impl Options {
     }
 }
 
-fn endpoint(address: &Address, tls: Option<&ClientTlsConfig>) -> Result<Endpoint, Error> {
-    let unusable = |error: tonic::transport::Error| {
-        let mut reason = error.to_string();
-        let mut cause = std::error::Error::source(&error);
-        while let Some(error) = cause {
-            reason = error.to_string();
-            cause = error.source();
-        }
-        Error::Invalid(format!("{}: {reason}", address.url()))
-    };
-    let endpoint = Endpoint::from_shared(address.url().to_owned())
-        .map_err(unusable)?
-        .connect_timeout(CONNECT_TIME_MAX)
+pub(crate) fn member(address: &Address, tls: Option<&Tls>) -> io::Result<Member> {
+    let mut connector = Connector::new(address.host_and_port(), CONNECT_TIME_MAX);
+    if let Some(tls) = tls {
+        connector = tls.secure(connector)?;
+    }
+    let endpoint = connector
+        .endpoint()?
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIME_MAX)
         .initial_stream_window_size(WINDOW_BYTES)
-        .initial_connection_window_size(2 * WINDOW_BYTES)
-        .tcp_nodelay(true);
-    match tls {
-        Some(tls) => endpoint.tls_config(tls.clone()).map_err(unusable),
-        None => Ok(endpoint),
-    }
+        .initial_connection_window_size(2 * WINDOW_BYTES);
+    Ok(Member::new(address.clone(), endpoint, connector))
 }
 
 #[cfg(test)]

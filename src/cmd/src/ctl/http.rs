@@ -1,12 +1,17 @@
 //! The HTTP API as the administration commands use it: which member is asked, for how long, and what an
 //! answer that is no success means.
 
-use std::net::{TcpStream, ToSocketAddrs};
+mod transport;
+
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use rustls::ClientConfig;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use ureq::config::Config;
 use ureq::http::{Method, Request, Response};
 use ureq::{Agent, Body};
 
@@ -26,7 +31,8 @@ const BODY_BYTES_MAX: u64 = 256 * 1024 * 1024;
 #[derive(Debug)]
 pub struct Client {
     endpoints: Endpoints,
-    agent: Agent,
+    config: Config,
+    tls: Option<Arc<ClientConfig>>,
     time: Duration,
     /// How the URL of every endpoint begins.
     bases: Vec<String>,
@@ -49,11 +55,10 @@ impl Client {
         time: Duration,
         login: Option<Login>,
     ) -> Result<Client, Error> {
-        let tls = trust.map(Trust::agent).transpose()?.unwrap_or_default();
+        let tls = trust.map(Trust::config).transpose()?.map(Arc::new);
         let bases = endpoints.iter().map(|endpoint| endpoint.uri(trust));
         let bases = bases.collect::<Result<_, _>>().map_err(Error::Trust)?;
         let config = Agent::config_builder()
-            .tls_config(tls)
             .timeout_global(Some(time))
             .http_status_as_error(false)
             .max_redirects(0)
@@ -63,7 +68,8 @@ impl Client {
             .build();
         Ok(Client {
             endpoints,
-            agent: config.into(),
+            config,
+            tls,
             time,
             bases,
             login,
@@ -77,9 +83,9 @@ impl Client {
 
     /// The text at a path, and when the server thinks that it answered.
     pub fn text(&self, path: &str) -> Result<(String, Option<SystemTime>), Error> {
-        let (endpoint, base) = self.reachable()?;
+        let (endpoint, base, agent) = self.reachable()?;
         let failed = |error| self.failed(endpoint, &Method::GET, error);
-        let mut request = self.agent.get(format!("{base}{path}"));
+        let mut request = agent.get(format!("{base}{path}"));
         if let Some(login) = &self.login {
             request = request.header("authorization", login.header());
         }
@@ -97,7 +103,8 @@ impl Client {
     pub fn of_member(&self, url: &str) -> Option<Client> {
         Some(Client {
             endpoints: url.parse().ok()?,
-            agent: self.agent.clone(),
+            config: self.config.clone(),
+            tls: self.tls.clone(),
             time: self.time,
             bases: vec![url.trim_end_matches('/').to_owned()],
             login: self.login.clone(),
@@ -131,7 +138,7 @@ impl Client {
         path: &str,
         body: Option<&Value>,
     ) -> Result<T, Error> {
-        let (endpoint, base) = self.reachable()?;
+        let (endpoint, base, agent) = self.reachable()?;
         let failed = |error| self.failed(endpoint, method, error);
         let mut request = Request::builder()
             .method(method)
@@ -144,11 +151,11 @@ impl Client {
                 .header("content-type", "application/json")
                 .body(body.to_string())
                 .map_err(ureq::Error::from)
-                .and_then(|request| self.agent.run(request)),
+                .and_then(|request| agent.run(request)),
             None => request
                 .body(())
                 .map_err(ureq::Error::from)
-                .and_then(|request| self.agent.run(request)),
+                .and_then(|request| agent.run(request)),
         };
         let mut response = response.map_err(failed)?;
         if !response.status().is_success() {
@@ -163,12 +170,15 @@ impl Client {
 
     /// The first endpoint that accepts a connection. Whatever fails later may have reached the server, so
     /// no other is tried then.
-    fn reachable(&self) -> Result<(&Endpoint, &str), Error> {
+    fn reachable(&self) -> Result<(&Endpoint, &str, Agent), Error> {
         let time = connect_time(&self.endpoints, self.time);
         let mut refusals = Vec::new();
         for (endpoint, base) in self.endpoints.iter().zip(&self.bases) {
             match connect(endpoint, time) {
-                Ok(()) => return Ok((endpoint, base)),
+                Ok(address) => {
+                    let agent = transport::agent(self.config.clone(), address, self.tls.clone());
+                    return Ok((endpoint, base, agent));
+                }
                 Err(reason) => refusals.push((endpoint, reason)),
             }
         }
@@ -185,6 +195,16 @@ impl Client {
                 time: self.time,
                 write: method != Method::GET,
             },
+            ureq::Error::Other(reason) if reason.is::<transport::Rejected>() => {
+                Error::Unreachable {
+                    endpoint,
+                    reason: reason.to_string(),
+                }
+            }
+            ureq::Error::Protocol(reason) if self.tls.is_none() => Error::Strange {
+                endpoint,
+                reason: format!("{reason}; if the server requires TLS, give --cacert"),
+            },
             other => Error::Declined {
                 endpoint,
                 message: "the connection broke off".to_owned(),
@@ -196,7 +216,7 @@ impl Client {
     }
 }
 
-fn connect(endpoint: &Endpoint, time: Duration) -> Result<(), String> {
+fn connect(endpoint: &Endpoint, time: Duration) -> Result<SocketAddr, String> {
     let addresses = endpoint
         .address()
         .to_socket_addrs()
@@ -204,7 +224,7 @@ fn connect(endpoint: &Endpoint, time: Duration) -> Result<(), String> {
     let mut reason = "the name has no address".to_owned();
     for address in addresses {
         match TcpStream::connect_timeout(&address, time) {
-            Ok(_) => return Ok(()),
+            Ok(_) => return Ok(address),
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
                 reason = "connection refused".to_owned();
             }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::future::Future;
 use std::time::Duration;
 
+use network::Connector;
 use protocol::etcdserverpb::AuthenticateRequest;
 use protocol::etcdserverpb::auth_client::AuthClient;
 use protocol::etcdserverpb::cluster_client::ClusterClient;
@@ -38,16 +39,25 @@ pub fn connect_time(endpoints: &Endpoints, time: Duration) -> Duration {
     }
 }
 
-async fn connect(uri: String, trust: Option<&Trust>, time: Duration) -> Result<Channel, String> {
-    let mut target = Channel::from_shared(uri).map_err(|error| error.to_string())?;
-    if let Some(trust) = trust {
-        let encrypted = target.tls_config(trust.channel());
-        target = encrypted.map_err(|error| innermost(&error))?;
-    }
-    match timeout(time, target.connect()).await {
-        Ok(connected) => connected.map_err(|error| innermost(&error)),
-        Err(_) => Err(format!("no connection within {time:?}")),
-    }
+fn connector(
+    endpoint: &Endpoint,
+    trust: Option<&Trust>,
+    time: Duration,
+) -> Result<Connector, Error> {
+    // Fails for an https endpoint without a CA.
+    endpoint.uri(trust).map_err(Error::Trust)?;
+    let connector = Connector::new(endpoint.address(), time);
+    let Some(trust) = trust else {
+        return Ok(connector);
+    };
+    let connector = connector.tls(trust.config()?, None);
+    connector.map_err(|error| Error::Trust(error.to_string()))
+}
+
+async fn connect(connector: &Connector) -> Result<Channel, String> {
+    let target = connector.endpoint().map_err(|error| error.to_string())?;
+    let connected = target.connect_with_connector(connector.clone()).await;
+    connected.map_err(|error| innermost(&error))
 }
 
 /// Whether a request changes anything, which decides what a lost answer means.
@@ -63,6 +73,7 @@ pub enum Effect {
 #[derive(Clone, Debug)]
 pub struct Session {
     channel: Channel,
+    connector: Connector,
     endpoint: Endpoint,
     time: Duration,
     token: Option<Token>,
@@ -87,11 +98,12 @@ impl Session {
     ) -> Result<Session, Error> {
         let mut refusals = Vec::new();
         for endpoint in endpoints.iter() {
-            let uri = endpoint.uri(trust).map_err(Error::Trust)?;
-            match connect(uri, trust, connect_time(endpoints, time)).await {
+            let connector = connector(endpoint, trust, connect_time(endpoints, time))?;
+            match connect(&connector).await {
                 Ok(channel) => {
                     return Ok(Session {
                         channel,
+                        connector,
                         endpoint: endpoint.clone(),
                         time,
                         token: None,
@@ -192,7 +204,8 @@ impl Session {
     ) -> Result<T, Error> {
         let write = effect == Effect::Write;
         let endpoint = self.endpoint.to_string();
-        match timeout(self.time, call).await {
+        let answer = timeout(self.time, call).await;
+        match answer.map(|answer| answer.map_err(|status| self.connector.explain(status))) {
             Ok(Ok(response)) => Ok(response.into_inner()),
             // The client library keeps the deadline of `request` too, and may be first by a hair.
             Ok(Err(status)) if status.code() != Code::Cancelled => {

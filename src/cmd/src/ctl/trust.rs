@@ -5,8 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use clap::Args;
-use tonic::transport::{Certificate, ClientTlsConfig, Identity};
-use ureq::tls::{ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig, parse_pem};
+use rustls::ClientConfig;
 
 use super::Error;
 use super::center::GLOBAL;
@@ -97,51 +96,11 @@ impl Trust {
         }
     }
 
-    /// For gRPC.
-    pub fn channel(&self) -> ClientTlsConfig {
-        placement_center::tls::install_provider();
-        let config =
-            ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&self.authorities));
-        match &self.identity {
-            Some((cert, key)) => config.identity(Identity::from_pem(cert, key)),
-            None => config,
-        }
-    }
-
-    /// For HTTP.
-    pub fn agent(&self) -> Result<TlsConfig, Error> {
-        placement_center::tls::install_provider();
-        let client = match &self.identity {
-            Some((cert, key)) => {
-                let key = PrivateKey::from_pem(key)
-                    .map_err(|error| Error::Trust(format!("--key: {error}")))?;
-                Some(ClientCert::new_with_certs(
-                    &certificates(cert, "--cert")?,
-                    key,
-                ))
-            }
-            None => None,
-        };
-        let roots = certificates(&self.authorities, "--cacert")?;
-        Ok(TlsConfig::builder()
-            .root_certs(RootCerts::new_with_certs(&roots))
-            .client_cert(client)
-            .build())
-    }
-}
-
-fn certificates(pem: &[u8], flag: &str) -> Result<Vec<ureq::tls::Certificate<'static>>, Error> {
-    let mut certificates = Vec::new();
-    for item in parse_pem(pem) {
-        let item = item.map_err(|error| Error::Trust(format!("{flag}: {error}")))?;
-        if let PemItem::Certificate(certificate) = item {
-            certificates.push(certificate);
-        }
-    }
-    match certificates.is_empty() {
-        true => Err(Error::Trust(format!(
-            "{flag}: the file holds no certificate"
-        ))),
-        false => Ok(certificates),
+    /// The TLS configuration, for gRPC and HTTP.
+    pub fn config(&self) -> Result<ClientConfig, Error> {
+        let identity = self.identity.as_ref();
+        let identity = identity.map(|(cert, key)| (&cert[..], &key[..]));
+        network::tls::client_config(&self.authorities, identity)
+            .map_err(|error| Error::Trust(error.to_string()))
     }
 }

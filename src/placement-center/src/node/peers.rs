@@ -151,7 +151,7 @@ impl Host for NodeHost {
 /// to do.
 pub(super) async fn follow_members(
     own: MemberRecord,
-    bootstrap: BTreeMap<u64, String>,
+    (bootstrap, join): (BTreeMap<u64, String>, Vec<String>),
     cluster: Arc<Cluster>,
     stop: CancellationToken,
 ) -> Result<(), NotAMember> {
@@ -162,7 +162,10 @@ pub(super) async fn follow_members(
             return Err(NotAMember::Removed(own.id));
         }
         if let Some(transport) = cluster.requester.transport() {
-            transport.set_members(&addresses(&bootstrap, &members));
+            let recorded = addresses(&bootstrap, &members);
+            let configured = configured(&recorded, (&bootstrap, &join), &own.peer_address);
+            transport.set_fallbacks(&own.peer_address, configured);
+            transport.set_members(&recorded);
         }
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
@@ -247,6 +250,24 @@ fn addresses(bootstrap: &BTreeMap<u64, String>, members: &Members) -> BTreeMap<u
         addresses.insert(member.id, member.peer_address.clone());
     }
     addresses
+}
+
+/// Where the configuration suggests that each member is: at its entry in `nodes` or, if that says nothing new, at any
+/// address in `join` that no member is known to have.
+fn configured(
+    recorded: &BTreeMap<u64, String>,
+    (nodes, join): (&BTreeMap<u64, String>, &[String]),
+    own: &str,
+) -> BTreeMap<u64, Vec<String>> {
+    let known = || recorded.values().chain(nodes.values());
+    let unassigned = join
+        .iter()
+        .filter(|at| *at != own && !known().any(|known| known == *at));
+    let of = |id: &u64| match nodes.get(id) {
+        Some(listed) if listed != &recorded[id] => vec![listed.clone()],
+        _ => unassigned.clone().cloned().collect(),
+    };
+    recorded.keys().map(|id| (*id, of(id))).collect()
 }
 
 #[cfg(test)]

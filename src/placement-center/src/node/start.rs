@@ -171,7 +171,7 @@ fn serve(
     let members = opened.published.members;
     let following = follow_members(
         record.clone(),
-        founding.addresses,
+        (founding.addresses, config.join.clone()),
         Arc::clone(&cluster),
         stop.clone(),
     );
@@ -180,7 +180,9 @@ fn serve(
     tasks.spawn("peer connections", watching);
     let probing = measure_round_trips(requester.clone(), Arc::clone(&context), stop.clone());
     tasks.spawn("round trips", probing);
-    let announcing = announce(Arc::clone(&context), record, stop.clone());
+    let listener = (config.advertise.peer.is_none()).then_some(sockets.addresses.peer);
+    let node = (Arc::clone(&context), Arc::clone(&members));
+    let announcing = announce(node, (record, listener), stop.clone());
     tasks.spawn("announcement", announcing);
     let promoting = promote(opened.handle.clone(), members, stop.clone());
     tasks.spawn("promotion", promoting);

@@ -20,14 +20,7 @@ pub(super) fn config(files: &TlsFiles, material: Material) -> Result<ServerConfi
         None => builder.with_no_client_auth(),
         Some(judge) => builder.with_client_cert_verifier(judge),
     };
-    let mut config = builder
-        .with_single_cert(material.chain, material.key)
-        .map_err(|error| {
-            wrong(
-                &files.key,
-                format!("it does not serve with the certificate: {error}"),
-            )
-        })?;
+    let mut config = builder.with_cert_resolver(material.identity);
     // Nobody resumes a session: a certificate that has ended or was taken back since would pass unseen.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;

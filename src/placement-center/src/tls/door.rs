@@ -2,7 +2,8 @@
 
 use super::kept::Kept;
 use super::waiting::{CrowdedOut, Waiting};
-use super::{ClientName, Error, Figures, Socket, Standing, accepting};
+use super::warnings::Warnings;
+use super::{ClientName, Error, Figures, LOG_TARGET, Socket, Standing, accepting};
 use crate::config::TlsFiles;
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::{LazyConfigAcceptor, TlsStream};
 
 /// A client that has not finished its handshake by then is let go.
@@ -92,6 +93,7 @@ pub(super) struct Guard {
     pub(super) clients: Arc<Clients>,
     pub(super) port: Port,
     pub(super) waiting: Arc<Waiting>,
+    pub(super) warnings: Arc<Warnings>,
     pub(super) figures: Arc<Figures>,
 }
 
@@ -119,6 +121,7 @@ impl Door {
         };
         // Before the handshake, so that no list that comes after it is missed.
         let judge = guard.clients.judge();
+        let address = stream.peer_addr();
         let ended = timeout(HANDSHAKE_TIME, guard.handshake(stream)).await;
         let ended = ended.unwrap_or(Err(Refused::TimedOut));
         let figures = &guard.figures;
@@ -129,6 +132,15 @@ impl Door {
             Err(Refused::Failed(_)) => &figures.refused,
         };
         counter.fetch_add(1, Relaxed);
+        // A client that only connects and leaves, such as a TCP health check, causes no TLS error.
+        if let Err(Refused::Failed(error)) = &ended
+            && let Some(error) = network::tls::cause(error)
+            && let Some(text) = guard.warnings.failed(error, Instant::now())
+        {
+            let address =
+                address.map_or_else(|_| "(gone)".to_owned(), |address| address.to_string());
+            log::warn!(target: LOG_TARGET, "the TLS handshake with client {address} failed: {text}");
+        }
         let socket = Socket::Tls(ended?);
         Ok(Entered {
             name: socket.certificate().and_then(ClientName::of),

@@ -1,13 +1,14 @@
 //! The PEM files of one purpose, read whole, and what stands in them.
 
+use super::Error;
 use super::standing::Judge;
 use super::validity::{self, Validity};
-use super::{Error, provider};
 use crate::config::TlsFiles;
+use network::tls::Verifier;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
+use rustls::sign::SingleCertAndKey;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -59,11 +60,10 @@ fn read(path: Option<&PathBuf>) -> Result<Vec<u8>, Error> {
 
 /// What the files say.
 pub(super) struct Material {
-    /// The node's certificate, and those between it and its authority.
-    pub(super) chain: Vec<CertificateDer<'static>>,
-    pub(super) key: PrivateKeyDer<'static>,
-    /// Who vouches for the other side; `None` when that shows no certificate.
-    pub(super) roots: Option<Arc<RootCertStore>>,
+    /// The node's certificate, those between it and its authority, and its key.
+    pub(super) identity: Arc<SingleCertAndKey>,
+    /// The CA file; empty when the other side shows no certificate.
+    pub(super) authorities: Vec<CertificateDer<'static>>,
     /// What those have taken back.
     pub(super) revoked: Vec<CertificateRevocationListDer<'static>>,
     /// Judges by both whoever connects.
@@ -92,27 +92,29 @@ impl Material {
         })?;
         let own = X509Certificate::from_der(&chain[0]);
         let (_, own) = own.map_err(|error| Error::content(&cert_path, error))?;
+        let validity = validity::of(&own);
+        let identity = network::tls::identity(chain.clone(), key).map_err(|error| {
+            let reason = format!("it does not serve with the certificate: {error}");
+            Error::content(&path(&files.key), reason)
+        })?;
         let mut material = Material {
-            key,
-            roots: None,
+            identity,
+            authorities: Vec::new(),
             revoked: Vec::new(),
             judge: None,
-            validity: validity::of(&own),
-            chain: chain.clone(),
+            validity,
         };
         if let Some(ca) = &files.ca {
             let authorities = all(ca, &contents.ca, "certificate (BEGIN CERTIFICATE)")?;
-            let roots = Arc::new(roots(ca, &authorities)?);
-            material.roots = Some(Arc::clone(&roots));
+            check_authorities(ca, &authorities)?;
             if let Some(crl) = &files.crl {
                 material.revoked = all(crl, &contents.crl, "revocation list (BEGIN X509 CRL)")?;
                 let until = check_lists(crl, &material.revoked, &authorities)?;
                 material.validity.lists_until = Some(until);
             }
-            let judge = WebPkiClientVerifier::builder_with_provider(roots, provider())
-                .with_crls(material.revoked.clone())
-                .build();
-            material.judge = Some(judge.map_err(|error| Error::content(ca, error))?);
+            let judge = Verifier::of_clients(&authorities, &material.revoked);
+            material.judge = Some(Arc::new(judge.map_err(|error| Error::content(ca, error))?));
+            material.authorities = authorities;
         }
         Ok(material)
     }
@@ -128,13 +130,13 @@ fn all<T: PemObject>(path: &Path, content: &[u8], what: &str) -> Result<Vec<T>, 
     }
 }
 
-fn roots(path: &Path, authorities: &[CertificateDer<'static>]) -> Result<RootCertStore, Error> {
+fn check_authorities(path: &Path, authorities: &[CertificateDer<'static>]) -> Result<(), Error> {
     let mut roots = RootCertStore::empty();
     for authority in authorities {
         let added = roots.add(authority.clone());
         added.map_err(|error| Error::content(path, error))?;
     }
-    Ok(roots)
+    Ok(())
 }
 
 /// Every authority needs a list: certificates of one without are refused, and it is better to learn that from the

@@ -15,6 +15,7 @@ mod renewal;
 mod standing;
 mod validity;
 mod waiting;
+mod warnings;
 
 pub use door::{Door, Entered, Refused};
 pub use error::Error;
@@ -28,23 +29,16 @@ pub use validity::Validity;
 
 use crate::config::TlsConfig;
 use door::{Clients, Guard, Port};
+use network::tls::provider;
 use replica::Encryption;
 use rustls::crypto::CryptoProvider;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use waiting::Waiting;
+use warnings::Warnings;
 
 /// Where TLS logs.
 const LOG_TARGET: &str = "tls";
-
-/// The algorithms, named outright: the default of the process could be another one.
-#[expect(
-    deprecated,
-    reason = "it lacks key exchanges that withstand quantum computers, and no others"
-)]
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
-}
 
 /// Makes the algorithms the default of the process, for libraries of clients that ask for one.
 pub fn install_provider() {
@@ -75,6 +69,7 @@ pub struct Tls {
     clients: Option<Arc<Clients>>,
     peers: Option<Peers>,
     waiting: Arc<Waiting>,
+    warnings: Arc<Warnings>,
     figures: Arc<Figures>,
     renewal: Renewal,
 }
@@ -93,6 +88,7 @@ impl Tls {
             clients: clients.transpose()?.map(Arc::new),
             peers: peers.transpose()?,
             waiting: Arc::new(Waiting::new(handshakes_max)),
+            warnings: Arc::default(),
             figures: Arc::default(),
             renewal: Renewal::default(),
         })
@@ -116,6 +112,7 @@ impl Tls {
             clients: Arc::clone(clients),
             port,
             waiting: Arc::clone(&self.waiting),
+            warnings: Arc::clone(&self.warnings),
             figures: Arc::clone(&self.figures),
         })
     }

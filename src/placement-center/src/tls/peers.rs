@@ -6,17 +6,22 @@ use super::names::MemberNames;
 use super::validity::Validity;
 use super::{Error, Socket, Standing, accepting, provider};
 use crate::config::TlsFiles;
+use network::tls::Verifier;
 use replica::{Encryption, Revocation, Securing};
+use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, ServerConfig, SignatureScheme,
+    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, ServerConfig,
+    SignatureScheme,
 };
 use std::io;
 use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+/// Offered in every handshake. A peer port ignores it and a client port rejects it, which tells the two apart.
+const PROTOCOL: &[u8] = b"placement-peer";
 
 #[derive(Debug)]
 struct Configs {
@@ -116,26 +121,31 @@ impl Encryption for Peers {
     }
 }
 
-/// A member without TLS sends what is no record at all; its own words would help nobody.
+/// Names the cause and the remedy of a failed handshake.
 fn explained(error: io::Error) -> io::Error {
-    let cause = error.get_ref().and_then(|error| error.downcast_ref());
-    match cause {
-        Some(rustls::Error::InvalidMessage(_)) => {
-            io::Error::other("the other side does not speak TLS")
+    match network::tls::cause(&error) {
+        Some(rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol)) => {
+            io::Error::other(
+                "this is a gRPC or HTTP port, not a peer port: use the member's peer_port",
+            )
         }
-        _ => error,
+        Some(rustls::Error::InvalidMessage(_)) => io::Error::new(
+            io::ErrorKind::InvalidData,
+            "the other side does not speak TLS: set tls.peer_cert on all members or on none",
+        ),
+        Some(cause) => io::Error::other(network::tls::describe(cause)),
+        None => error,
     }
 }
 
 fn make(files: &TlsFiles, material: super::files::Material) -> Result<Configs, Error> {
     let path = files.ca.clone().unwrap_or_default();
     let wrong = |reason: String| Error::content(&path, reason);
-    let roots = material.roots.clone();
-    let roots = roots.ok_or_else(|| wrong("nobody vouches for other members".to_owned()))?;
-    let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider())
-        .with_crls(material.revoked.clone())
-        .build()
-        .map_err(|error| wrong(error.to_string()))?;
+    if material.authorities.is_empty() {
+        return Err(wrong("nobody vouches for other members".to_owned()));
+    }
+    let verifier = Verifier::of_servers(&material.authorities, &material.revoked);
+    let verifier = Arc::new(verifier.map_err(|error| wrong(error.to_string()))?);
     let connecting = |verifier: Arc<dyn ServerCertVerifier>| {
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
@@ -143,8 +153,8 @@ fn make(files: &TlsFiles, material: super::files::Material) -> Result<Configs, E
         let mut config = builder
             .dangerous()
             .with_custom_certificate_verifier(verifier)
-            .with_client_auth_cert(material.chain.clone(), material.key.clone_key())
-            .map_err(|error| wrong(error.to_string()))?;
+            .with_client_cert_resolver(material.identity.clone());
+        config.alpn_protocols = vec![PROTOCOL.to_vec()];
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
     };
@@ -159,7 +169,7 @@ fn make(files: &TlsFiles, material: super::files::Material) -> Result<Configs, E
 
 /// Checks everything but the name.
 #[derive(Debug)]
-struct AnyMember(Arc<WebPkiServerVerifier>);
+struct AnyMember(Arc<dyn ServerCertVerifier>);
 
 impl ServerCertVerifier for AnyMember {
     fn verify_server_cert(

@@ -61,7 +61,7 @@ pub fn peers(bytes: &[u8]) {
     let accepted = accepted.now_or_never().expect("nothing to wait for");
     assert!(accepted.is_err(), "a stranger proved a token");
     let mut host = join(&stream[..], sink());
-    let connected = handshake::connect(&mut host, &settings, 2, Purpose::Messages);
+    let connected = handshake::connect(&mut host, &settings, 2, Purpose::Messages, "");
     let connected = connected.now_or_never().expect("nothing to wait for");
     assert!(connected.is_err(), "a stranger proved a token");
     let mut left = &stream[..];

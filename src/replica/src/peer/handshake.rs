@@ -8,7 +8,7 @@ use super::settings::{Settings, random};
 use prost::Message;
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use protocol::placement::internal::v1::{
-    PeerChallenge, PeerHello, PeerProvenHello, PeerRefused, PeerWelcome,
+    PeerChallenge, PeerHello, PeerHelloAddress, PeerProvenHello, PeerRefused, PeerWelcome,
 };
 use std::io;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -61,12 +61,13 @@ pub enum Refused {
     },
 }
 
-/// Connects in the name of this node. `to` is 0 for whoever answers.
+/// Connects in the name of this node. `to` is 0 for whoever answers. `own_address` may be empty.
 pub(super) async fn connect<S>(
     stream: &mut S,
     settings: &Settings,
     to: u64,
     purpose: Purpose,
+    own_address: &str,
 ) -> Result<(), Refused>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -85,7 +86,9 @@ where
         purpose: purpose.into(),
         nonce: nonce.to_vec().into(),
     };
-    let hello = hello.encode_to_vec();
+    let peer_address = own_address.to_owned();
+    let address = PeerHelloAddress { peer_address };
+    let hello = [hello.encode_to_vec(), address.encode_to_vec()].concat();
     let proof = Proof::connecting(&challenge.nonce, &hello).make(&settings.token);
     let proven = PeerProvenHello {
         hello: hello.into(),
@@ -138,12 +141,12 @@ fn dismissal(
     holds.then_some(dismissal)
 }
 
-/// Accepts a peer; `admit` has the last word on who it is.
+/// Accepts a peer; `admit` has the last word on who it is. Also returns the address that it advertises, or an empty one.
 pub(super) async fn accept<S>(
     stream: &mut S,
     settings: &Settings,
     admit: impl FnOnce(&Hello, Purpose) -> Result<(), Unwelcome>,
-) -> Result<(Hello, Purpose), Refused>
+) -> Result<(Hello, Purpose, String), Refused>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -153,6 +156,7 @@ where
     frame::write(stream, CHALLENGE, &challenge).await?;
     let proven: PeerProvenHello = expect(stream, HELLO).await?;
     let said: PeerHello = frame::decode(proven.hello.clone())?;
+    let address: PeerHelloAddress = frame::decode(proven.hello.clone())?;
     let is_proven =
         Proof::connecting(&challenge.nonce, &proven.hello).holds(&settings.token, &proven.proof);
     let checked = match is_proven {
@@ -162,7 +166,7 @@ where
     };
     let admitted = checked.and_then(|(hello, purpose)| {
         admit(&hello, purpose)?;
-        Ok((hello, purpose))
+        Ok((hello, purpose, address.peer_address))
     });
     match admitted {
         Ok(accepted) => {

@@ -1,9 +1,9 @@
 //! Asking the other founders, before this node founds a cluster with them, whether they know better: its disk may have
 //! been wiped, and with it what it promised them.
 
+use super::dial::Call;
 use super::dismissal::Dismissal;
 use super::handshake::Refused;
-use super::link;
 use super::settings::Settings;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -14,8 +14,8 @@ use std::net::TcpListener;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// What they get for their answer. A member that runs needs a few round trips; one that is down must not hold up the
-/// others.
+/// What each gets for its answer, after the name lookup. A member that runs needs a few round trips; one that is down
+/// must not hold up the others.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 
 /// Says hello to all founders at once and returns the first word that this node is to end. Who does not answer, or has
@@ -51,13 +51,15 @@ pub async fn introduce(
         std::future::pending().await
     };
     tokio::select! {
-        answer = timeout(ANSWER_TIME, asking) => Ok(answer.unwrap_or(None)),
+        answer = asking => Ok(answer),
         never = turning_away => never,
     }
 }
 
 async fn ask(settings: &Settings, to: u64, address: &str) -> Option<Dismissal> {
-    match link::connect(address, settings, to, Purpose::Messages).await {
+    let sockets = network::lookup(address).await.ok()?;
+    let call = Call::new(settings, to, Purpose::Messages);
+    match timeout(ANSWER_TIME, call.connect(&sockets)).await.ok()? {
         Err(Refused::Dismissed { dismissal, .. }) => Some(dismissal),
         Ok(_) | Err(_) => None,
     }

@@ -1,13 +1,14 @@
 //! Asking a member for membership, before this node has a data directory.
 
+use super::dial::Call;
 use super::frame::{self, FRAME_BYTES_MAX, JOIN, JOINED};
 use super::handshake::Refused;
-use super::link;
 use super::settings::Settings;
 use prost::Message;
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use protocol::placement::internal::v1::{JoinReply, JoinRequest};
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -30,8 +31,7 @@ pub async fn join(
 ) -> Result<JoinReply, JoinError> {
     let mut said = Vec::new();
     for address in addresses {
-        let asked = timeout(ANSWER_TIME, ask(settings, address, request)).await;
-        match asked.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into())) {
+        match Box::pin(ask(settings, address, request)).await {
             Ok(reply) if reply.refused.is_empty() => return Ok(reply),
             Ok(reply) => said.push(format!("{address} refuses: {}", reply.refused)),
             Err(error) => said.push(format!("{address}: {error}")),
@@ -45,7 +45,19 @@ async fn ask(
     address: &str,
     request: &JoinRequest,
 ) -> Result<JoinReply, Refused> {
-    let mut stream = link::connect(address, settings, 0, Purpose::Join).await?;
+    let sockets = network::lookup(address).await?;
+    let asked = timeout(ANSWER_TIME, exchange(settings, &sockets, request)).await;
+    asked.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
+}
+
+async fn exchange(
+    settings: &Settings,
+    sockets: &[SocketAddr],
+    request: &JoinRequest,
+) -> Result<JoinReply, Refused> {
+    let (mut stream, _) = Call::new(settings, 0, Purpose::Join)
+        .connect(sockets)
+        .await?;
     frame::write(&mut stream, JOIN, request).await?;
     let frame = frame::read(&mut stream, FRAME_BYTES_MAX).await?;
     let frame = frame.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;

@@ -2,16 +2,19 @@
 //! waits while there is no connection is worth nothing to Raft and is dropped.
 
 use super::LOG_TARGET;
+use super::dial::Call;
 use super::dismissal::Dismissals;
 use super::frame::{self, BATCH_BYTES};
-use super::handshake::{self, Refused};
+use super::handshake::Refused;
 use super::links::LinkState;
 use super::pause::Pause;
+use super::route::{Reached, Route};
 use super::settings::Settings;
-use super::snapshot::STALL_TIME;
-use crate::socket::{Socket, prepare};
+use crate::socket::Socket;
 use bytes::BytesMut;
 use consensus::{Message, PeerHandle};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use std::collections::{BTreeSet, VecDeque};
@@ -19,9 +22,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 /// A peer that has not said who it is by then is let go.
@@ -108,33 +110,125 @@ pub(super) struct Link {
     pub(super) node_id: u64,
     pub(super) settings: Arc<Settings>,
     pub(super) queue: Arc<Queue>,
-    pub(super) address: watch::Receiver<String>,
+    /// The address that this node advertises; empty for none.
+    pub(super) own_address: String,
+    pub(super) route: watch::Receiver<Route>,
+    pub(super) reached: watch::Sender<Option<Reached>>,
     pub(super) state: watch::Sender<LinkState>,
     pub(super) inbox: PeerHandle,
     pub(super) stop: CancellationToken,
     /// Told when the member says that this node is to end.
     pub(super) dismissals: Dismissals,
     /// Why it failed, as far as the log says, since it was connected last.
-    pub(super) said: BTreeSet<String>,
+    pub(super) said: Mutex<BTreeSet<String>>,
+}
+
+/// What the attempts at the addresses of one member share.
+#[derive(Default)]
+struct Search {
+    /// Held while connecting: the member keeps only the newest connection of a link, so there must not be two.
+    turn: tokio::sync::Mutex<()>,
+    /// Cancelled when the recorded address has failed.
+    fall_back: CancellationToken,
 }
 
 impl Link {
     /// Works until told to stop.
-    pub(super) async fn run(mut self) {
-        let mut pause = Pause::new(self.settings.node_id, self.node_id);
-        let stop = self.stop.clone();
+    pub(super) async fn run(self) {
+        self.stop.run_until_cancelled(self.work()).await;
+    }
+
+    async fn work(&self) {
+        let node_id = self.node_id;
+        let mut pause = Pause::new(self.settings.node_id, node_id);
+        let mut routes = self.route.clone();
+        // Once the recorded address has worked, the configuration that was read at the start is older than it.
+        let mut is_confirmed = false;
         loop {
-            let mut connected_at = None;
-            let ended = tokio::select! {
-                () = stop.cancelled() => return,
-                ended = self.connect_and_send(&mut connected_at) => ended,
-            };
-            if let Some(connected_at) = connected_at {
-                pause.connected(Instant::now().duration_since(connected_at));
-                self.inbox.unreachable(self.node_id);
+            let mut route = routes.borrow_and_update().clone();
+            if is_confirmed {
+                route.configured.clear();
             }
+            let (stream, reached) = tokio::select! {
+                found = self.search(&route, &mut pause) => found,
+                changed = routes.changed() => if changed.is_ok() { continue } else { return },
+            };
+            let (address, connected_at) = (reached.address.clone(), Instant::now());
+            if address == route.recorded {
+                is_confirmed = true;
+                log::info!(target: LOG_TARGET, "connected to node {node_id} at {address}");
+            } else {
+                let recorded = &route.recorded;
+                log::info!(target: LOG_TARGET, "connected to node {node_id} at {address} instead of {recorded}");
+            }
+            self.said.lock().clear();
+            self.reached.send_replace(Some(reached));
+            self.queue.set_connected(true);
+            self.state.send_replace(LinkState::Connected);
+            let ended = self.send(stream).await.to_string();
+            pause.connected(Instant::now().duration_since(connected_at));
+            self.inbox.unreachable(node_id);
             self.queue.set_connected(false);
-            let wait = match &ended {
+            self.warn(&address, &ended);
+            self.state.send_replace(LinkState::Failed(ended));
+            tokio::select! {
+                () = sleep(pause.failed()) => {}
+                changed = routes.changed() => if changed.is_err() { return },
+            }
+        }
+    }
+
+    /// Tries the recorded address and, once that has failed, the others alongside it, until one connects.
+    async fn search(&self, route: &Route, pause: &mut Pause) -> (Socket, Reached) {
+        let search = &Search::default();
+        let recorded = self.retry(&route.recorded, pause, search, |reason| {
+            self.state.send_replace(LinkState::Failed(reason));
+            search.fall_back.cancel();
+        });
+        let fallbacks = route.advertised.iter().chain(&route.configured);
+        let mut attempts = FuturesUnordered::new();
+        for address in fallbacks {
+            attempts.push(async move {
+                search.fall_back.cancelled().await;
+                let mut pause = Pause::new(self.settings.node_id, self.node_id);
+                self.retry(address, &mut pause, search, drop).await
+            });
+        }
+        tokio::select! {
+            found = recorded => found,
+            Some(found) = attempts.next() => found,
+        }
+    }
+
+    /// Tries one address until it connects, and passes the reason for each failure to `failed`.
+    async fn retry(
+        &self,
+        address: &str,
+        pause: &mut Pause,
+        search: &Search,
+        failed: impl Fn(String),
+    ) -> (Socket, Reached) {
+        let mut call = Call::new(&self.settings, self.node_id, Purpose::Messages);
+        call.own_address = &self.own_address;
+        // The first attempt goes where the last connection went: a lookup may take longer than an election timeout.
+        let mut last = self.reached.borrow().clone();
+        loop {
+            let attempt = async {
+                let sockets = match last.take().filter(|last| last.address == address) {
+                    Some(last) => vec![last.socket],
+                    None => network::lookup(address).await?,
+                };
+                let _turn = search.turn.lock().await;
+                call.connect(&sockets).await
+            };
+            let refused = match attempt.await {
+                Ok((stream, socket)) => {
+                    let address = address.to_owned();
+                    return (stream, Reached { address, socket });
+                }
+                Err(refused) => refused,
+            };
+            let wait = match &refused {
                 Refused::Io(_) => pause.failed(),
                 Refused::Dismissed { dismissal, .. } => {
                     self.dismissals.tell(*dismissal);
@@ -142,47 +236,22 @@ impl Link {
                 }
                 Refused::ByPeer(_) | Refused::ByUs(_) | Refused::Visitor { .. } => pause.refused(),
             };
-            self.report(LinkState::Failed(ended.to_string()));
-            tokio::select! {
-                () = stop.cancelled() => return,
-                () = tokio::time::sleep(wait) => {}
-                changed = self.address.changed() => if changed.is_err() { return },
-            }
+            let reason = refused.to_string();
+            self.warn(address, &reason);
+            failed(reason);
+            sleep(wait).await;
         }
     }
 
-    /// Shows the state, and says what is new: each reason once until there is a connection again, also when
-    /// reasons take turns because the member is started again and again.
-    fn report(&mut self, state: LinkState) {
-        let is_new = self.state.send_if_modified(|known| {
-            let is_new = *known != state;
-            known.clone_from(&state);
-            is_new
-        });
-        let node_id = self.node_id;
-        match state {
-            LinkState::Connected if is_new => {
-                self.said.clear();
-                log::info!(target: LOG_TARGET, "connected to node {node_id}");
-            }
-            LinkState::Failed(reason) if is_news(&mut self.said, &reason) => {
-                log::warn!(target: LOG_TARGET, "no connection to node {node_id}: {reason}");
-            }
-            LinkState::Connecting | LinkState::Connected | LinkState::Failed(_) => {}
-        }
-    }
-
-    async fn connect_and_send(&mut self, connected_at: &mut Option<Instant>) -> Refused {
-        let address = self.address.borrow_and_update().clone();
-        let purpose = Purpose::Messages;
-        match connect(&address, &self.settings, self.node_id, purpose).await {
-            Ok(stream) => {
-                *connected_at = Some(Instant::now());
-                self.queue.set_connected(true);
-                self.report(LinkState::Connected);
-                self.send(stream).await.into()
-            }
-            Err(refused) => refused,
+    /// Logs each address and reason once until there is a connection again, also when reasons take turns because the
+    /// member is started again and again.
+    fn warn(&self, address: &str, reason: &str) {
+        let line = format!(
+            "no connection to node {} at {address}: {reason}",
+            self.node_id
+        );
+        if is_news(&mut self.said.lock(), &line) {
+            log::warn!(target: LOG_TARGET, "{line}");
         }
     }
 
@@ -220,35 +289,6 @@ impl Link {
 /// Whether a reason was not said yet; it is remembered as long as there is room.
 fn is_news(said: &mut BTreeSet<String>, reason: &str) -> bool {
     said.len() < REASONS_MAX && said.insert(reason.to_owned())
-}
-
-/// A connection whose handshake is done.
-pub(super) async fn connect(
-    address: &str,
-    settings: &Settings,
-    to: u64,
-    purpose: Purpose,
-) -> Result<Socket, Refused> {
-    let late = |_| io::Error::from(io::ErrorKind::TimedOut);
-    let connecting = TcpStream::connect(address);
-    let stream = timeout(settings.dead_after, connecting)
-        .await
-        .map_err(late)??;
-    let dead_after = match purpose {
-        // Its receiver takes nothing while its disk stalls.
-        Purpose::Snapshot => STALL_TIME,
-        _ => settings.dead_after,
-    };
-    prepare(&stream, dead_after)?;
-    let shaking = async {
-        let mut stream = match &settings.tls {
-            Some(tls) => tls.connect(stream, to).await?,
-            None => Socket::Plain(stream),
-        };
-        handshake::connect(&mut stream, settings, to, purpose).await?;
-        Ok(stream)
-    };
-    timeout(HANDSHAKE_TIME, shaking).await.map_err(late)?
 }
 
 #[cfg(test)]

@@ -3,13 +3,14 @@
 use super::dismissal::{Dismissal, Dismissals};
 use super::link::{Link, Queue};
 use super::requests::{CALLS_MAX, CALLS_RESERVED, Call, RequestError, Requests};
+use super::route::{Destination, Fallbacks, Route};
 use super::settings::Settings;
 use super::snapshot::{Outgoing, Transfers};
 use bytes::Bytes;
 use consensus::{Message, PeerHandle, Priority};
 use futures::FutureExt;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use storage::Snapshot;
@@ -47,9 +48,16 @@ pub struct LinkStatus {
 struct Entry {
     queue: Arc<Queue>,
     calls_tx: mpsc::Sender<Call>,
-    address: watch::Sender<String>,
-    state: watch::Receiver<LinkState>,
+    route: watch::Sender<Route>,
+    destination: Destination,
     stop: CancellationToken,
+}
+
+impl Entry {
+    fn set_route(&self, route: Route) {
+        self.route
+            .send_if_modified(|known| std::mem::replace(known, route) != *known);
+    }
 }
 
 impl Drop for Entry {
@@ -66,6 +74,8 @@ pub(super) struct Links {
     failed: CancellationToken,
     dismissals: Dismissals,
     entries: Mutex<BTreeMap<u64, Entry>>,
+    /// Locked after `entries`.
+    fallbacks: Mutex<Fallbacks>,
     transfers: Arc<Transfers>,
 }
 
@@ -84,55 +94,80 @@ impl Links {
             failed: CancellationToken::new(),
             dismissals: Dismissals::default(),
             entries: Mutex::default(),
+            fallbacks: Mutex::default(),
             transfers: Arc::default(),
         }
     }
 
     pub(super) fn set_members(&self, members: &BTreeMap<u64, String>) {
         let mut entries = self.entries.lock();
+        let fallbacks = self.fallbacks.lock();
         entries.retain(|id, _| members.contains_key(id));
         for (id, address) in members {
             if *id == self.settings.node_id {
                 continue;
             }
+            let route = fallbacks.route(*id, address);
             match entries.get(id) {
-                Some(entry) => {
-                    entry.address.send_if_modified(|known| {
-                        let is_new = known != address;
-                        if is_new {
-                            known.clone_from(address);
-                        }
-                        is_new
-                    });
-                }
+                Some(entry) => entry.set_route(route),
                 None => {
-                    entries.insert(*id, self.start(*id, address));
+                    entries.insert(*id, self.start(*id, route, &fallbacks.own));
                 }
             }
         }
     }
 
-    fn start(&self, node_id: u64, address: &str) -> Entry {
+    pub(super) fn set_fallbacks(&self, own: &str, configured: BTreeMap<u64, Vec<String>>) {
+        self.reroute(|fallbacks| {
+            own.clone_into(&mut fallbacks.own);
+            fallbacks.configured = configured;
+        });
+    }
+
+    /// Notes the address that a member gave when it connected.
+    pub(super) fn advertise(&self, member: u64, address: String) {
+        self.reroute(|fallbacks| fallbacks.advertise(member, address));
+    }
+
+    fn reroute(&self, change: impl FnOnce(&mut Fallbacks)) {
+        let entries = self.entries.lock();
+        let mut fallbacks = self.fallbacks.lock();
+        change(&mut fallbacks);
+        for (id, entry) in entries.iter() {
+            let route = fallbacks.route(*id, &entry.route.borrow().recorded);
+            entry.set_route(route);
+        }
+    }
+
+    fn start(&self, node_id: u64, route: Route, own_address: &str) -> Entry {
         let stop = self.stop.child_token();
-        let (address_tx, address_rx) = watch::channel(address.to_owned());
+        let (route_tx, route_rx) = watch::channel(route);
         let (state_tx, state_rx) = watch::channel(LinkState::Connecting);
+        let (reached_tx, reached_rx) = watch::channel(None);
+        let destination = Destination {
+            route: route_rx.clone(),
+            state: state_rx,
+            reached: reached_rx,
+        };
         let (calls_tx, calls_rx) = mpsc::channel(CALLS_MAX);
         let queue = Arc::new(Queue::default());
         let link = Link {
             node_id,
             settings: Arc::clone(&self.settings),
             queue: Arc::clone(&queue),
-            address: address_rx.clone(),
+            own_address: own_address.to_owned(),
+            route: route_rx,
+            reached: reached_tx,
             state: state_tx,
             inbox: self.inbox.clone(),
             stop: stop.clone(),
             dismissals: self.dismissals.clone(),
-            said: BTreeSet::new(),
+            said: Mutex::default(),
         };
         let requests = Requests {
             node_id,
             settings: Arc::clone(&self.settings),
-            address: address_rx,
+            destination: destination.clone(),
             calls_rx,
             stop: stop.clone(),
         };
@@ -141,8 +176,8 @@ impl Links {
         Entry {
             queue,
             calls_tx,
-            address: address_tx,
-            state: state_rx,
+            route: route_tx,
+            destination,
             stop,
         }
     }
@@ -172,8 +207,8 @@ impl Links {
         let entries = self.entries.lock();
         let status = entries.iter().map(|(id, entry)| LinkStatus {
             node_id: *id,
-            address: entry.address.borrow().clone(),
-            state: entry.state.borrow().clone(),
+            address: entry.destination.address(),
+            state: entry.destination.state.borrow().clone(),
             dropped: entry.queue.dropped(),
             snapshot: self.transfers.of(*id),
         });
@@ -189,7 +224,7 @@ impl Links {
         };
         let outgoing = Outgoing {
             node_id,
-            address: entry.address.borrow().clone(),
+            destination: entry.destination.clone(),
             settings: Arc::clone(&self.settings),
             inbox: self.inbox.clone(),
             transfers: Arc::clone(&self.transfers),

@@ -6,6 +6,7 @@
 //! Plain frames on TCP instead of gRPC: the stream between two members is one direction of one kind of thing, and
 //! a frame here costs a fraction of what an HTTP/2 message does (docs/decisions/0004).
 
+mod dial;
 mod dismissal;
 mod frame;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -20,6 +21,7 @@ mod pause;
 mod proof;
 mod refusals;
 mod requests;
+mod route;
 mod server;
 mod settings;
 mod snapshot;
@@ -121,6 +123,7 @@ impl Transport {
         let server = server::Server {
             settings,
             host,
+            links: Arc::clone(&links),
             inbox,
             state,
             members_changes,
@@ -144,6 +147,13 @@ impl Transport {
     pub fn set_members(&self, members: &BTreeMap<u64, String>) {
         self.links.set_members(members);
         self.members_changed.send_replace(());
+    }
+
+    /// Lets members find each other after they moved. `own` is advertised to the members that this node connects to;
+    /// they try it when its recorded address fails. `configured` is tried likewise by this node, for each member until
+    /// its address in [`Transport::set_members`] has worked once. Call this before the first `set_members`.
+    pub fn set_fallbacks(&self, own: &str, configured: BTreeMap<u64, Vec<String>>) {
+        self.links.set_fallbacks(own, configured);
     }
 
     /// How each link is.

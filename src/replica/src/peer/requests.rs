@@ -3,7 +3,7 @@
 
 use super::frame::{self, ANSWER, FRAME_BYTES_MAX, REQUEST};
 use super::handshake::Refused;
-use super::link;
+use super::route::Destination;
 use super::settings::Settings;
 use crate::socket::Socket;
 use bytes::{Bytes, BytesMut};
@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use tokio::io::AsyncRead;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 /// Requests that wait for one member to be connected, or for room; clients in flight are bounded above this.
@@ -50,7 +50,7 @@ pub(super) struct Call {
 pub(super) struct Requests {
     pub(super) node_id: u64,
     pub(super) settings: Arc<Settings>,
-    pub(super) address: watch::Receiver<String>,
+    pub(super) destination: Destination,
     pub(super) calls_rx: mpsc::Receiver<Call>,
     pub(super) stop: CancellationToken,
 }
@@ -73,7 +73,8 @@ impl Requests {
                 () = stop.cancelled() => return,
                 ended = self.serve(&mut calls) => ended,
             };
-            log::debug!(target: super::LOG_TARGET, "requests to node {}: {ended}", self.node_id);
+            let address = self.destination.address();
+            log::debug!(target: super::LOG_TARGET, "requests to node {} at {address}: {ended}", self.node_id);
             refuse(&mut calls);
             while let Ok(call) = self.calls_rx.try_recv() {
                 calls.push(call);
@@ -85,10 +86,10 @@ impl Requests {
     /// Connects and works until the connection ends. What was written and not answered is unknown then; what
     /// is left in `calls` was not sent.
     async fn serve(&mut self, calls: &mut Vec<Call>) -> Refused {
-        let address = self.address.borrow().clone();
-        let purpose = Purpose::Requests;
-        let mut stream = match link::connect(&address, &self.settings, self.node_id, purpose).await
-        {
+        let connecting = self
+            .destination
+            .connect(&self.settings, self.node_id, Purpose::Requests);
+        let mut stream = match connecting.await {
             Ok(stream) => stream,
             Err(refused) => return refused,
         };

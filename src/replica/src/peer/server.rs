@@ -4,6 +4,7 @@ use super::frame::{self, ANSWER, FRAME_BYTES_MAX, JOIN, JOINED, MESSAGES, REQUES
 use super::handshake::{self, Hello, Refused};
 use super::incoming::Incoming;
 use super::link::HANDSHAKE_TIME;
+use super::links::Links;
 use super::refusals::{Caller, Refusals};
 use super::settings::Settings;
 use super::{Answer, Host, LOG_TARGET, snapshot};
@@ -34,6 +35,7 @@ const SNAPSHOTS_MAX: usize = 1;
 pub(super) struct Server {
     pub(super) settings: Arc<Settings>,
     pub(super) host: Arc<dyn Host>,
+    pub(super) links: Arc<Links>,
     pub(super) inbox: PeerHandle,
     pub(super) state: StateStore,
     pub(super) members_changes: watch::Receiver<()>,
@@ -45,6 +47,7 @@ pub(super) struct Server {
 struct Shared {
     settings: Arc<Settings>,
     host: Arc<dyn Host>,
+    links: Arc<Links>,
     inbox: PeerHandle,
     state: StateStore,
     members_changes: watch::Receiver<()>,
@@ -60,6 +63,7 @@ impl Server {
         let shared = Arc::new(Shared {
             settings: self.settings,
             host: self.host,
+            links: self.links,
             inbox: self.inbox,
             state: self.state,
             members_changes: self.members_changes,
@@ -135,7 +139,11 @@ impl Shared {
                     _ => self.host.admit(hello),
                 }
             };
-            let (hello, purpose) = handshake::accept(&mut stream, &self.settings, admit).await?;
+            let (hello, purpose, advertised) =
+                handshake::accept(&mut stream, &self.settings, admit).await?;
+            if purpose == Purpose::Messages && !advertised.is_empty() {
+                self.links.advertise(hello.from, advertised);
+            }
             Ok((stream, hello, purpose))
         };
         let refused = match timeout(HANDSHAKE_TIME, greeting).await {

@@ -3,7 +3,7 @@
 
 use super::frame::{self, CHUNK, FRAME_BYTES_MAX, SNAPSHOT, TAKEN};
 use super::handshake::Refused;
-use super::link;
+use super::route::Destination;
 use super::settings::Settings;
 use crate::socket::{Socket, WriteHalf};
 use bytes::{Bytes, BytesMut};
@@ -63,7 +63,7 @@ enum SendError {
 /// One snapshot on its way.
 pub(super) struct Outgoing {
     pub(super) node_id: u64,
-    pub(super) address: String,
+    pub(super) destination: Destination,
     pub(super) settings: Arc<Settings>,
     pub(super) inbox: PeerHandle,
     pub(super) transfers: Arc<Transfers>,
@@ -77,7 +77,7 @@ impl Outgoing {
     pub(super) async fn run(self) {
         let (node_id, inbox) = (self.node_id, self.inbox.clone());
         let transfers = Arc::clone(&self.transfers);
-        let started = Instant::now();
+        let (started, address) = (Instant::now(), self.destination.address());
         let index = self.snapshot.applied().index;
         log::info!(target: super::LOG_TARGET, "sending node {node_id} a snapshot of the state at {index}");
         let sent = AssertUnwindSafe(self.send()).catch_unwind().await;
@@ -87,7 +87,7 @@ impl Outgoing {
                 log::info!(target: super::LOG_TARGET, "node {node_id} has taken the snapshot: {bytes} bytes in {took:?}");
             }
             Ok(Err(error)) => {
-                log::warn!(target: super::LOG_TARGET, "the snapshot did not reach node {node_id}: {error}");
+                log::warn!(target: super::LOG_TARGET, "the snapshot did not reach node {node_id} at {address}: {error}");
             }
             Err(_) => {
                 log::error!(target: super::LOG_TARGET, "sending node {node_id} a snapshot panicked");
@@ -101,8 +101,10 @@ impl Outgoing {
 
     async fn send(self) -> Result<u64, SendError> {
         let purpose = Purpose::Snapshot;
-        let mut stream =
-            link::connect(&self.address, &self.settings, self.node_id, purpose).await?;
+        let mut stream = self
+            .destination
+            .connect(&self.settings, self.node_id, purpose)
+            .await?;
         let (mut incoming, mut outgoing) = stream.split();
         let mut answer = pin!(frame::read(&mut incoming, FRAME_BYTES_MAX));
         let (answer, bytes) = tokio::select! {

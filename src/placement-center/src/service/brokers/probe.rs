@@ -1,24 +1,19 @@
 //! Tries whether a silent broker still accepts connections. One that does may have lost nothing but its stream of
 //! heartbeats; one that refuses is gone.
 
+use futures::future::select_ok;
 use std::time::Duration;
-use tokio::net::TcpStream;
-use tokio::time::timeout;
 
-/// Whether one of the addresses, `host:port`, accepts a connection in time. `None` if there is none to try.
+/// Whether one of the addresses, `host:port`, accepts a connection within `time` after its name lookup. `None` if
+/// there is none to try.
 pub(super) async fn accepts(addresses: Vec<String>, time: Duration) -> Option<bool> {
     if addresses.is_empty() {
         return None;
     }
-    let trying = async {
-        for address in addresses {
-            if TcpStream::connect(address).await.is_ok() {
-                return true;
-            }
-        }
-        false
-    };
-    Some(timeout(time, trying).await.unwrap_or(false))
+    let attempts = addresses.iter().map(|address| {
+        Box::pin(async move { network::connect(&network::lookup(address).await?, time).await })
+    });
+    Some(select_ok(attempts).await.is_ok())
 }
 
 #[cfg(test)]

@@ -306,7 +306,8 @@ impl Brokers {
         *frozen = silent;
     }
 
-    /// Tries whether suspects accept connections. Each trial ends before the lease does.
+    /// Tries whether suspects accept connections. Each trial ends before the lease does, unless a name lookup is slow;
+    /// the broker then gets `probe_ms` more.
     fn probe(self: &Arc<Self>, suspects: &[Session], probes: &mut JoinSet<()>) {
         if suspects.is_empty() {
             return;

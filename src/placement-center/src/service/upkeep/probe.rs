@@ -6,6 +6,7 @@ use http_body_util::Empty;
 use hyper::body::Bytes;
 use hyper_util::rt::TokioIo;
 use registry::entity::{Check, Probe};
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -29,16 +30,17 @@ pub(super) struct Seen {
     pub(super) what: String,
 }
 
-/// Looks at the instance at an address.
+/// Looks at the instance at an address. The check's timeout starts after the name lookup.
 pub(super) async fn look(address: &str, check: &Check) -> Seen {
+    let resolved = network::lookup(address).await;
     let started = Instant::now();
     let looking = async {
+        let resolved = resolved.map_err(|error| format!("connect: {error}"))?;
+        let stream = connect(&resolved).await?;
         match &check.probe {
-            Probe::Tcp => connect(address)
-                .await
-                .map(|_| "accepts connections".to_owned()),
-            Probe::Http { path, status } => page(address, path, *status).await,
-            Probe::Grpc { service } => health(address, service).await,
+            Probe::Tcp => Ok("accepts connections".to_owned()),
+            Probe::Http { path, status } => page(stream, address, path, *status).await,
+            Probe::Grpc { service } => health(stream, address, service).await,
         }
     };
     let time = Duration::from_millis(check.timeout);
@@ -56,13 +58,18 @@ pub(super) async fn look(address: &str, check: &Check) -> Seen {
     }
 }
 
-async fn connect(address: &str) -> Result<TcpStream, String> {
-    let connected = TcpStream::connect(address).await;
+async fn connect(addresses: &[SocketAddr]) -> Result<TcpStream, String> {
+    let connected = TcpStream::connect(addresses).await;
     connected.map_err(|error| format!("connect: {error}"))
 }
 
-async fn page(address: &str, path: &str, expected: u16) -> Result<String, String> {
-    let stream = TokioIo::new(connect(address).await?);
+async fn page(
+    stream: TcpStream,
+    address: &str,
+    path: &str,
+    expected: u16,
+) -> Result<String, String> {
+    let stream = TokioIo::new(stream);
     let mut builder = hyper::client::conn::http1::Builder::new();
     builder.max_buf_size(HEAD_BYTES_MAX);
     let shaken = builder.handshake::<_, Empty<Bytes>>(stream).await;
@@ -94,10 +101,15 @@ async fn page(address: &str, path: &str, expected: u16) -> Result<String, String
     }
 }
 
-async fn health(address: &str, service: &str) -> Result<String, String> {
+async fn health(stream: TcpStream, address: &str, service: &str) -> Result<String, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"));
     let endpoint = endpoint.map_err(|error| format!("health: {error}"))?;
-    let channel = endpoint.connect().await;
+    // Only an optimization: the check works without it.
+    let _ = stream.set_nodelay(true);
+    let mut stream = Some(TokioIo::new(stream));
+    let once =
+        tower::service_fn(move |_| std::future::ready(stream.take().ok_or("the connection ended")));
+    let channel = endpoint.connect_with_connector(once).await;
     let channel = channel.map_err(|error| format!("connect: {}", chain(&error)))?;
     let mut client = HealthClient::new(channel).max_decoding_message_size(HEALTH_BYTES_MAX);
     let request = HealthCheckRequest {

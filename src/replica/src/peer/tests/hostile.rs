@@ -1,8 +1,8 @@
 //! Peers that do what no member does: strangers that hold the door, recordings that are played again, members that
 //! were removed or speak nonsense. They are let go, and the others do not notice.
 
+use super::super::dial;
 use super::super::frame::{self, CHALLENGE, HELLO, MESSAGES, REFUSED, REQUEST, WELCOME};
-use super::super::link;
 use super::super::proof::Proof;
 use super::*;
 use crate::socket::Socket;
@@ -34,7 +34,7 @@ async fn closed(mut stream: impl AsyncRead + Unpin) -> Vec<u8> {
 
 /// A connection whose handshake is done, in the name of a member, for somebody who does not keep to the rules.
 async fn member(id: u64, purpose: Purpose, to: &End) -> Socket {
-    let connected = link::connect(&to.address, &settings(id), 2, purpose).await;
+    let connected = dial::connect(&to.address, &settings(id), 2, purpose).await;
     connected.expect("a member is let in")
 }
 
@@ -76,7 +76,7 @@ async fn an_overheard_hello_is_worth_nothing() {
         hello.expect("a hello")
     };
     let settings_of_one = settings(1);
-    let connecting = link::connect(&address, &settings_of_one, 2, Purpose::Messages);
+    let connecting = dial::connect(&address, &settings_of_one, 2, Purpose::Messages);
     let (connected, hello) = tokio::join!(connecting, listening);
     assert!(connected.is_err(), "nobody answered");
     assert_eq!(hello.kind, HELLO);

@@ -1,6 +1,6 @@
 //! Members that read slowly, or not for a while: what is on its way to them waits.
 
-use super::super::{handshake, link};
+use super::super::{dial, handshake};
 use super::*;
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use tokio::task::JoinSet;
@@ -26,7 +26,7 @@ async fn a_snapshot_waits_for_a_receiver_whose_disk_stalls() {
     let stall = 3 * sender.dead_after;
     let mut sending = JoinSet::new();
     sending.spawn(async move {
-        let connected = link::connect(&address, &sender, 2, Purpose::Snapshot).await;
+        let connected = dial::connect(&address, &sender, 2, Purpose::Snapshot).await;
         let mut stream = connected.expect("a member is let in");
         stream.write_all(&vec![7; BYTES]).await?;
         stream.shutdown().await

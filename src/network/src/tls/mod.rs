@@ -1,0 +1,28 @@
+//! TLS on top of rustls: the algorithms, which certificates are accepted, and what a failure means.
+
+mod explain;
+mod identity;
+mod verifier;
+mod version1;
+
+pub use explain::{REQUIRED, advice, cause, describe, explain_handshake, is_alert};
+pub use identity::{client_config, identity, server_name};
+pub use verifier::Verifier;
+
+use rustls::crypto::CryptoProvider;
+use std::sync::{Arc, LazyLock};
+
+/// The algorithms, named explicitly because the default of the process may differ.
+pub fn provider() -> Arc<CryptoProvider> {
+    static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+        #[expect(
+            deprecated,
+            reason = "it lacks key exchanges that withstand quantum computers, and no others"
+        )]
+        let mut provider = rustls::crypto::ring::default_provider();
+        let algorithms = &mut provider.signature_verification_algorithms;
+        algorithms.all = version1::extend(algorithms.all);
+        Arc::new(provider)
+    });
+    Arc::clone(&PROVIDER)
+}

@@ -1,0 +1,101 @@
+//! The addresses at which a member may be found.
+//!
+//! The recorded address is replicated state, and changing it takes a leader. Members that moved together have none, so
+//! when the recorded address fails, a link also tries the address that the member gave when it connected to this node,
+//! and those in this node's configuration. The handshake verifies who responds, so a wrong address is harmless.
+
+use super::dial::{self, Call};
+use super::handshake::Refused;
+use super::links::LinkState;
+use super::settings::Settings;
+use crate::socket::Socket;
+use protocol::placement::internal::v1::peer_hello::Purpose;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use tokio::sync::watch;
+
+/// Members whose advertised address is kept: far more than a cluster has.
+const ADVERTISED_MAX: usize = 256;
+
+/// The addresses of one member, without duplicates.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Route {
+    pub(super) recorded: String,
+    pub(super) advertised: Option<String>,
+    pub(super) configured: Vec<String>,
+}
+
+/// What this node knows about addresses apart from the recorded ones.
+#[derive(Debug, Default)]
+pub(super) struct Fallbacks {
+    /// The address that this node advertises; empty for none.
+    pub(super) own: String,
+    pub(super) configured: BTreeMap<u64, Vec<String>>,
+    advertised: BTreeMap<u64, String>,
+}
+
+impl Fallbacks {
+    /// Notes the address that a member gave when it connected.
+    pub(super) fn advertise(&mut self, member: u64, address: String) {
+        self.advertised.insert(member, address);
+        if self.advertised.len() > ADVERTISED_MAX {
+            self.advertised.pop_first();
+        }
+    }
+
+    pub(super) fn route(&self, member: u64, recorded: &str) -> Route {
+        let advertised = self.advertised.get(&member);
+        let configured = self.configured.get(&member).into_iter().flatten();
+        let configured = configured.filter(|at| *at != recorded && Some(*at) != advertised);
+        Route {
+            recorded: recorded.to_owned(),
+            advertised: advertised.filter(|at| *at != recorded).cloned(),
+            configured: configured.cloned().collect(),
+        }
+    }
+}
+
+/// Where a link last connected to its member.
+#[derive(Clone, Debug)]
+pub(super) struct Reached {
+    pub(super) address: String,
+    /// What the address resolved to.
+    pub(super) socket: SocketAddr,
+}
+
+/// What a link knows about its member, for the other connections to that member.
+#[derive(Clone)]
+pub(super) struct Destination {
+    pub(super) route: watch::Receiver<Route>,
+    pub(super) state: watch::Receiver<LinkState>,
+    pub(super) reached: watch::Receiver<Option<Reached>>,
+}
+
+impl Destination {
+    /// Where the link is connected, or last was at the recorded address.
+    fn reached(&self) -> Option<Reached> {
+        let reached = self.reached.borrow().clone()?;
+        let is_connected = *self.state.borrow() == LinkState::Connected;
+        (is_connected || reached.address == self.route.borrow().recorded).then_some(reached)
+    }
+
+    /// The address in use.
+    pub(super) fn address(&self) -> String {
+        let recorded = || self.route.borrow().recorded.clone();
+        self.reached().map_or_else(recorded, |at| at.address)
+    }
+
+    /// Connects where the link did, so that a forwarded request does not wait for a name lookup.
+    pub(super) async fn connect(
+        &self,
+        settings: &Settings,
+        to: u64,
+        purpose: Purpose,
+    ) -> Result<Socket, Refused> {
+        let Some(reached) = self.reached() else {
+            return dial::connect(&self.address(), settings, to, purpose).await;
+        };
+        let call = Call::new(settings, to, purpose);
+        Ok(call.connect(&[reached.socket]).await?.0)
+    }
+}

@@ -1,0 +1,258 @@
+//! Certificates that etcd and etcdctl accept are accepted, and every other one is refused with its cause.
+
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use harness::{Kind, Server};
+use placement_client::{Options, Outcome, Tls};
+
+use crate::members::Members;
+use crate::openssl::{MEMBER, P256, P384, Pki, RSA};
+use crate::{ctl, etcdctl, logs, outcome, run};
+
+const NOT_A_CA: &str = "basicConstraints=critical,CA:FALSE";
+/// One command for each of the two client ports.
+const COMMANDS: [&[&str]; 2] = [&["kv", "put", "a", "1"], &["member", "list"]];
+
+/// A server with the certificate `own`, which accepts the clients that `clients.crt` vouches for.
+fn serve(pki: &Pki, own: &str, more: &str) -> Result<Server> {
+    let (own, ca) = (pki.settings("", own), pki.path("clients.crt"));
+    let options = harness::Options {
+        config: format!("[tls]\n{own}client_ca = '{ca}'\n{more}"),
+        ..harness::Options::default()
+    };
+    Server::start(Kind::Center, options)
+}
+
+/// A client's CA file and its own certificate, by name; empty for none.
+#[derive(Clone, Copy)]
+struct Visitor<'a> {
+    pki: &'a Pki,
+    ca: &'a str,
+    own: &'a str,
+}
+
+impl Visitor<'_> {
+    fn flags(&self) -> Vec<String> {
+        let files = [
+            ("cacert", self.ca, "crt"),
+            ("cert", self.own, "crt"),
+            ("key", self.own, "key"),
+        ];
+        let given = files.into_iter().filter(|(_, name, _)| !name.is_empty());
+        given
+            .map(|(flag, name, kind)| format!("--{flag}={}.{kind}", self.pki.path(name)))
+            .collect()
+    }
+
+    fn ctl(&self, server: &Server, command: &[&str]) -> Result<Command> {
+        let mut ctl = ctl()?;
+        ctl.args([
+            "--endpoint",
+            &server.endpoint(),
+            "--http-endpoint",
+            &server.http_endpoint(),
+        ]);
+        ctl.args(self.flags()).args(command);
+        Ok(ctl)
+    }
+
+    /// Writes a key with the Rust client.
+    fn put(
+        &self,
+        server: &Server,
+        deadline: Duration,
+    ) -> Result<Result<i64, placement_client::Error>> {
+        let read = |name: &str, kind: &str| self.pki.read(&format!("{name}.{kind}"));
+        let mut options = Options::new([server.endpoint()]).deadline(deadline);
+        if !self.ca.is_empty() {
+            let tls = Tls::new(read(self.ca, "crt")?);
+            options = options.tls(match self.own {
+                "" => tls,
+                own => tls.identity(read(own, "crt")?, read(own, "key")?),
+            });
+        }
+        let runtime = tokio::runtime::Runtime::new()?;
+        Ok(runtime.block_on(async { options.client()?.put("a", "1").await }))
+    }
+
+    fn is_accepted(&self, server: &Server) -> Result<()> {
+        let url = format!("https://{}", server.endpoint());
+        run(etcdctl(&url).args(self.flags()).args(["put", "a", "1"]))?;
+        let (own, address) = (self.pki.path(self.own), server.http_endpoint());
+        let identity = format!("-cert {own}.crt -key {own}.key -cert_chain {own}.crt");
+        self.pki
+            .openssl(&format!("s_client -tls1_2 -connect {address} {identity}"))?;
+        for command in COMMANDS {
+            run(&mut self.ctl(server, command)?)?;
+        }
+        self.put(server, crate::DEADLINE)?.context(own).map(drop)
+    }
+
+    /// `placement-ctl` and the Rust client both name the cause, and know that nothing was written.
+    fn is_refused(&self, server: &Server, cause: &str) -> Result<()> {
+        for command in COMMANDS {
+            let (succeeded, printed) = outcome(&mut self.ctl(server, command)?)?;
+            let is_clear = printed.contains(cause) && !printed.contains("may have been applied");
+            ensure!(
+                !succeeded && is_clear,
+                "{} {command:?}: {printed}",
+                self.own
+            );
+        }
+        let error = self
+            .put(server, Duration::from_secs(2))?
+            .err()
+            .context("refused")?;
+        ensure!(error.to_string().contains(cause), "{}: {error}", self.own);
+        // An attempt that the deadline cuts short has an unknown outcome.
+        let was_cut_short = error.to_string().contains("before that");
+        ensure!(
+            error.outcome() == Outcome::NotApplied || was_cut_short,
+            "{error}"
+        );
+        Ok(())
+    }
+}
+
+/// The CA `ca` and the server certificate `server`.
+fn authority() -> Result<Pki> {
+    let pki = Pki::new()?;
+    pki.self_signed("ca", RSA, "")?;
+    pki.issue("server", P256, "ca", MEMBER)?;
+    pki.bundle("clients", &["ca"])?;
+    Ok(pki)
+}
+
+fn visitor<'a>(pki: &'a Pki, own: &'a str) -> Visitor<'a> {
+    Visitor { pki, ca: "ca", own }
+}
+
+#[test]
+fn version_1_certificates_are_accepted() -> Result<()> {
+    let pki = authority()?;
+    pki.issue("plain", RSA, "ca", "")?;
+    pki.issue("middle", P384, "ca", "basicConstraints=CA:TRUE")?;
+    pki.issue("chained", P256, "middle", "")?;
+    pki.bundle("chained", &["chained", "middle"])?;
+    pki.issue("edwards", "-newkey ed25519", "ca", "")?;
+    let server = serve(&pki, "server", "")?;
+    for name in ["plain", "chained", "edwards"] {
+        visitor(&pki, name).is_accepted(&server)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn certificates_in_the_ca_file_are_accepted() -> Result<()> {
+    let pki = authority()?;
+    pki.self_signed("alone", P256, MEMBER)?;
+    pki.self_signed("leaf", P256, NOT_A_CA)?;
+    pki.issue("pinned", P256, "ca", NOT_A_CA)?;
+    pki.bundle("clients", &["alone", "leaf", "pinned"])?;
+    let server = serve(&pki, "alone", "")?;
+    let visitor = |own| Visitor {
+        ca: "alone",
+        ..visitor(&pki, own)
+    };
+    for name in ["alone", "leaf", "pinned"] {
+        visitor(name).is_accepted(&server)?;
+    }
+    // Being listed does not make a CA of it.
+    pki.issue("root", P256, "leaf", NOT_A_CA)?;
+    visitor("root").is_refused(&server, "does not trust")
+}
+
+#[test]
+fn members_accept_self_signed_peer_certificates() -> Result<()> {
+    let pki = Pki::new()?;
+    for (id, key) in (1..).zip([P256, RSA, P384]) {
+        pki.self_signed(
+            &format!("m{id}"),
+            key,
+            &format!("subjectAltName=DNS:node-{id}"),
+        )?;
+    }
+    pki.bundle("all", &["m1", "m2", "m3"])?;
+    Members::new()?.found(&format!("[tls]\n{}", pki.peer_settings("m{id}", "all")))
+}
+
+#[test]
+fn a_rejected_client_certificate_is_explained_on_both_sides() -> Result<()> {
+    let pki = authority()?;
+    pki.self_signed("unlisted", P256, "")?;
+    pki.issue("foreign", P256, "unlisted", "")?;
+    pki.issue("expired", P256, "ca -days -1", "")?;
+    pki.issue("serving", P256, "ca", "extendedKeyUsage=serverAuth")?;
+    pki.issue("sha1", P256, "ca -sha1", "")?;
+    pki.issue("revoked", P256, "ca", "")?;
+    pki.revoke(&["revoked"])?;
+    let server = serve(
+        &pki,
+        "server",
+        &format!("client_crl = '{}'", pki.path("ca.crl")),
+    )?;
+    let cases = [
+        ("", "requires a client certificate", "sent no certificate"),
+        ("foreign", "does not trust", "not signed by a trusted CA"),
+        ("unlisted", "rejected this side's", "is marked as a CA"),
+        ("expired", "as expired", "has expired: renew it"),
+        ("serving", "extendedKeyUsage", "for another purpose"),
+        ("sha1", "unsupported algorithm", "unsupported algorithm"),
+        ("revoked", "as revoked", "is revoked: issue a new one"),
+    ];
+    for (name, at_client, at_server) in cases {
+        visitor(&pki, name).is_refused(&server, at_client)?;
+        logs(&server, at_server)?;
+        let log = std::fs::read_to_string(server.folder().join("log/server.log"))?;
+        let lines: Vec<&str> = log
+            .lines()
+            .filter(|line| line.contains(at_server))
+            .collect();
+        ensure!(lines.len() == 1 && lines[0].contains("WARN"), "{log}");
+    }
+    Ok(())
+}
+
+#[test]
+fn accepting_more_certificates_skips_no_check() -> Result<()> {
+    let pki = authority()?;
+    // A v1 certificate is not a CA, and one from another key under the CA's name is not the CA's.
+    pki.issue("plain", P256, "ca", "")?;
+    pki.issue("minted", P256, "plain", "")?;
+    pki.bundle("minted", &["minted", "plain"])?;
+    let other = authority()?;
+    other.issue("lookalike", P256, "ca", "")?;
+    // Certificates in the CA file still expire, and have a purpose.
+    pki.issue("expired", P256, "ca -days -1", NOT_A_CA)?;
+    pki.self_signed("serving", P256, "extendedKeyUsage=serverAuth")?;
+    pki.bundle("clients", &["ca", "expired", "serving"])?;
+    let server = serve(&pki, "server", "")?;
+    visitor(&pki, "minted").is_refused(&server, "rejected this side's")?;
+    visitor(&pki, &other.path("lookalike")).is_refused(&server, "a signature is invalid")?;
+    visitor(&pki, "expired").is_refused(&server, "as expired")?;
+    visitor(&pki, "serving").is_refused(&server, "extendedKeyUsage")
+}
+
+#[test]
+fn clients_name_the_failures_on_their_own_side() -> Result<()> {
+    let pki = authority()?;
+    pki.issue("client", P256, "ca", "")?;
+    pki.self_signed("other", P256, "subjectAltName=DNS:elsewhere")?;
+    pki.issue("mismatch", P256, "ca", "")?;
+    pki.bundle("mismatch", &["client"])?;
+    pki.issue("weak", "-newkey rsa:1024", "ca", "")?;
+    let server = serve(&pki, "other", "")?;
+    let cases = [
+        ("ca", "client", "is marked as a CA"),
+        ("other", "client", "is for another name"),
+        ("", "", "server requires TLS"),
+        ("ca", "mismatch", "does not belong to the certificate"),
+        ("ca", "weak", "unsupported type"),
+    ];
+    for (ca, own, cause) in cases {
+        Visitor { pki: &pki, ca, own }.is_refused(&server, cause)?;
+    }
+    visitor(&pki, "client").is_refused(&Server::center()?, "TLS")
+}

@@ -1,0 +1,152 @@
+//! Members whose addresses, configuration and environment a test chooses anew for each start.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use harness::cluster::TOKEN;
+use harness::process::Process;
+use harness::server::center_command;
+use harness::{binary, ports, wait};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::{DEADLINE, agent};
+
+pub const ALL: [u64; 3] = [1, 2, 3];
+
+#[derive(Clone, Copy)]
+pub struct Ports {
+    pub grpc: u16,
+    pub http: u16,
+    pub peer: u16,
+}
+
+pub struct Members {
+    // Before the directory, so that the processes end first.
+    running: BTreeMap<u64, Process>,
+    pub ports: BTreeMap<u64, Ports>,
+    /// The host in the members' addresses.
+    pub host: &'static str,
+    pub environment: Vec<(&'static str, String)>,
+    directory: TempDir,
+}
+
+impl Members {
+    /// Chooses ports for four members, and starts none.
+    pub fn new() -> Result<Members> {
+        let free = ports::several::<12>()?;
+        let ports = free.chunks(3).map(|ports| Ports {
+            grpc: ports[0],
+            http: ports[1],
+            peer: ports[2],
+        });
+        Ok(Members {
+            running: BTreeMap::new(),
+            ports: (1..).zip(ports).collect(),
+            host: "127.0.0.1",
+            environment: Vec::new(),
+            directory: TempDir::new_in(binary::scratch()?)?,
+        })
+    }
+
+    /// Starts three founders with further lines of configuration, and waits until all are recorded.
+    pub fn found(&mut self, more: &str) -> Result<()> {
+        for id in ALL {
+            self.start(id, &format!("{}\n{more}", self.nodes()))?;
+        }
+        self.settled(&ALL)
+    }
+
+    pub fn address(&self, id: u64) -> String {
+        format!("{}:{}", self.host, self.ports[&id].peer)
+    }
+
+    /// The `nodes` line with the current addresses.
+    pub fn nodes(&self) -> String {
+        let entries = ALL.map(|id| format!("{id} = {:?}", self.address(id)));
+        format!("nodes = {{ {} }}", entries.join(", "))
+    }
+
+    pub fn directory(&self, id: u64) -> PathBuf {
+        self.directory.path().join(id.to_string())
+    }
+
+    /// Starts a member; `{id}` in the configuration stands for its number.
+    pub fn start(&mut self, id: u64, config: &str) -> Result<()> {
+        let (directory, Ports { grpc, http, peer }) = (self.directory(id), self.ports[&id]);
+        fs::create_dir_all(&directory)?;
+        let text = format!(
+            "node_id = {id}\ncluster_token = {TOKEN:?}\ngrpc_port = {grpc}\nhttp_port = {http}\npeer_port = {peer}\n\
+             data_path = {:?}\n{}\n[log]\nlog_path = {:?}\n",
+            directory.join("data"),
+            config.replace("{id}", &id.to_string()),
+            directory.join("log"),
+        );
+        fs::write(directory.join("config.toml"), text)?;
+        let mut command = center_command(&directory.join("config.toml"))?;
+        command.envs(self.environment.clone());
+        let process = Process::spawn("placement-center", command, &directory.join("output"))?;
+        self.running.insert(id, process);
+        Ok(())
+    }
+
+    pub fn kill(&mut self, id: u64) {
+        self.running.remove(&id);
+    }
+
+    /// Kills a member and gives it another peer port.
+    pub fn relocate(&mut self, id: u64) -> Result<()> {
+        let [peer] = ports::several()?;
+        self.kill(id);
+        self.ports.get_mut(&id).context("a member")?.peer = peer;
+        Ok(())
+    }
+
+    pub fn process(&mut self, id: u64) -> Result<&mut Process> {
+        self.running.get_mut(&id).context("a running member")
+    }
+
+    pub fn get(&self, id: u64, path: &str) -> Result<Value> {
+        let url = format!("http://127.0.0.1:{}{path}", self.ports[&id].http);
+        Ok(agent().get(url).call()?.body_mut().read_json()?)
+    }
+
+    /// Waits until each of the members has all of them on record at their current addresses, is connected to them, and
+    /// accepts a write.
+    pub fn settled(&self, ids: &[u64]) -> Result<()> {
+        let is_settled = |id: &u64| {
+            let members = self.get(*id, "/v1/members").ok()?;
+            let status = self.get(*id, "/v1/status").ok()?;
+            for other in ids {
+                let address = self.address(*other);
+                let mut members = members["members"].as_array()?.iter();
+                members.find(|member| member["peer_address"] == address)?;
+                let mut links = status["links"].as_array()?.iter();
+                if other != id {
+                    links
+                        .find(|link| link["address"] == address && link["state"] == "connected")?;
+                }
+            }
+            let url = format!("http://127.0.0.1:{}/v1/kv/settled", self.ports[id].http);
+            let written = agent().put(url).send("yes").ok()?;
+            written.status().is_success().then_some(())
+        };
+        let all = || ids.iter().try_for_each(is_settled);
+        wait::until("members that are connected", DEADLINE, all)
+            .with_context(|| ids.iter().map(|id| self.log(*id)).collect::<String>())
+    }
+
+    pub fn log(&self, id: u64) -> String {
+        let files = ["output", "log/server.log"].map(|name| self.directory(id).join(name));
+        let texts = files.map(|file| fs::read_to_string(file).unwrap_or_default());
+        format!("--- member {id}\n{}", texts.concat())
+    }
+
+    /// Waits until a member has logged a text.
+    pub fn logs(&self, id: u64, text: &str) -> Result<()> {
+        wait::until(text, DEADLINE, || self.log(id).contains(text).then_some(()))
+            .with_context(|| self.log(id))
+    }
+}
