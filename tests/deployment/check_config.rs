@@ -107,3 +107,24 @@ fn a_file_with_units_and_urls_is_the_same_as_the_clean_one_and_starts() -> Resul
     ensure!(written == clean, "{written}");
     stop(host.serve()?).map(drop)
 }
+
+#[test]
+fn the_log_configuration_takes_quoted_numbers_a_tilde_and_a_byte_order_mark() -> Result<()> {
+    let host = Host::new()?;
+    let lines = [
+        "\u{feff}root: { level: info, appenders: [file] }",
+        "appenders:",
+        "  file:",
+        "    kind: rolling_file",
+        "    path: ~/server.log",
+        "    policy:",
+        "      trigger: { kind: size, limit: 1 mb }",
+        "      roller: { kind: fixed_window, pattern: '~/server.{}.log', base: '1', count: '3' }",
+    ];
+    fs::write(host.path("log.yaml"), lines.join("\r\n"))?;
+    host.share(&host.path("log.yaml"), 0o440)?;
+    host.configure("log.log_config = 'log.yaml'")?;
+    stop(host.serve()?)?;
+    ensure!(host.path("home/server.log").exists() && !host.path("~").exists());
+    Ok(())
+}

@@ -1,5 +1,5 @@
-//! Directories and files whose owner and mode the platform decides. Run as root, the tests make them root's and start the
-//! programs as another user; otherwise only the modes differ from what the server would choose.
+//! Directories and files whose owner and mode the platform decides. Run as root, the tests make them root's and start
+//! the programs as another user; otherwise only the modes differ from what the server would choose.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};

@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer, de};
 
 use super::Error;
 use super::suggest;
@@ -49,7 +49,19 @@ pub struct Profile {
     /// Where the password is.
     pub password_file: Option<PathBuf>,
     /// Seconds to wait for each answer.
+    #[serde(default, deserialize_with = "seconds")]
     pub timeout: Option<f64>,
+}
+
+/// A number of seconds, in quotes or not, or a time with a unit such as `"500ms"`.
+fn seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::Error> {
+    let value = toml::Value::deserialize(deserializer)?;
+    let text = value.as_str().unwrap_or_default().trim();
+    let with_unit = || Some(humantime::parse_duration(text).ok()?.as_secs_f64());
+    match text.parse().ok().or_else(with_unit) {
+        Some(seconds) => Ok(Some(seconds)),
+        None => value.try_into().map(Some).map_err(de::Error::custom),
+    }
 }
 
 /// One address with or without commas, or a list.
@@ -173,6 +185,18 @@ mod tests {
         assert_eq!(prod.key, Some(PathBuf::from("/etc/key")));
         let test = profiles.named("test", path).expect("it is there");
         assert_eq!(test.endpoint.expect("it has some").text(), "a:1,b:2");
+    }
+
+    #[test]
+    fn a_timeout_may_have_a_unit_and_a_path_may_begin_with_a_tilde() {
+        let path = Path::new("/etc/c.toml");
+        let home = env::home_dir().expect("the user has a home directory");
+        for timeout in ["2", "2.0", "'2'", "'2s'", "'2000ms'"] {
+            let text = format!("profiles.a = {{ timeout = {timeout}, key = '~/key' }}");
+            let profiles = Profiles::parse(&text, path).expect(timeout);
+            assert_eq!(profiles.profiles["a"].timeout, Some(2.0));
+            assert_eq!(profiles.profiles["a"].key, Some(home.join("key")));
+        }
     }
 
     #[test]

@@ -21,7 +21,7 @@ use serde_json::{Map, Value};
 use super::audit::LogFile;
 use super::pattern::{self, CheckedPattern};
 use super::trigger::SizeOrTimeDeserializer;
-use crate::settings::check_writable;
+use crate::settings::{check_writable, spelling};
 
 /// Stands for the configured log directory.
 const PATH_PLACEHOLDER: &str = "${log_path}";
@@ -62,7 +62,8 @@ impl Files {
             !resolved.contains("${"),
             "{text:?} has a placeholder other than {PATH_PLACEHOLDER}"
         );
-        Ok(resolved)
+        let expanded = spelling::expanded(Path::new(&resolved));
+        Ok(expanded.display().to_string())
     }
 
     /// Finds out whether a log file could be written.
@@ -86,8 +87,11 @@ pub fn file(entry: &AppenderConfig, log_path: &Path) -> Option<LogFile> {
     };
     let config: Written = entry.config.clone().deserialize_into().ok()?;
     let roller = config.policy.and_then(|policy| policy.roller);
-    let rolled =
-        roller.and_then(|roller| Some((files.resolve(&roller.pattern?).ok()?, roller.base)));
+    let rolled = roller.and_then(|roller| {
+        let base = roller.base.as_u64().or_else(|| quoted_number(&roller.base));
+        let base = u32::try_from(base.unwrap_or(0)).ok()?;
+        Some((files.resolve(&roller.pattern?).ok()?, base))
+    });
     Some(LogFile {
         path: files.resolve(&config.path).ok()?.into(),
         rolled,
@@ -110,7 +114,12 @@ struct WrittenPolicy {
 struct WrittenRoller {
     pattern: Option<String>,
     #[serde(default)]
-    base: u32,
+    base: Value,
+}
+
+/// A number that was written in quotes.
+fn quoted_number(value: &Value) -> Option<u64> {
+    value.as_str()?.trim().parse().ok()
 }
 
 struct PlainFile(Files);
@@ -177,6 +186,13 @@ impl RollingFile {
             .and_then(|roller| roller.get_mut("pattern"))
         {
             *pattern = self.0.resolve(pattern)?;
+        }
+        for name in ["count", "base"] {
+            if let Some(value) = policy.get_mut("roller").and_then(|it| it.get_mut(name))
+                && let Some(number) = quoted_number(value)
+            {
+                *value = number.into();
+            }
         }
         let config: CompoundPolicyConfig = serde_json::from_value(Value::Object(policy))?;
         CompoundPolicyDeserializer.deserialize(config, parts)

@@ -36,3 +36,22 @@ pub fn read(path: &Path, bytes_max: u64) -> io::Result<String> {
         io::Error::new(io::ErrorKind::InvalidData, reason)
     })
 }
+
+/// What to add to a syntax error if the text has a character that looks like a space or a quote and is none, as text
+/// copied from a web page does; empty otherwise. Comments may have them.
+pub fn lookalike_hint(text: &str) -> String {
+    const LOOKALIKES: [char; 8] = [
+        '\u{a0}', '\u{200b}', '\u{202f}', '\u{3000}', '\u{2018}', '\u{2019}', '\u{201c}',
+        '\u{201d}',
+    ];
+    let found = (1..).zip(text.lines()).find_map(|(number, line)| {
+        let mut code = line.chars().take_while(|c| *c != '#');
+        Some((number, code.find(|c| LOOKALIKES.contains(c))?))
+    });
+    found.map_or_else(String::new, |(number, character)| {
+        let code = u32::from(character);
+        format!(
+            "; line {number} has U+{code:04X}, which is not a plain space or quote: type it again"
+        )
+    })
+}

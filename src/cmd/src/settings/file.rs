@@ -29,7 +29,7 @@ pub fn parse(path: &Path, text: &str) -> Result<Vec<Entry>, Error> {
     let document = DeTable::parse(text).map_err(|error| Error::Syntax {
         path: path.to_owned(),
         line: reader.line(&error.span().unwrap_or_default()),
-        message: error.message().trim().replace('\n', ", "),
+        message: error.message().trim().replace('\n', ", ") + &encoding::lookalike_hint(text),
     })?;
     let mut entries = Vec::new();
     reader.collect("", document.get_ref(), &mut entries)?;

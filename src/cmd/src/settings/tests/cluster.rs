@@ -180,8 +180,8 @@ fn wrong_values_of_a_cluster_are_named_with_their_line() {
             "join = \"a\" is not allowed: expected \"host:port\"",
         ),
         (
-            "advertise_client = \"http://a:1/v3\"",
-            "advertise_client = \"http://a:1/v3\" is not allowed: expected \"host:port\"",
+            "advertise_client = \"unix://a:1\"",
+            "advertise_client = \"unix://a:1\" is not allowed: expected \"host:port\"",
         ),
         (
             "cluster_token = 5",

@@ -8,7 +8,7 @@ use crate::settings::quantity::Unit;
 use crate::settings::raw::Raw;
 use crate::settings::{Effective, KEYS, Key, Layers, Settings, environment, file};
 
-/// The settings after one value was given in the file, in the environment and by a flag, without the rules between keys.
+/// The settings after one value was given in the file, in the environment and by a flag. Keys are not cross-checked.
 fn in_each_layer(key: &'static Key, text: &str) -> Vec<Result<Settings, String>> {
     let line = format!("{} = {text:?}", key.name);
     let from_file = file::parse("test.toml".as_ref(), &line).expect("valid TOML");
@@ -177,5 +177,16 @@ fn files_are_read_as_windows_saves_them() {
         let node = Effective::load(&layers).expect("valid").settings.node;
         assert_eq!(node.node_id, 7);
         assert_eq!(node.cluster_token.expose(), "0123456789abcdef");
+    }
+}
+
+#[test]
+fn a_character_that_only_looks_like_a_space_or_a_quote_is_named() {
+    for (line, code) in [
+        ("node_id =\u{a0}1", "U+00A0"),
+        ("addr = \u{201c}::1\u{201d}", "U+201C"),
+    ] {
+        let message = refusal(&[], &[], Some(&format!("# it\u{2019}s fine\n{line}\n")));
+        assert!(message.contains(&format!("line 2 has {code}")), "{message}");
     }
 }
