@@ -44,6 +44,7 @@ fn the_metrics_of_etcds_alerts_follow_what_happens() -> Result<()> {
     wait::until(sent, START_DEADLINE, || {
         (sample(leader, sent).ok()? > 30_000.0).then_some(())
     })?;
+    becomes_positive(leader, "etcd_disk_backend_commit_duration_seconds_sum")?;
     let to = format!("{{To=\"{other}\"}}");
     let round_trip = format!("etcd_network_peer_round_trip_time_seconds_sum{to}");
     becomes_positive(leader, &round_trip)?;

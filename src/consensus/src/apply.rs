@@ -176,9 +176,12 @@ impl<S: StateMachine> Apply<S> {
         if index == self.applied.index {
             return Ok(install);
         }
+        let before_commit = watch.elapsed();
         batch
             .commit(applied)
             .map_err(|source| FatalError::CommitState { index, source })?;
+        let commit_time = watch.elapsed().saturating_sub(before_commit);
+        self.shared.counters.commit_duration.observe(commit_time);
         self.applied = applied;
         self.machine.committed(applied);
         self.count(commands, bytes, watch.elapsed());

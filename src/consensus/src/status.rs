@@ -118,6 +118,8 @@ pub struct Counters {
     pub applied_bytes: AtomicU64,
     /// Durations of log syncs (`etcd_disk_wal_fsync_duration_seconds`).
     pub sync_duration: SyncHistogram,
+    /// Durations of writing applied batches to the state (`etcd_disk_backend_commit_duration_seconds`).
+    pub commit_duration: SyncHistogram,
     /// Snapshots that were sent.
     pub snapshots_sent: SnapshotCounters,
     /// Snapshots that arrived.

@@ -2,7 +2,7 @@
 
 use super::count;
 use super::text::{Kind, Observed, Page};
-use consensus::{Counters, Role, Status};
+use consensus::{Counters, Role, Status, SyncHistogramSnapshot};
 
 /// Who leads, how far the log is, what became of the commands.
 pub fn group(page: &mut Page, status: &Status, counters: &Counters) {
@@ -125,19 +125,24 @@ fn positions(page: &mut Page, status: &Status) {
     );
 }
 
-/// How long the log takes to become durable.
+/// How long the log takes to become durable, and the state to be written.
 pub fn syncs(page: &mut Page, counters: &Counters) {
-    let read = counters.sync_duration.read();
+    let name = "etcd_disk_wal_fsync_duration_seconds";
+    page.histogram_family(name, "Time to sync the log.");
+    page.histogram(name, &[], &observed(counters.sync_duration.read()));
+    let name = "etcd_disk_backend_commit_duration_seconds";
+    page.histogram_family(name, "Time to write an applied batch to the state store.");
+    page.histogram(name, &[], &observed(counters.commit_duration.read()));
+}
+
+fn observed(read: SyncHistogramSnapshot) -> Observed {
     let finite = read
         .buckets
         .into_iter()
         .filter(|(bound, _)| bound.is_finite());
-    let observed = Observed {
+    Observed {
         cumulative: finite.collect(),
         sum: read.sum_seconds,
         count: read.count,
-    };
-    let name = "etcd_disk_wal_fsync_duration_seconds";
-    page.histogram_family(name, "Time to sync the log.");
-    page.histogram(name, &[], &observed);
+    }
 }
