@@ -97,7 +97,7 @@ async fn version_status_and_configuration_describe_the_node() {
             .is_some_and(|version| version.starts_with("3.")),
         "{version}"
     );
-    assert_eq!(version["etcdserver"], version["etcdcluster"]);
+    assert_eq!(version["etcdcluster"], "3.5.0");
     node.put("/v1/kv/a", b"1").await;
     let status = node.get("/v1/status").await.json();
     assert_eq!(

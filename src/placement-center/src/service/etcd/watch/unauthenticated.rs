@@ -5,7 +5,7 @@
 
 use super::response::Responses;
 use crate::auth;
-use crate::service::Context;
+use crate::service::{Context, Failure};
 use crate::watch::{End, Notice, Refusal};
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
@@ -59,13 +59,19 @@ impl Watch for UnauthenticatedWatch {
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let (context, refusal) = (Arc::clone(&self.context), self.refusal);
-        let responses = stream::unfold(request.into_inner(), move |mut requests| {
-            let context = Arc::clone(&context);
-            async move {
-                let response = refuse_next(context, &mut requests, refusal).await;
-                Some((response.transpose()?, requests))
-            }
-        });
+        let responses = stream::unfold(
+            (request.into_inner(), true),
+            move |(mut requests, is_first)| {
+                let context = Arc::clone(&context);
+                async move {
+                    let response = refuse_next(context, &mut requests, refusal).await;
+                    // A stream that ends without asking for a watcher must not look like a success.
+                    let failure =
+                        || is_first.then(|| Err(Failure::from(refusal).into_etcd_status()));
+                    Some((response.transpose().or_else(failure)?, (requests, false)))
+                }
+            },
+        );
         Ok(Response::new(responses.boxed()))
     }
 }
