@@ -12,10 +12,10 @@ CONF ?= config/placement-center.toml
 FUZZ_SECONDS ?= 60
 # The documentation is for those who work on the code: it shows private items and may link to them.
 RUSTDOC_LINTS := -D warnings --allow rustdoc::private_intra_doc_links
-SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh .ci/run packaging/debian/p*)
+SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh tests/compat/*.sh .ci/run packaging/debian/p*)
 
 .PHONY: help setup build examples dist run cluster cluster-stop demo demo-stop \
-	test upgrade-test console-test api-test fuzz check fix bench bench-control deny clean
+	test upgrade-test console-test api-test compat-test fuzz check fix bench bench-control deny clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -70,6 +70,12 @@ upgrade-test: setup ## upgrade three members one at a time under load; OLD=path 
 api-test: setup ## try every route of the HTTP API with made-up requests (schemathesis, some minutes)
 	@tests/api/install.sh
 	@API_TEST=1 $(CARGO) test $(FLAGS) --package placement-center-suite --test api -- --nocapture
+
+compat-test: COMPAT_DIR ?= $(or $(CARGO_TARGET_DIR),target)/compat
+compat-test: setup ## run kube-apiserver and RabbitMQ against three members; installs both from conda-forge
+	@tests/compat/install.sh "$(abspath $(COMPAT_DIR))"
+	@$(CARGO) build --locked --workspace --bins
+	@COMPAT_DIR="$(abspath $(COMPAT_DIR))" $(CARGO) test --locked --workspace --test compat -- --ignored --nocapture --test-threads 1
 
 fuzz: setup ## feed every decoder made-up input, FUZZ_SECONDS each (60); ARGS=name for one of them; see docs/testing.md
 	@if ! $(CARGO) fuzz --version >/dev/null 2>&1; then \
