@@ -8,7 +8,7 @@ use harness::{Kind, Server};
 use placement_client::{Options, Outcome, Tls};
 
 use crate::members::Members;
-use crate::openssl::{MEMBER, P256, P384, Pki, RSA};
+use crate::openssl::{MEMBER, P256, P384, P521, Pki, RSA};
 use crate::{ctl, etcdctl, logs, outcome, run};
 
 const NOT_A_CA: &str = "basicConstraints=critical,CA:FALSE";
@@ -165,9 +165,45 @@ fn certificates_in_the_ca_file_are_accepted() -> Result<()> {
 }
 
 #[test]
+fn p521_and_sha512_are_accepted() -> Result<()> {
+    let pki = authority()?;
+    pki.self_signed("ca521", P521, "")?;
+    pki.self_signed("ca384", P384, "")?;
+    pki.self_signed("ca256", P256, "")?;
+    pki.bundle("clients", &["ca521", "ca384", "ca256"])?;
+    pki.issue("server", P521, "ca521", MEMBER)?;
+    // The traditional format, as `openssl ecparam -genkey` writes it.
+    pki.openssl("ec -in server.key -out server.key")?;
+    let server = serve(&pki, "server", "")?;
+    let signers = [
+        "ca521",
+        "ca521 -sha384",
+        "ca521 -sha512",
+        "ca384 -sha512",
+        "ca256 -sha512",
+    ];
+    for (signer, key) in signers.into_iter().zip([P521, P256, P256, P384, P256]) {
+        pki.issue("client", key, signer, "")?;
+        let visitor = Visitor {
+            ca: "ca521",
+            ..visitor(&pki, "client")
+        };
+        visitor.is_accepted(&server).context(signer)?;
+    }
+    // A CA of the same name with another key.
+    pki.self_signed("ca256", P256, "")?;
+    pki.issue("client", P256, "ca256 -sha512", "")?;
+    let visitor = Visitor {
+        ca: "ca521",
+        ..visitor(&pki, "client")
+    };
+    visitor.is_refused(&server, "a signature is invalid")
+}
+
+#[test]
 fn members_accept_self_signed_peer_certificates() -> Result<()> {
     let pki = Pki::new()?;
-    for (id, key) in (1..).zip([P256, RSA, P384]) {
+    for (id, key) in (1..).zip([P256, RSA, P521]) {
         pki.self_signed(
             &format!("m{id}"),
             key,

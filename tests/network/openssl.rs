@@ -12,6 +12,7 @@ use crate::run;
 pub const RSA: &str = "-newkey rsa:2048";
 pub const P256: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256";
 pub const P384: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-384";
+pub const P521: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-521";
 
 /// The extension of a certificate that serves on every port of every member.
 pub const MEMBER: &str = "subjectAltName=IP:127.0.0.1,DNS:node-1,DNS:node-2,DNS:node-3";

@@ -1,5 +1,6 @@
 //! TLS on top of rustls: the algorithms, which certificates are accepted, and what a failure means.
 
+mod ecdsa;
 mod explain;
 mod identity;
 mod verifier;
@@ -20,6 +21,7 @@ pub fn provider() -> Arc<CryptoProvider> {
             reason = "it lacks key exchanges that withstand quantum computers, and no others"
         )]
         let mut provider = rustls::crypto::ring::default_provider();
+        ecdsa::extend(&mut provider);
         let algorithms = &mut provider.signature_verification_algorithms;
         algorithms.all = version1::extend(algorithms.all);
         Arc::new(provider)
