@@ -1,0 +1,79 @@
+//! Released flags, environment variables, configuration keys and commands still exist.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use harness::binary;
+use harness::server::center_command;
+
+use crate::pinned::{self, run};
+
+/// The flags, variables and positional arguments that a help text declares. Mentions in descriptions do not count.
+fn declared(command: &mut Command) -> Result<BTreeSet<String>> {
+    let help = String::from_utf8(run(command.arg("--help"))?)?;
+    let mut found = BTreeSet::new();
+    for line in help.lines().map(str::trim) {
+        let declaration = line.split("  ").next().unwrap_or_default();
+        let is_declaration = line.starts_with(['-', '<', '[']);
+        let notes = ["[env: ", "[alias: ", "[aliases: "].into_iter();
+        let notes = notes.filter_map(|note| line.split_once(note)?.1.split(']').next());
+        for text in notes.chain(is_declaration.then_some(declaration)) {
+            found.extend(names(text));
+        }
+    }
+    Ok(found)
+}
+
+/// The names in a text such as `<KEY> [VALUE] -h, --help --to <NODE>`, without the placeholders of flags.
+fn names(text: &str) -> Vec<String> {
+    let (positional, flags) = match text.starts_with('-') {
+        true => ("", text),
+        false => text.split_at(text.find(" -").unwrap_or(text.len())),
+    };
+    let flags = flags.split([' ', ',', '[']);
+    let flags = flags.filter(|word| word.starts_with('-'));
+    let words = positional.split_whitespace().chain(flags);
+    words.map(str::to_owned).collect()
+}
+
+#[test]
+fn released_server_flags_and_variables_still_exist() -> Result<()> {
+    let released = pinned::lines("server-flags.txt")?.into_iter().collect();
+    let current = declared(&mut Command::new(binary::placement_center()?))?;
+    pinned::all_kept(&released, &current)
+}
+
+#[test]
+fn released_commands_keep_their_arguments_and_flags() -> Result<()> {
+    let (mut released, mut current) = (BTreeSet::new(), BTreeSet::new());
+    for line in pinned::lines("commands.txt")? {
+        let (name, arguments) = line.split_once(" => ").unwrap_or((&line, ""));
+        let mut command = Command::new(binary::placement_ctl()?);
+        // Fails when the command does not exist.
+        let found = declared(command.args(name.split(' ').skip(1)))?;
+        let qualified = |argument: String| format!("{name} {argument}");
+        released.extend(names(arguments).into_iter().map(qualified));
+        current.extend(found.into_iter().map(qualified));
+    }
+    pinned::all_kept(&released, &current)
+}
+
+#[test]
+fn released_configuration_keys_are_accepted() -> Result<()> {
+    let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
+    let check = |text: &str| {
+        let file = directory.path().join("configuration.toml");
+        fs::write(&file, text)?;
+        run(center_command(&file)?
+            .args(["--check-config", "--log-config"])
+            .arg(binary::workspace().join("config/log4rs.yaml"))
+            .current_dir(&directory))
+    };
+    let released = fs::read_to_string(pinned::path("configuration.toml"))?;
+    check(&released)?;
+    let unknown = check(&format!("{released}unknown_key = 1\n"));
+    ensure!(unknown.is_err(), "a removed key would go unnoticed");
+    Ok(())
+}

@@ -1,0 +1,51 @@
+//! Reads the files that record the release, and compares them with this build.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use harness::binary;
+
+/// Upper bound of any one step on a busy machine.
+pub const DEADLINE: Duration = Duration::from_secs(60);
+
+/// The path of a pinned file.
+pub fn path(name: &str) -> PathBuf {
+    binary::workspace().join("tests/release/3e66a85").join(name)
+}
+
+/// The lines of a pinned text file.
+pub fn lines(name: &str) -> Result<Vec<String>> {
+    let text = std::fs::read_to_string(path(name)).with_context(|| format!("read {name}"))?;
+    ensure!(!text.is_empty(), "{name} is empty");
+    Ok(text.lines().map(str::to_owned).collect())
+}
+
+/// The content of a pinned gzip file.
+pub fn decompressed(name: &str) -> Result<Vec<u8>> {
+    run(Command::new("gzip").arg("-dc").arg(path(name)))
+}
+
+/// The standard output of a command that must succeed.
+pub fn run(command: &mut Command) -> Result<Vec<u8>> {
+    let output = command.output().with_context(|| format!("{command:?}"))?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{command:?}: {errors}");
+    Ok(output.stdout)
+}
+
+/// Fails with a list of the released facts that no longer hold.
+pub fn all_kept(released: &BTreeSet<String>, current: &BTreeSet<String>) -> Result<()> {
+    ensure!(!released.is_empty(), "nothing is pinned");
+    let missing: Vec<&String> = released.difference(current).collect();
+    ensure!(missing.is_empty(), "removed or changed: {missing:#?}");
+    Ok(())
+}
+
+/// An HTTP client that returns error responses like any other.
+pub fn agent() -> ureq::Agent {
+    let config = ureq::Agent::config_builder().timeout_global(Some(DEADLINE));
+    config.http_status_as_error(false).build().into()
+}
