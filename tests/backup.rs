@@ -68,7 +68,11 @@ async fn a_new_server_goes_on_with_the_backup_of_a_running_one() -> Result<()> {
         "--data-path",
         text(&data)?,
     ];
-    let restore = [&restore[..], &["--cluster-name", "test"]].concat();
+    let restore = [
+        &restore[..],
+        &["--cluster-name", "test", "--bump-revision", "0"],
+    ]
+    .concat();
     done(&ctl(&server, &restore)?)?;
     let occupied = ctl(&server, &restore)?;
     ensure!(

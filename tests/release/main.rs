@@ -1,9 +1,12 @@
 //! Contracts of released versions: stored data opens with the same responses, and every public name still exists.
-//! Additions pass; a removal or a change fails.
+//! Additions pass; a removal or a change fails. Also: revisions continue across restores, forced recoveries and imports.
 
+mod bump;
 mod command_line;
 mod grpc;
 mod http;
+mod import;
 mod pinned;
+mod requests;
 mod stored;
 mod upgrade;

@@ -185,7 +185,7 @@ fn a_restored_backup_gives_the_released_responses() -> Result<()> {
     let mut fixture = Fixture::unpack("backup.tar.gz")?;
     fixture.ctl(
         "snapshot restore backup.snap --data-path data --node-id 1 --cluster-name bar \
-         --nodes 1=127.0.0.1:17871",
+         --nodes 1=127.0.0.1:17871 --bump-revision 0",
     )?;
     fixture.start("")?;
     replay("answers-backup.txt")

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser};
 
+use crate::bump::BumpArguments;
 use crate::settings::keys::Kind;
 use crate::settings::{KEYS, Key, Layers, Settings};
 use crate::version;
@@ -31,6 +32,8 @@ pub struct Own {
     /// had is lost with them. For one start, with all other members stopped: see docs/operations.md
     #[arg(long)]
     force_new_cluster: bool,
+    #[command(flatten)]
+    bump: BumpArguments,
 }
 
 /// The command line as the process was given it.
@@ -58,6 +61,7 @@ pub fn parse(
             file: own.conf,
             environment: environment.into_iter().collect(),
             force_new_cluster: own.force_new_cluster,
+            force_bump: own.bump.into(),
             flags: KEYS.iter().filter_map(|key| given(&matches, key)).collect(),
         },
     })
@@ -72,7 +76,12 @@ fn given(matches: &ArgMatches, key: &'static Key) -> Option<(&'static Key, Strin
 fn command() -> clap::Command {
     let defaults = Settings::default();
     let flags = KEYS.iter().map(|key| flag(key, &defaults));
-    Own::command().version(version::text()).args(flags)
+    let forced = |flag: Arg| flag.requires("force_new_cluster");
+    Own::command()
+        .mut_arg("bump_revision", forced)
+        .mut_arg("mark_compacted", forced)
+        .version(version::text())
+        .args(flags)
 }
 
 fn flag(key: &'static Key, defaults: &Settings) -> Arg {

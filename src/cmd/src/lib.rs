@@ -2,6 +2,7 @@
 //! command line client. The product itself is the crate `placement-center`.
 
 pub mod args;
+mod bump;
 mod clock;
 pub mod ctl;
 #[cfg(any(test, feature = "fuzzing"))]

@@ -17,6 +17,9 @@ use storage::{DataDir, LogStore, LogWrite, Record, Stores};
 
 /// Named value of the log store: index of the last entry of a forced change, and the membership until then.
 const FORCED: &str = "forced";
+/// Terms that a forced change skips. The lost members may have held later elections, and some clients distrust a
+/// cluster whose term goes backwards.
+const SKIPPED_TERMS: u64 = 100_000;
 const INDEX_BYTES: usize = 8;
 /// Bytes of entries read at once.
 const READ_BYTES: usize = 4 << 20;
@@ -73,10 +76,13 @@ pub fn force_new_cluster(
         records: without_changes(&stores.log, applied + 1, last)?,
         values: Vec::new(),
     };
-    let hard_state = match stores.log.value(codec::HARD_STATE)? {
+    let mut hard_state = match stores.log.value(codec::HARD_STATE)? {
         Some(bytes) => codec::decode_hard_state(&bytes)?,
         None => HardState::default(),
     };
+    (hard_state.term, hard_state.vote) = (hard_state.term + SKIPPED_TERMS, 0);
+    let encoded = codec::encode_hard_state(&hard_state);
+    write.values.push((codec::HARD_STATE, encoded));
     let alone = crate::core::conf_change(&[MemberChange::AddVoter(node_id)], context);
     let mut entry = Entry {
         index: last + 1,

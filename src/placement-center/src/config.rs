@@ -88,6 +88,8 @@ pub struct Config {
     /// Make this node the only member of its cluster when it starts: the way back when a majority is lost
     /// for good. A single start asks for it; it is no key of the configuration file.
     pub force_new_cluster: bool,
+    /// How far `force_new_cluster` moves the revisions.
+    pub force_bump: crate::backup::Bump,
     /// Origins of other sites, such as `https://admin.example`, whose pages may use the HTTP API and the JSON
     /// gateway.
     pub allowed_origins: Vec<String>,
@@ -230,6 +232,7 @@ impl Default for Config {
             join: Vec::new(),
             cluster_token: ClusterToken::default(),
             force_new_cluster: false,
+            force_bump: crate::backup::Bump::default(),
             allowed_origins: Vec::new(),
             raft: RaftConfig::default(),
             storage: StorageConfig::default(),

@@ -2,11 +2,13 @@
 //! no key and no revision.
 
 mod access;
+mod bump;
 mod clusters;
 mod leases;
 mod priority;
 mod reply;
 
+pub use bump::{SKIP_FEATURE, encode_skip, forced_context};
 pub use priority::{is_trusted_unsigned, priority};
 pub use reply::{NotUnderstood, decode_reply, encode_reply};
 
@@ -146,6 +148,9 @@ impl StateMachine for Machine {
         batch: &mut ApplyBatch<'_>,
     ) -> Result<Reply, MachineError> {
         self.kv.keep_changes(self.published.recent.is_watched());
+        if command.first() == Some(&bump::SKIP_V1) {
+            return self.skip(&command, batch);
+        }
         let (signs, command) = decode(command)?;
         let Signs { author, fence } = signs;
         if self.auth.is_enabled()
@@ -205,7 +210,8 @@ impl StateMachine for Machine {
         membership: &Membership,
         batch: &mut ApplyBatch<'_>,
     ) -> Result<(), MachineError> {
-        let said = MembershipContext::decode(membership.context.clone())
+        let encoded = self.bump(&membership.context, context.index, batch)?;
+        let said = MembershipContext::decode(encoded)
             .map_err(|error| MachineError::Command(error.to_string()))?;
         let configuration = members::Configuration {
             voters: &membership.voters,

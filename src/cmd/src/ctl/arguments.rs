@@ -20,7 +20,7 @@ use super::center::{CenterArguments, GLOBAL};
 use super::cert::CertCommand;
 use super::completion::{self, Completion};
 use super::doctor::{self, Doctor};
-use super::endpoint::Endpoints;
+use super::import::arguments::ImportEtcd;
 use super::lease::{self, LeaseCommand};
 use super::placement::arguments::PlacementCommand;
 use super::shell;
@@ -28,6 +28,7 @@ use super::user::arguments::{
     AccessCommand, ROLE_EXAMPLES, RoleCommand, USER_EXAMPLES, UserCommand,
 };
 use super::watch::{self, Watch};
+use crate::bump::BumpArguments;
 use crate::version;
 
 const EXIT_CODES: &str = "\
@@ -309,10 +310,12 @@ pub struct RestoreSnapshot {
     /// [default: this node alone]
     #[arg(long, value_name = "N=HOST:PORT,...", value_delimiter = ',', value_parser = founder)]
     pub nodes: Vec<(u64, String)>,
-    /// Which restore of this backup it is, the same for each founding member: a later one gives out greater tokens and
-    /// epochs than those before
+    /// 1 plus the number of restores since this backup was saved, the same for each founding member: multiplies the
+    /// default bump, and gives out greater tokens and epochs than those restores did
     #[arg(long, value_name = "N", default_value = "1")]
     pub attempt: NonZeroU8,
+    #[command(flatten)]
+    pub bump: BumpArguments,
 }
 
 impl RestoreSnapshot {
@@ -344,34 +347,6 @@ pub enum ImportCommand {
         after_help = "Example:\n  placement-ctl import etcd --endpoints 10.0.0.1:2379 --prefix app/ --once"
     )]
     Etcd(ImportEtcd),
-}
-
-/// `import etcd`
-#[derive(Debug, Args)]
-pub struct ImportEtcd {
-    /// Members of etcd, version 3.4 or later; the first that answers is read
-    #[arg(long, value_name = "HOST:PORT,...")]
-    pub endpoints: Endpoints,
-    /// Authorities that sign for etcd, PEM; its endpoints are https then
-    #[arg(long, value_name = "FILE")]
-    pub etcd_cacert: Option<PathBuf>,
-    /// Certificate to show to etcd, PEM
-    #[arg(long, value_name = "FILE")]
-    pub etcd_cert: Option<PathBuf>,
-    /// Private key of --etcd-cert
-    #[arg(long, value_name = "FILE")]
-    pub etcd_key: Option<PathBuf>,
-    /// Only keys that begin with this
-    #[arg(
-        long,
-        value_name = "PREFIX",
-        default_value = "",
-        hide_default_value = true
-    )]
-    pub prefix: OsString,
-    /// End when everything is here, instead of following
-    #[arg(long)]
-    pub once: bool,
 }
 
 /// What to do with leadership.

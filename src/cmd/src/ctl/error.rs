@@ -226,6 +226,28 @@ pub enum Error {
         "etcd was compacted, or a lease ended here, under every copy: have etcd keep more history, then run this again"
     )]
     ImportCompacted,
+    /// etcd refuses the login of an import, or needs one.
+    #[error(
+        "cannot read etcd: {0}; pass --etcd-user and --etcd-password-file of a user with the role root"
+    )]
+    ImportLogin(String),
+    /// The center cannot skip revisions.
+    #[error(
+        "cannot move the center's revision past etcd's: {0}; correct that, or keep the center's numbering with \
+         --bump-revision 0"
+    )]
+    ImportBump(String),
+    /// One key of etcd does not fit into a request to the center.
+    #[error(
+        "the key \"{key}\" is too large for the center, {bytes} bytes with its value: raise limits.request_bytes_max on \
+         every member, or delete the key in etcd, then run this again"
+    )]
+    ImportTooLarge {
+        /// The key, escaped.
+        key: String,
+        /// The size of key and value.
+        bytes: usize,
+    },
     /// The flags of TLS cannot be followed.
     #[error("cannot speak TLS: {0}")]
     Trust(String),

@@ -4,26 +4,29 @@
 //! the center says how far it is, in the same transaction as what it speaks of, so that the command goes on where it
 //! was interrupted. The copy writes only what differs, so it is made again whenever something may be missing.
 
+pub mod arguments;
 mod batch;
 mod copy;
 mod follow;
 mod leases;
 mod mark;
+mod revision;
 
 use std::io::{self, Write};
 
-use protocol::etcdserverpb::kv_client::KvClient;
+use placement_center::backup::Bump;
 use protocol::etcdserverpb::{RangeRequest, ResponseHeader};
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 use tonic::Code;
-use tonic::transport::Channel;
 
 use super::Error;
-use super::arguments::{ImportEtcd, bytes};
+use super::arguments::bytes;
+use super::login::{Login, LoginArguments};
 use super::output::{Output, table};
 use super::session::{Effect, Session};
 use super::trust::Trust;
+use arguments::ImportEtcd;
 use batch::Writer;
 use leases::Leases;
 use mark::Mark;
@@ -84,6 +87,7 @@ struct Import {
     target: Session,
     span: Span,
     mark: Mark,
+    bump: Bump,
     leases: Leases,
     written: u64,
     deleted: u64,
@@ -104,10 +108,21 @@ pub async fn run(target: Session, output: &Output, arguments: &ImportEtcd) -> Re
         arguments.etcd_cert.clone(),
         arguments.etcd_key.clone(),
     )?;
-    let source = Session::open(&arguments.endpoints, trust.as_ref(), target.time()).await?;
+    let login = Login::of(&LoginArguments {
+        login: arguments.etcd_user.clone(),
+        password_file: arguments.etcd_password_file.clone(),
+    });
+    let login = login.map_err(|error| match error {
+        Error::NoPassword => Error::ImportLogin("--etcd-user has no password".to_owned()),
+        error => error,
+    })?;
+    let mut source = Session::open(&arguments.endpoints, trust.as_ref(), target.time()).await?;
+    if let Some(login) = login {
+        source.log_in(login).await.map_err(explain_denial)?;
+    }
     let mut interrupted = signal(SignalKind::interrupt()).map_err(Error::Runtime)?;
     let mut terminated = signal(SignalKind::terminate()).map_err(Error::Runtime)?;
-    let mut import = Import::begin(source, target, bytes(&arguments.prefix)).await?;
+    let mut import = Import::begin(source, target, arguments).await?;
     let leases = import.leases.clone();
     let result = tokio::select! {
         ended = import.run(arguments.once) => ended,
@@ -116,6 +131,7 @@ pub async fn run(target: Session, output: &Output, arguments: &ImportEtcd) -> Re
         _ = terminated.recv() => Ok(()),
     };
     result?;
+    import.stay_ahead(import.mark.revision).await?;
     let summary = Summary {
         revision: import.mark.revision,
         written: import.written,
@@ -139,14 +155,17 @@ impl Import {
     async fn begin(
         source: Session,
         target: Session,
-        prefix: bytes::Bytes,
+        arguments: &ImportEtcd,
     ) -> Result<Import, Error> {
+        let prefix = bytes(&arguments.prefix);
         let span = Span::new(prefix.clone());
-        let (header, is_marked) = look(&source).await?;
+        let (header, is_marked) = look(&source).await.map_err(explain_denial)?;
         if is_marked {
             return Err(Error::ImportMarked);
         }
-        let mark = match mark::read(&target).await? {
+        let stored = mark::read(&target).await?;
+        let is_resumed = stored.is_some();
+        let mark = match stored {
             Some(mark) => mark.of_same(header.cluster_id, &prefix)?,
             None => {
                 let count = RangeRequest {
@@ -164,15 +183,21 @@ impl Import {
         if mark.revision > 0 {
             leases.find().await?;
         }
-        Ok(Import {
+        let import = Import {
             source,
             target,
             span,
             mark,
+            bump: arguments.bump.into(),
             leases,
             written: 0,
             deleted: 0,
-        })
+        };
+        match is_resumed {
+            true => import.stay_ahead(header.revision).await?,
+            false => import.bump_first(header.revision).await?,
+        }
+        Ok(import)
     }
 
     async fn run(&mut self, once: bool) -> Result<(), Error> {
@@ -183,6 +208,11 @@ impl Import {
                     code: Code::NotFound,
                     ..
                 }) => Ended::Again(LOST),
+                // The watch would deliver the same change again, even after the key is deleted in etcd.
+                Err(error @ Error::ImportTooLarge { .. }) => {
+                    self.writer().reached(0).await?;
+                    return Err(error);
+                }
                 ended => ended?,
             };
             let reason = match (ended, self.leases.settle().await?) {
@@ -212,6 +242,18 @@ impl Import {
     }
 }
 
+/// Adds the remedy to an authentication error of the source.
+fn explain_denial(error: Error) -> Error {
+    match error {
+        Error::Refused {
+            code: Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated,
+            message,
+            ..
+        } => Error::ImportLogin(message),
+        error => error,
+    }
+}
+
 /// For people; the result alone goes to the standard output.
 fn say(text: &str) {
     // A closed error output leaves nobody to tell.
@@ -237,7 +279,6 @@ async fn range(
     session: &Session,
     request: RangeRequest,
 ) -> Result<protocol::etcdserverpb::RangeResponse, Error> {
-    let mut client: KvClient<Channel> = session.etcd();
-    let asking = client.range(session.request(request));
-    session.answer(Effect::Read, asking).await
+    let send = async || session.etcd().range(session.request(request.clone())).await;
+    session.call(Effect::Read, send).await
 }

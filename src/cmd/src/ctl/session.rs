@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::future::Future;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use network::Connector;
@@ -76,7 +77,9 @@ pub struct Session {
     connector: Connector,
     endpoint: Endpoint,
     time: Duration,
-    token: Option<Token>,
+    login: Option<Login>,
+    /// Shared by clones, so that one login renews it for all of them.
+    token: Arc<Mutex<Option<Token>>>,
 }
 
 /// What the server gave for name and password. Does not print.
@@ -106,7 +109,8 @@ impl Session {
                         connector,
                         endpoint: endpoint.clone(),
                         time,
-                        token: None,
+                        login: None,
+                        token: Arc::default(),
                     });
                 }
                 Err(reason) => refusals.push((endpoint, reason)),
@@ -118,12 +122,24 @@ impl Session {
     /// Makes all requests those of a user. Where access is not restricted there is nothing to log in to, and
     /// everybody is served.
     pub async fn log_in(&mut self, login: Login) -> Result<(), Error> {
+        self.login = Some(login.clone());
+        self.authenticate(login).await
+    }
+
+    fn token(&self) -> std::sync::MutexGuard<'_, Option<Token>> {
+        self.token.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn authenticate(&self, login: Login) -> Result<(), Error> {
         let request = AuthenticateRequest {
             name: login.name,
             password: login.password,
         };
         let mut client = AuthClient::new(self.channel.clone());
-        let logging_in = client.authenticate(self.request(request));
+        // Without the old token: etcd refuses a login that carries an expired one.
+        let mut request = Request::new(request);
+        request.set_timeout(self.time);
+        let logging_in = client.authenticate(request);
         let token = match self.answer(Effect::Read, logging_in).await {
             Ok(answer) => answer.token,
             Err(Error::Refused {
@@ -136,7 +152,7 @@ impl Session {
             endpoint: self.endpoint.to_string(),
             reason: "its token is no text".to_owned(),
         })?;
-        self.token = Some(Token(token));
+        *self.token() = Some(Token(token));
         Ok(())
     }
 
@@ -190,10 +206,29 @@ impl Session {
     /// A request whose answers go on for as long as anybody wants them.
     pub fn request_without_end<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        if let Some(Token(token)) = &self.token {
+        if let Some(Token(token)) = &*self.token() {
             request.metadata_mut().insert("token", token.clone());
         }
         request
+    }
+
+    /// Like [`Session::answer`], for commands that outlive a token: when it is refused, logs in and sends again.
+    pub async fn call<T>(
+        &self,
+        effect: Effect,
+        send: impl AsyncFn() -> Result<Response<T>, Status>,
+    ) -> Result<T, Error> {
+        match (self.answer(effect, send()).await, &self.login) {
+            (Err(Error::Refused { code, message, .. }), Some(login))
+                if code == Code::Unauthenticated
+                    || message.contains("revision of auth store is old")
+                    || message.contains("user name is empty") =>
+            {
+                self.authenticate(login.clone()).await?;
+                self.answer(effect, send()).await
+            }
+            (answer, _) => answer,
+        }
     }
 
     /// Waits for an answer, but not for ever.

@@ -57,6 +57,8 @@ pub struct Layers {
     pub flags: Vec<(&'static Key, String)>,
     /// `--force-new-cluster`, which is no setting: left in a file, it would strike again at every start.
     pub force_new_cluster: bool,
+    /// `--bump-revision` and `--mark-compacted`, which belong to it.
+    pub force_bump: placement_center::backup::Bump,
 }
 
 /// Which layer a value came from.
@@ -127,6 +129,7 @@ impl Effective {
             effective.apply(key, &Raw::word(text), Origin::Flag(key.flag()))?;
         }
         effective.settings.node.force_new_cluster = layers.force_new_cluster;
+        effective.settings.node.force_bump = layers.force_bump;
         effective.read_token_file()?;
         effective.derive();
         effective.check()?;

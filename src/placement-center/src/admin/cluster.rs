@@ -279,6 +279,7 @@ impl Cluster {
             chain_hash: format!("{:016x}", applied.chain_hash),
             revision: self.published.kv.revision(),
             figures: Some(self.figures().await),
+            features: vec![crate::machine::SKIP_FEATURE.to_owned()],
         }
     }
 

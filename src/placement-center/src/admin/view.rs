@@ -168,6 +168,9 @@ pub struct NodeStatus {
     /// What it has counted; of an older version, nothing.
     #[serde(default)]
     pub figures: Option<Figures>,
+    /// The optional log records that it can apply; an older version reports none.
+    #[serde(default)]
+    pub features: Vec<String>,
 }
 
 /// What a node has counted since it started. Two readings tell how it did in between.

@@ -321,6 +321,12 @@ impl Store {
         }
     }
 
+    /// Moves the revision forward, so that the next change of a password also ends tokens issued in a lost history.
+    pub fn skip_revisions(&mut self, revisions: u64, batch: &mut ApplyBatch<'_>) {
+        self.state_mut().revision = self.state.revision.saturating_add(revisions);
+        self.put_settings(batch);
+    }
+
     /// Counts a change; returns its number.
     fn count(&mut self, batch: &mut ApplyBatch<'_>) -> u64 {
         self.state_mut().revision += 1;

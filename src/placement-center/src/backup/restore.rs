@@ -1,6 +1,7 @@
 //! A new data directory made of a backup. It is put together aside and moved there when it is whole and
 //! on the disk: until then the place stays as it was, whatever happens.
 
+use super::bump::Bump;
 use super::destination::{Destination, place_error};
 use super::file::{FileError, Reader, Verified};
 use super::renewal::renew;
@@ -31,6 +32,8 @@ pub struct Plan {
     pub nodes: BTreeMap<u64, String>,
     /// Which restore of the backup it is: what a later one counts by is beyond what those before can have reached.
     pub attempt: NonZeroU8,
+    /// How far the key revision moves.
+    pub bump: Bump,
 }
 
 /// What was restored.
@@ -40,6 +43,8 @@ pub struct Restored {
     pub backup: Verified,
     /// The new cluster.
     pub cluster_id: u64,
+    /// Its key revision.
+    pub revision: i64,
 }
 
 /// Why nothing was restored.
@@ -106,13 +111,16 @@ pub fn restore(
         instance: instance(building.path())?,
     };
     let index = staged.applied().index;
+    let mut revision = backup.header.revision;
     consensus::refound(&group, (directory, stores), staged, |batch| {
-        renew(batch, index, plan.attempt)
+        revision = renew(batch, index, plan)?;
+        Ok(())
     })?;
     building.finish()?;
     Ok(Restored {
         backup,
         cluster_id: group.cluster_id,
+        revision,
     })
 }
 
@@ -137,5 +145,12 @@ fn cluster_id(backup: &Verified, plan: &Plan) -> u64 {
     input.push(plan.attempt.get());
     let founding = replica::cluster_id(&plan.cluster_name, &plan.nodes);
     input.extend_from_slice(&founding.to_le_bytes());
+    // Founders that bump differently have different states, and must not form one cluster. Without a bump, state and id
+    // are those that version 0.1.0 makes.
+    let bump = (plan.bump.revisions(plan.attempt), plan.bump.mark_compacted);
+    if bump != (0, false) {
+        input.extend_from_slice(&bump.0.to_le_bytes());
+        input.push(bump.1.into());
+    }
     xxh3_64(&input).max(1)
 }

@@ -79,6 +79,10 @@ fn plan(path: &std::path::Path) -> Plan {
         cluster_name: "again".to_owned(),
         nodes: BTreeMap::from([(2, "127.0.0.1:1".to_owned()), (3, "127.0.0.1:2".to_owned())]),
         attempt: NonZeroU8::MIN,
+        bump: Bump {
+            revisions: Some(0),
+            mark_compacted: false,
+        },
     }
 }
 

@@ -91,6 +91,7 @@ impl Configuration {
             cluster_token,
             // Asked for on one command line, not configured.
             force_new_cluster: _,
+            force_bump: _,
             allowed_origins,
             raft,
             storage,

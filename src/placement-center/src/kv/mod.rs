@@ -27,6 +27,7 @@ mod record;
 mod refusal;
 mod replay;
 mod select;
+mod skipped;
 mod snapshot;
 mod store;
 mod sweep;
@@ -44,6 +45,7 @@ pub use page::{Page, PageRequest};
 pub use published::Published;
 pub use refusal::Refusal;
 pub use replay::{Interest, ReplayRequest, Replayed, replay};
+pub use skipped::{REVISION_MAX, Skipped};
 pub use store::Store;
 
 use protocol::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
@@ -73,11 +75,13 @@ pub fn range<R: Read>(
     request: &RangeRequest,
     mut bytes_max: usize,
 ) -> Result<RangeResponse, ReadFailure> {
+    skipped::check(reader, request.revision)?;
     range::range(&Snapshot::open(reader)?, request, &mut bytes_max)
 }
 
 /// Reads one page of a range.
 pub fn page<R: Read>(reader: &R, request: &PageRequest) -> Result<Page, ReadFailure> {
+    skipped::check(reader, request.revision)?;
     page::page(&Snapshot::open(reader)?, request)
 }
 
@@ -87,6 +91,7 @@ pub fn history_hash<R: Read>(
     revision: i64,
     go_on: impl Fn() -> bool,
 ) -> Result<Option<HistoryHash>, ReadFailure> {
+    skipped::check(reader, revision)?;
     hash::hash(&Snapshot::open(reader)?, revision, go_on)
 }
 

@@ -1,6 +1,7 @@
 //! What readers outside the apply thread may know of the store without touching it.
 
 use super::meta::Meta;
+use super::skipped::Skipped;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use tokio::sync::watch;
 
@@ -15,6 +16,7 @@ pub struct Published {
     logical_bytes: AtomicU64,
     keys: AtomicU64,
     swept: watch::Sender<i64>,
+    skipped: watch::Sender<Skipped>,
     /// Compactions that this node had made by itself.
     pub auto_compactions: AtomicU64,
     /// Such compactions that failed.
@@ -22,7 +24,7 @@ pub struct Published {
 }
 
 impl Published {
-    pub(super) fn new(meta: &Meta) -> Self {
+    pub(super) fn new(meta: &Meta, skipped: &Skipped) -> Self {
         let published = Published {
             revision: AtomicI64::new(0),
             reached: watch::Sender::new(0),
@@ -30,14 +32,18 @@ impl Published {
             logical_bytes: AtomicU64::new(0),
             keys: AtomicU64::new(0),
             swept: watch::Sender::new(meta.swept),
+            skipped: watch::Sender::default(),
             auto_compactions: AtomicU64::new(0),
             auto_compaction_failures: AtomicU64::new(0),
         };
-        published.publish(meta);
+        published.publish(meta, skipped);
         published
     }
 
-    pub(super) fn publish(&self, meta: &Meta) {
+    pub(super) fn publish(&self, meta: &Meta, skipped: &Skipped) {
+        if *self.skipped.borrow() != *skipped {
+            self.skipped.send_replace(skipped.clone());
+        }
         self.compacted_revision
             .store(meta.compacted, Ordering::Release);
         self.logical_bytes
@@ -58,6 +64,11 @@ impl Published {
     /// Lowest readable revision; -1 before the first compaction.
     pub fn compacted_revision(&self) -> i64 {
         self.compacted_revision.load(Ordering::Acquire)
+    }
+
+    /// The revisions that were skipped, at least up to the revision read before this call.
+    pub fn skipped(&self) -> Skipped {
+        self.skipped.borrow().clone()
     }
 
     /// Logical bytes of all retained versions (keys, values and a fixed overhead for each); what the quota counts.

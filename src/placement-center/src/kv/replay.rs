@@ -4,6 +4,7 @@ use super::event::{Changed, Collector, Revision};
 use super::fault::Damaged;
 use super::key::{Position, history_key};
 use super::record::{Change, Record};
+use super::skipped::Skipped;
 use super::snapshot::Snapshot;
 use super::{CURRENT, HISTORY, REVISION};
 use bytes::Bytes;
@@ -49,6 +50,8 @@ pub struct Replayed {
     pub newest: i64,
     /// Lowest revision that could be read; the replay began there if the request began below.
     pub compacted: i64,
+    /// Revisions at which no watch may start.
+    pub skipped: Skipped,
 }
 
 /// Reads the changes from a revision on, each revision whole, until a bound is passed.
@@ -99,6 +102,7 @@ pub fn replay<R: Read>(
         upto,
         newest: snapshot.revision,
         compacted: snapshot.compacted,
+        skipped: Skipped::load(reader)?,
     })
 }
 

@@ -5,6 +5,7 @@ use super::counts::Counts;
 use super::event::{Collector, Revision};
 use super::fault::{Damaged, ReadFailure};
 use super::meta::Meta;
+use super::skipped::Skipped;
 use super::warm::Warm;
 use super::write::{Scratch, Writer};
 use super::{
@@ -21,6 +22,7 @@ use storage::{ApplyBatch, Read, Result};
 #[derive(Debug)]
 pub struct Store {
     pub(super) meta: Meta,
+    skipped: Skipped,
     pub(super) counts: Counts,
     /// Changes for those who watch; whether they are gathered changes no answer.
     pub(super) events: Collector,
@@ -45,6 +47,7 @@ impl Store {
     pub fn open<R: Read>(reader: &R) -> Result<Self> {
         let store = Store {
             meta: Meta::load(reader)?,
+            skipped: Skipped::load(reader)?,
             counts: Counts::load(reader)?,
             events: Collector::default(),
             warm: Warm::default(),
@@ -62,12 +65,12 @@ impl Store {
 
     /// What readers may know, to be kept up to date with [`Store::publish`].
     pub fn published(&self) -> Published {
-        Published::new(&self.meta)
+        Published::new(&self.meta, &self.skipped)
     }
 
     /// Tells readers of the committed state.
     pub fn publish(&self, published: &Published) {
-        published.publish(&self.meta);
+        published.publish(&self.meta, &self.skipped);
     }
 
     /// Whether the changes of the next request are kept for [`Store::take_changes`].
@@ -183,6 +186,16 @@ impl Store {
                 ..ResponseHeader::default()
             }),
         })
+    }
+
+    /// Moves the revision forward to `revision` without changing a key; does nothing if it is there already.
+    pub fn skip_to(&mut self, revision: i64, batch: &mut ApplyBatch<'_>) {
+        if revision > self.meta.revision {
+            let range = self.meta.revision + 1..revision;
+            self.skipped.add(range, self.meta.compacted, batch);
+            self.meta.revision = revision;
+            self.meta.save(batch);
+        }
     }
 
     /// One bounded step of housekeeping; false when there was nothing to do.

@@ -107,7 +107,9 @@ pub(super) async fn compact(
         }
         let (now, newest) = (started.elapsed(), published.revision());
         past.note(now, newest, kept.period);
-        let due = kept.due(&past, now, newest, published.compacted_revision());
+        // Skipped revisions are no history, and do not count among those to keep.
+        let counted = newest - published.skipped().among_newest(newest, kept.revisions);
+        let due = kept.due(&past, now, counted, published.compacted_revision());
         if let Some(revision) = due
             && handle.status().role == Role::Leader
         {

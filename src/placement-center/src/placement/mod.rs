@@ -20,7 +20,7 @@ pub use liveness::{
 };
 pub use log_ends::{LogEnd, LogEnds};
 pub use published::Published;
-pub use raise::raise_revision;
+pub use raise::{raise_revision, skip_ids};
 pub use recent::{Delta, Interest, Subject};
 pub use scan::Scan;
 pub use store::{Standing, Store};

@@ -12,12 +12,7 @@ use storage::{ApplyBatch, Read, Result};
 /// # Errors
 /// When the records cannot be read.
 pub fn raise_revision(batch: &mut ApplyBatch<'_>, raised: impl FnOnce(u64) -> u64) -> Result<()> {
-    let stored = batch.get(PLACEMENT, &encode_key(Key::Counters))?;
-    let stored = stored.map(|stored| decode_record(&stored)).transpose()?;
-    let mut counters = match stored {
-        Some(Record::Counters(counters)) => counters,
-        _ => Counters::default(),
-    };
+    let mut counters = load_counters(batch)?;
     counters.revision = raised(counters.revision);
     let mut records = vec![Record::Counters(counters)];
     let mut stored = Records::of(batch)?;
@@ -29,6 +24,30 @@ pub fn raise_revision(batch: &mut ApplyBatch<'_>, raised: impl FnOnce(u64) -> u6
         store_alone(record, batch);
     }
     Ok(())
+}
+
+/// Skips ids, so that those given out in a lost history do not come to name something else: `narrow` of clusters and
+/// groups, `wide` of operators and plans.
+///
+/// # Errors
+/// When the counters cannot be read.
+pub fn skip_ids(batch: &mut ApplyBatch<'_>, narrow: u32, wide: u64) -> Result<()> {
+    let mut counters = load_counters(batch)?;
+    counters.clusters = counters.clusters.saturating_add(narrow);
+    counters.groups = counters.groups.saturating_add(narrow);
+    counters.operators = counters.operators.saturating_add(wide);
+    counters.plans = counters.plans.saturating_add(wide);
+    store_alone(&Record::Counters(counters), batch);
+    Ok(())
+}
+
+fn load_counters(batch: &ApplyBatch<'_>) -> Result<Counters> {
+    let stored = batch.get(PLACEMENT, &encode_key(Key::Counters))?;
+    let stored = stored.map(|stored| decode_record(&stored)).transpose()?;
+    Ok(match stored {
+        Some(Record::Counters(counters)) => counters,
+        _ => Counters::default(),
+    })
 }
 
 /// A record as of a revision; `None` if it says nothing of one.

@@ -64,7 +64,7 @@ impl Context {
     /// As for [`Context::put`].
     pub async fn txn(
         self: &Arc<Self>,
-        request: TxnRequest,
+        mut request: TxnRequest,
         deadline: Deadline,
     ) -> Result<TxnResponse, Failure> {
         if kv::grows(&request) {
@@ -75,12 +75,14 @@ impl Context {
             if !kv::is_serializable(&request) {
                 self.read_barrier(deadline).await?;
             }
+            self.published.kv.skipped().mark_reads(&mut request);
             let claim = self.claim(Asked::Txn(&request));
             let is_long = may_be_long_txn(&request);
             let bytes_max = self.limits.range_bytes_max;
             let read = move |view: &View| kv::txn_read(view, &request, bytes_max);
             return self.read(claim, is_long, deadline, read).await;
         }
+        self.published.kv.skipped().mark_reads(&mut request);
         match self.write(machine::encode_txn(request), deadline).await? {
             Reply::Txn(reply) => Ok(reply?),
             _ => Err(Failure::Broken),

@@ -28,6 +28,7 @@ mod placement;
 mod queue;
 pub mod server;
 pub mod session;
+mod skip;
 mod unary;
 pub mod upkeep;
 mod users;
@@ -44,6 +45,7 @@ pub(crate) use gateway::fuzz_gateway;
 pub use lease::LeaseView;
 pub use leases::Leases;
 pub(crate) use placement::accepted_loss;
+pub use skip::SKIP_METADATA;
 pub use write::{Alone, Forward, Forwarded};
 
 use crate::admin::Admin;

@@ -5,7 +5,7 @@ use super::core::WatcherId;
 use super::index::Index;
 use super::spec::Spec;
 use super::tuning::Tuning;
-use crate::kv::{self, Interest, ReplayRequest, Replayed, Revision};
+use crate::kv::{self, Interest, ReplayRequest, Replayed, Revision, Skipped};
 use std::sync::Arc;
 use storage::StateStore;
 
@@ -54,6 +54,8 @@ pub(super) struct Read {
     pub(super) newest: i64,
     /// Lowest revision that could be read.
     pub(super) compacted: i64,
+    /// Revisions at which no watch may start. Memory never holds revisions on both sides of them.
+    pub(super) skipped: Skipped,
 }
 
 impl Step {
@@ -108,6 +110,7 @@ fn from_memory(mut revisions: Vec<Arc<Revision>>, bytes_max: usize) -> Read {
         upto,
         newest: upto,
         compacted: 0,
+        skipped: Skipped::default(),
     }
 }
 
@@ -149,5 +152,6 @@ fn from_store(
         upto: replayed.upto,
         newest: replayed.newest,
         compacted: replayed.compacted,
+        skipped: replayed.skipped,
     })
 }

@@ -12,6 +12,7 @@ use tonic::Code;
 use super::Import;
 use super::mark::{self, Mark};
 use crate::ctl::Error;
+use crate::ctl::output::escaped;
 use crate::ctl::session::Effect;
 
 /// Operations of one transaction: what every center takes, less one for the mark.
@@ -21,8 +22,11 @@ const BYTES_MAX: usize = 1 << 20;
 /// Tries of a transaction that nobody could take, or of which nobody knows what became. It does no harm twice.
 const ATTEMPTS_MAX: usize = 30;
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// Bytes of a key that an error message shows.
+const KEY_BYTES_SHOWN: usize = 512;
 
 /// A change of one key.
+#[derive(Clone)]
 pub enum Change {
     /// It is to be this.
     Put(PutRequest),
@@ -114,7 +118,7 @@ impl<'a> Writer<'a> {
     }
 
     async fn send(&mut self, mark: Option<&Mark>) -> Result<(), Error> {
-        let changes = std::mem::take(&mut self.waiting);
+        let mut changes = std::mem::take(&mut self.waiting);
         self.keys.clear();
         self.bytes = 0;
         if changes.is_empty() && mark.is_none() {
@@ -125,13 +129,16 @@ impl<'a> Writer<'a> {
             .filter(|change| matches!(change, Change::Put(_)));
         let puts = puts.count() as u64;
         let deletes = changes.len() as u64 - puts;
-        let mut operations: Vec<RequestOp> = changes.into_iter().map(Change::operation).collect();
-        operations.extend(mark.map(|mark| Change::Put(mark.put()).operation()));
-        let request = TxnRequest {
-            success: operations,
-            ..TxnRequest::default()
-        };
-        self.import.transact(request).await?;
+        changes.extend(mark.map(|mark| Change::Put(mark.put())));
+        match self.import.transact(&changes).await {
+            // Each may fit by itself. The mark stays last.
+            Err(error) if is_too_large(&error) => {
+                for change in &changes {
+                    self.import.transact_one(change).await?;
+                }
+            }
+            written => written?,
+        }
         self.import.written += puts;
         self.import.deleted += deletes;
         Ok(())
@@ -139,12 +146,26 @@ impl<'a> Writer<'a> {
 }
 
 impl Import {
-    async fn transact(&self, request: TxnRequest) -> Result<(), Error> {
+    async fn transact_one(&self, change: &Change) -> Result<(), Error> {
+        match self.transact(std::slice::from_ref(change)).await {
+            Err(error) if is_too_large(&error) => Err(Error::ImportTooLarge {
+                key: escaped(&change.key()[..change.key().len().min(KEY_BYTES_SHOWN)]),
+                bytes: change.bytes(),
+            }),
+            written => written,
+        }
+    }
+
+    async fn transact(&self, changes: &[Change]) -> Result<(), Error> {
+        let request = TxnRequest {
+            success: changes.iter().cloned().map(Change::operation).collect(),
+            ..TxnRequest::default()
+        };
+        let target = &self.target;
         let mut attempt = 1;
         loop {
-            let mut client = self.target.etcd();
-            let writing = client.txn(self.target.request(request.clone()));
-            match self.target.answer(Effect::Write, writing).await {
+            let writing = async || target.etcd().txn(target.request(request.clone())).await;
+            match target.call(Effect::Write, writing).await {
                 Ok(_) => return Ok(()),
                 Err(error) if attempt < ATTEMPTS_MAX && is_passing(&error) => {
                     attempt += 1;
@@ -154,6 +175,12 @@ impl Import {
             }
         }
     }
+}
+
+/// Whether the center refused a transaction for its size or its number of operations.
+fn is_too_large(error: &Error) -> bool {
+    let texts = ["too large", "larger than max", "too many operations"];
+    matches!(error, Error::Refused { message, .. } if texts.iter().any(|text| message.contains(text)))
 }
 
 /// Whether trying again may help.
@@ -166,6 +193,7 @@ fn is_passing(error: &Error) -> bool {
                 code,
                 Code::Unavailable | Code::ResourceExhausted | Code::DeadlineExceeded
             ) && !is_full
+                && !is_too_large(error)
         }
         _ => false,
     }

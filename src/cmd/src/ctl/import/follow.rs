@@ -44,7 +44,7 @@ impl<'a> Changes<'a> {
     async fn open(source: &'a Session, create: WatchCreateRequest) -> Result<Changes<'a>, Error> {
         let (requests_tx, requests_rx) = mpsc::channel(2);
         let mut client = source.watch();
-        let opening = client.watch(ReceiverStream::new(requests_rx));
+        let opening = client.watch(source.request_without_end(ReceiverStream::new(requests_rx)));
         let create = request(RequestUnion::CreateRequest(create));
         // There is room, and the other end is right here.
         let _ = requests_tx.try_send(create);

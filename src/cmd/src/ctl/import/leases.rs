@@ -103,17 +103,21 @@ impl Leases {
             return Ok(id);
         }
         let question = LeaseTimeToLiveRequest { id, keys: false };
-        let mut client = self.source.leases();
-        let asking = client.lease_time_to_live(self.source.request(question));
-        let lease = self.source.answer(Effect::Read, asking).await?;
+        let asking = async || {
+            let request = self.source.request(question);
+            self.source.leases().lease_time_to_live(request).await
+        };
+        let lease = self.source.call(Effect::Read, asking).await?;
         // One that is over but still there has a negative time left, and its keys.
         if lease.granted_ttl <= 0 {
             return Ok(0);
         }
         let ttl = lease.granted_ttl;
-        let mut client = self.target.leases();
-        let granting = client.lease_grant(self.target.request(LeaseGrantRequest { ttl, id }));
-        match self.target.answer(Effect::Write, granting).await {
+        let granting = async || {
+            let request = self.target.request(LeaseGrantRequest { ttl, id });
+            self.target.leases().lease_grant(request).await
+        };
+        match self.target.call(Effect::Write, granting).await {
             // From an import that was interrupted.
             Err(Error::Refused {
                 code: Code::FailedPrecondition,
@@ -126,9 +130,11 @@ impl Leases {
     }
 
     async fn list(&self) -> Result<BTreeSet<i64>, Error> {
-        let mut client = self.source.leases();
-        let asking = client.lease_leases(self.source.request(LeaseLeasesRequest {}));
-        let leases = self.source.answer(Effect::Read, asking).await?.leases;
+        let asking = async || {
+            let request = self.source.request(LeaseLeasesRequest {});
+            self.source.leases().lease_leases(request).await
+        };
+        let leases = self.source.call(Effect::Read, asking).await?.leases;
         Ok(leases.into_iter().map(|lease| lease.id).collect())
     }
 
@@ -180,9 +186,11 @@ impl Leases {
     }
 
     async fn revoke(&self, id: i64) -> Result<(), Error> {
-        let mut client = self.target.leases();
-        let revoking = client.lease_revoke(self.target.request(LeaseRevokeRequest { id }));
-        match self.target.answer(Effect::Write, revoking).await {
+        let revoking = async || {
+            let request = self.target.request(LeaseRevokeRequest { id });
+            self.target.leases().lease_revoke(request).await
+        };
+        match self.target.call(Effect::Write, revoking).await {
             Err(Error::Refused {
                 code: Code::NotFound,
                 ..
@@ -193,6 +201,8 @@ impl Leases {
     }
 
     async fn renew(&self, ids: BTreeSet<i64>) -> Result<(), Error> {
+        // The stream cannot be repeated; this call replaces an expired token first.
+        super::mark::read(&self.target).await?;
         let count = ids.len();
         let renewals = ids.into_iter().map(|id| LeaseKeepAliveRequest { id });
         let renewals = self

@@ -16,7 +16,10 @@ struct View {
     data_path: String,
     node_id: u64,
     cluster_id: String,
+    /// The revision of the backup.
     revision: i64,
+    /// The revision at which the new cluster starts.
+    new_revision: i64,
     keys: u64,
 }
 
@@ -29,6 +32,7 @@ pub fn run(output: &Output, arguments: &RestoreSnapshot) -> Result<(), Error> {
         cluster_name: arguments.cluster_name.clone(),
         nodes: arguments.founders(),
         attempt: arguments.attempt,
+        bump: arguments.bump.into(),
     };
     let mut progress = Progress::new("restoring", length);
     let restored = backup::restore(BufReader::new(file), &plan, |read| progress.reached(read));
@@ -39,6 +43,7 @@ pub fn run(output: &Output, arguments: &RestoreSnapshot) -> Result<(), Error> {
         node_id: plan.node_id,
         cluster_id: format!("{:016x}", restored.cluster_id),
         revision: restored.backup.header.revision,
+        new_revision: restored.revision,
         keys: restored.backup.header.keys,
     };
     output.print(&view, |view| {
@@ -48,8 +53,19 @@ pub fn run(output: &Output, arguments: &RestoreSnapshot) -> Result<(), Error> {
             view.cluster_id.clone(),
             view.revision.to_string(),
             view.keys.to_string(),
+            view.new_revision.to_string(),
         ];
-        table(&["DATA PATH", "NODE", "CLUSTER", "REVISION", "KEYS"], [row])
+        table(
+            &[
+                "DATA PATH",
+                "NODE",
+                "CLUSTER",
+                "REVISION",
+                "KEYS",
+                "NEW REVISION",
+            ],
+            [row],
+        )
     })?;
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::cluster::{Member, leader, three_with, write};
 use super::*;
-use crate::backup::{Plan, restore};
+use crate::backup::{Bump, Plan, restore};
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 use protocol::etcdserverpb::{HashKvRequest, SnapshotRequest};
 use std::collections::BTreeSet;
@@ -52,6 +52,10 @@ async fn three_founders_go_on_with_the_backup_of_one() {
             cluster_name: config.cluster_name.clone(),
             nodes: config.nodes.clone(),
             attempt: std::num::NonZeroU8::MIN,
+            bump: Bump {
+                revisions: Some(0),
+                mark_compacted: false,
+            },
         };
         restore(&file[..], &plan, |_| {}).expect("restored");
         config

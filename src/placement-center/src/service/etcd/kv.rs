@@ -1,9 +1,9 @@
 //! `etcdserverpb.KV`: translates nothing, the store speaks these messages. Completes their headers.
 
 use super::range_stream::{self, ChunkStream};
-use crate::service::Context;
 use crate::service::call::Call;
 use crate::service::metrics::Rpc;
+use crate::service::{Context, SKIP_METADATA};
 use protocol::etcdserverpb::kv_server::Kv;
 use protocol::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
@@ -91,8 +91,12 @@ impl Kv for KvService {
         &self,
         request: Request<CompactionRequest>,
     ) -> Result<Response<CompactionResponse>, Status> {
+        let skip_to = request.metadata().get(SKIP_METADATA).cloned();
         let (call, request) = Call::etcd(&self.context, Rpc::Compact, request)?;
-        let reply = self.context.compact(request, call.deadline()).await;
+        let reply = match skip_to {
+            Some(target) => self.context.skip_to(&target, call.deadline()).await,
+            None => self.context.compact(request, call.deadline()).await,
+        };
         call.finish_etcd(reply.map(|reply| CompactionResponse {
             header: self.completed(reply.header),
         }))

@@ -96,6 +96,11 @@ impl Core {
         let Some(watcher) = self.watchers.get_mut(&id) else {
             return;
         };
+        // A watcher that started before the skipped revisions has seen none of them, and may pass over them.
+        if let Some(revision) = read.skipped.next_after(watcher.spec.start) {
+            let revision = revision.max(read.compacted);
+            return self.cancel_for(id, Cause::Compacted { revision });
+        }
         if watcher.next < read.compacted {
             let revision = read.compacted;
             return self.cancel_for(id, Cause::Compacted { revision });

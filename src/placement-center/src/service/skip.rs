@@ -1,0 +1,46 @@
+//! Moves the key revision forward on a running cluster, for `placement-ctl import etcd`. The request is etcd's `Compact`
+//! with the target revision in its metadata.
+
+use super::{Context, Deadline, Failure};
+use crate::admin::AdminError;
+use crate::auth::Asked;
+use crate::machine::{self, Reply};
+use protocol::etcdserverpb::CompactionResponse;
+use tonic::metadata::AsciiMetadataValue;
+
+/// Metadata key of a `Compact` call that skips to the given revision and compacts nothing.
+pub const SKIP_METADATA: &str = "placement-skip-to";
+
+impl Context {
+    /// Skips to the revision that `target` names, if every member can apply that.
+    pub(super) async fn skip_to(
+        &self,
+        target: &AsciiMetadataValue,
+        deadline: Deadline,
+    ) -> Result<CompactionResponse, Failure> {
+        let target = target.to_str().ok().and_then(|text| text.parse().ok());
+        let target = target
+            .filter(|target| (1..=crate::kv::REVISION_MAX).contains(target))
+            .ok_or(Failure::Invalid(
+                "placement-skip-to must be a revision from 1 to 2^62",
+            ))?;
+        self.allow(Asked::Everything)?;
+        // The member list must be current.
+        self.read_barrier(deadline).await?;
+        for (member, status) in self.admin.status_all().await.map_err(Failure::Admin)? {
+            let obstacle = match status {
+                Ok(status) if status.features.iter().any(|it| it == machine::SKIP_FEATURE) => {
+                    continue;
+                }
+                Ok(_) => "runs an older version".to_owned(),
+                Err(reason) => format!("does not report its version: {reason}"),
+            };
+            let text = format!("member {} {obstacle}", member.id);
+            return Err(Failure::Admin(AdminError::Refused(text)));
+        }
+        match self.write(machine::encode_skip(target), deadline).await? {
+            Reply::Compact(reply) => Ok(reply?),
+            _ => Err(Failure::Broken),
+        }
+    }
+}
