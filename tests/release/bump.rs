@@ -258,6 +258,9 @@ fn a_forced_recovery_skips_what_the_lost_members_gave_out() -> Result<()> {
     let mut clusters = BTreeSet::new();
     for id in [1, 4] {
         check_skipped(cluster.member(id)?, 2, 2 + DEFAULT_BUMP)?;
+        let status = cluster.ask(id, "/v1/status")?;
+        let voters = status["voters"].as_array().context("voters")?;
+        ensure!(voters.iter().all(|it| it == 1 || it == 4), "{status}");
         clusters.insert(cluster.ask(id, "/v1/clusters/t:new/locks")?.to_string());
     }
     ensure!(clusters.len() == 1, "{clusters:?}");
@@ -268,6 +271,7 @@ fn a_forced_recovery_skips_what_the_lost_members_gave_out() -> Result<()> {
 fn a_forced_recovery_takes_the_same_flags() -> Result<()> {
     let mut server = Server::center()?;
     put(&server, "k", "saved")?;
+    // Each recovery finds the previous one in the log and not yet in the flushed state.
     for (flags, expected, at_2) in [
         ("--bump-revision 0", 2, "saved"),
         ("--bump-revision 100", 102, "saved"),

@@ -4,12 +4,14 @@
 //! One synced batch changes the log and nothing else, so that a crash leaves all of it or nothing:
 //! * membership changes that were not applied yet become entries without effect: who they would add may be
 //!   lost too;
-//! * a last entry makes this member a voter, which it is; applying it stores the membership with the state;
+//! * a last entry makes this member a voter, which it is; applying it stores the membership with the state. It is
+//!   marked, so that a member that replays the log from its start drops all other members there too;
 //! * until that entry is applied, a named value says that the group is this member alone. Without it the entry
 //!   could not be committed.
 
 use crate::core::MemberChange;
 use crate::log::codec::{self, CodecError};
+use crate::payload;
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
 use raft_prost::Message as _;
@@ -17,6 +19,8 @@ use storage::{DataDir, LogStore, LogWrite, Record, Stores};
 
 /// Named value of the log store: index of the last entry of a forced change, and the membership until then.
 const FORCED: &str = "forced";
+/// The context of the log entry of a forced change.
+pub(crate) const ENTRY_MARK: &[u8] = b"forced";
 /// Terms that a forced change skips. The lost members may have held later elections, and some clients distrust a
 /// cluster whose term goes backwards.
 const SKIPPED_TERMS: u64 = 100_000;
@@ -60,6 +64,21 @@ pub fn force_new_cluster(
     stores: &Stores,
     context: &[u8],
 ) -> Result<(), ForceError> {
+    force_new_cluster_with_command(node_id, directory, stores, context, None)
+}
+
+/// Like [`force_new_cluster`], and has the state machine apply `command` just before the change. Unlike `context`, a
+/// command survives when the group is forced again before it was applied.
+///
+/// # Errors
+/// [`ForceError`]; nothing was changed.
+pub fn force_new_cluster_with_command(
+    node_id: u64,
+    directory: &DataDir,
+    stores: &Stores,
+    context: &[u8],
+    command: Option<&[u8]>,
+) -> Result<(), ForceError> {
     let owner = directory.identity().ok_or(ForceError::Empty)?;
     if owner.node_id != node_id {
         return Err(ForceError::WrongNode {
@@ -83,11 +102,24 @@ pub fn force_new_cluster(
     (hard_state.term, hard_state.vote) = (hard_state.term + SKIPPED_TERMS, 0);
     let encoded = codec::encode_hard_state(&hard_state);
     write.values.push((codec::HARD_STATE, encoded));
+    let mut index = last + 1;
+    if let Some(command) = command {
+        let mut encoder = payload::Encoder::new(newest_time_ms(&stores.log)?, command.len());
+        encoder.push(command);
+        write.records.push(codec::encode_entry(&Entry {
+            index,
+            term: hard_state.term,
+            data: encoder.finish(),
+            ..Entry::default()
+        }));
+        index += 1;
+    }
     let alone = crate::core::conf_change(&[MemberChange::AddVoter(node_id)], context);
     let mut entry = Entry {
-        index: last + 1,
+        index,
         term: hard_state.term,
         data: alone.encode_to_vec(),
+        context: ENTRY_MARK.to_vec(),
         ..Entry::default()
     };
     entry.set_entry_type(EntryType::EntryConfChangeV2);
@@ -105,6 +137,18 @@ pub fn force_new_cluster(
         "node {node_id} is made the only member of its group; what only other members had is lost"
     );
     Ok(())
+}
+
+/// The newest time stamp in the log, or 0. A new entry repeats it, so that the time of the log does not go back.
+fn newest_time_ms(log: &LogStore) -> Result<u64, ForceError> {
+    for index in (log.first_index().max(1)..=log.last_index()).rev() {
+        for record in log.read(index..index + 1, READ_BYTES)? {
+            if let Some(time_ms) = payload::time_ms(&codec::decode_entry(&record)?.data) {
+                return Ok(time_ms);
+            }
+        }
+    }
+    Ok(0)
 }
 
 /// The entries from `first` to `last` as they should be, from the first one on that is to change.

@@ -109,7 +109,7 @@ pub use config::{Config, Tuning};
 pub use control::{ChangeError, TransferError};
 pub use core::{ChangeRefused, MemberChange, Message, MessageError, Position};
 pub use error::{FatalError, ProposeError, ReadError, StartError};
-pub use forced::{ForceError, force_new_cluster};
+pub use forced::{ForceError, force_new_cluster, force_new_cluster_with_command};
 pub use group::Group;
 pub use handle::{Handle, PendingReply, Priority};
 pub use machine::{ApplyContext, MachineError, Membership, StateMachine};

@@ -8,7 +8,7 @@ mod leases;
 mod priority;
 mod reply;
 
-pub use bump::{SKIP_FEATURE, encode_skip, forced_context};
+pub use bump::{SKIP_FEATURE, encode_bump, encode_skip};
 pub use priority::{is_trusted_unsigned, priority};
 pub use reply::{NotUnderstood, decode_reply, encode_reply};
 
@@ -148,8 +148,8 @@ impl StateMachine for Machine {
         batch: &mut ApplyBatch<'_>,
     ) -> Result<Reply, MachineError> {
         self.kv.keep_changes(self.published.recent.is_watched());
-        if command.first() == Some(&bump::SKIP_V1) {
-            return self.skip(&command, batch);
+        if bump::moves_revisions(&command) {
+            return self.move_revisions(&command, context.index, batch);
         }
         let (signs, command) = decode(command)?;
         let Signs { author, fence } = signs;
@@ -210,8 +210,7 @@ impl StateMachine for Machine {
         membership: &Membership,
         batch: &mut ApplyBatch<'_>,
     ) -> Result<(), MachineError> {
-        let encoded = self.bump(&membership.context, context.index, batch)?;
-        let said = MembershipContext::decode(encoded)
+        let said = MembershipContext::decode(membership.context.clone())
             .map_err(|error| MachineError::Command(error.to_string()))?;
         let configuration = members::Configuration {
             voters: &membership.voters,

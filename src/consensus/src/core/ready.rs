@@ -262,7 +262,10 @@ impl Core {
         } else {
             ConfChangeV2::decode(data).map(|mut change| {
                 context = std::mem::take(&mut change.context);
-                self.raw.apply_conf_change(&change)
+                match entry.context == crate::forced::ENTRY_MARK {
+                    true => self.apply_forced(&change),
+                    false => self.raw.apply_conf_change(&change),
+                }
             })
         };
         let changed = match applied {
@@ -282,6 +285,23 @@ impl Core {
             }
         };
         (conf_state, context.into())
+    }
+
+    /// Leaves only the voter that a forced change names. That voter starts with this membership, but a member that joins
+    /// later and replays the log still has the lost members here.
+    fn apply_forced(&mut self, change: &ConfChangeV2) -> raft::Result<raft::eraftpb::ConfState> {
+        if !self.conf_state.voters_outgoing.is_empty() {
+            // An empty change leaves the joint membership.
+            self.raw.apply_conf_change(&ConfChangeV2::default())?;
+        }
+        let mut state = self.raw.apply_conf_change(change)?;
+        for id in [state.voters.clone(), state.learners.clone()].concat() {
+            if change.changes.iter().all(|kept| kept.node_id != id) {
+                let removal = conf_change(&[MemberChange::Remove(id)], &[]);
+                state = self.raw.apply_conf_change(&removal)?;
+            }
+        }
+        Ok(state)
     }
 
     /// The membership in effect.

@@ -1,10 +1,10 @@
-//! The two log records that move revisions forward: the membership change of a forced recovery, and the command of an
-//! import. Each begins with a byte that older versions reject, so that they stop instead of diverging.
+//! The two commands that move revisions forward: the bump of a forced recovery, and the skip of an import. Each begins
+//! with a version byte that older versions reject, so that they stop instead of diverging.
 
 use super::{COMMAND_V1, Machine, Reply, decode, encode_compact};
 use crate::backup::{Bump, raise_epochs};
 use crate::versioned;
-use crate::{auth, kv, members};
+use crate::{auth, kv};
 use bytes::Bytes;
 use consensus::MachineError;
 use protocol::etcdserverpb::{CompactionRequest, CompactionResponse, ResponseHeader};
@@ -15,9 +15,9 @@ use storage::ApplyBatch;
 pub const SKIP_FEATURE: &str = "skip-revisions";
 
 /// First byte of a skip command. The rest is a compaction that names the target revision, and needs the same permission.
-pub(super) const SKIP_V1: u8 = 0x80;
-/// First byte of a membership context with a bump. No protobuf message begins with it.
-const BUMPED_CONTEXT: u8 = 0;
+const SKIP_V1: u8 = 0x80;
+/// First byte of a bump command, which no client can send.
+const BUMP_V1: u8 = 0x81;
 
 /// Encodes a command that moves the key revision forward to `revision`. Every member must report [`SKIP_FEATURE`].
 pub fn encode_skip(revision: i64) -> Bytes {
@@ -32,25 +32,34 @@ fn with_first_byte(first: u8, command: &[u8]) -> Bytes {
     [&[first], &command[1..]].concat().into()
 }
 
-/// The context of the membership change that `--force-new-cluster` writes.
-pub fn forced_context(bump: Bump) -> Vec<u8> {
-    let context = members::forced_context();
-    if bump.revisions == Some(0) && !bump.mark_compacted {
-        return context;
-    }
-    // The default is resolved here: the record must mean the same to a version with another default.
-    let revisions = bump.revisions.unwrap_or(Bump::DEFAULT);
-    let record = (revisions, bump.mark_compacted, context);
-    versioned::encode_in(&record, vec![BUMPED_CONTEXT])
+/// Encodes the bump of `--force-new-cluster`; `None` if it changes nothing.
+pub fn encode_bump(bump: Bump) -> Option<Vec<u8>> {
+    // The default is resolved here: the command must mean the same to a version with another default.
+    let record = (bump.revisions.unwrap_or(Bump::DEFAULT), bump.mark_compacted);
+    (record != (0, false)).then(|| versioned::encode_in(&record, vec![BUMP_V1]))
+}
+
+/// Whether an encoded command is one of these two.
+pub(super) fn moves_revisions(encoded: &[u8]) -> bool {
+    matches!(encoded, [SKIP_V1 | BUMP_V1, ..])
 }
 
 impl Machine {
-    /// Applies a skip command. It is idempotent: a revision that was reached already changes nothing.
-    pub(super) fn skip(
+    /// Applies one of these two commands, from the log entry at `index`.
+    pub(super) fn move_revisions(
         &mut self,
         encoded: &[u8],
+        index: u64,
         batch: &mut ApplyBatch<'_>,
     ) -> Result<Reply, MachineError> {
+        match encoded {
+            [BUMP_V1, record @ ..] => self.bump(record, index, batch),
+            _ => self.skip(encoded, batch),
+        }
+    }
+
+    /// Applies a skip command. It is idempotent: a revision that was reached already changes nothing.
+    fn skip(&mut self, encoded: &[u8], batch: &mut ApplyBatch<'_>) -> Result<Reply, MachineError> {
         let (signs, command) = decode(with_first_byte(COMMAND_V1, encoded))?;
         let command::Command::Compact(request) = &command else {
             return Err(MachineError::Command("a skip has no revision".to_owned()));
@@ -71,18 +80,13 @@ impl Machine {
         Ok(Reply::Compact(Ok(CompactionResponse { header })))
     }
 
-    /// Applies the bump in the context of the membership change at `index`, if it has one. Returns the rest of the
-    /// context.
-    pub(super) fn bump(
+    fn bump(
         &mut self,
-        context: &Bytes,
+        record: &[u8],
         index: u64,
         batch: &mut ApplyBatch<'_>,
-    ) -> Result<Bytes, MachineError> {
-        let Some((&BUMPED_CONTEXT, record)) = context.split_first() else {
-            return Ok(context.clone());
-        };
-        let (revisions, mark_compacted, rest): (u64, bool, Vec<u8>) = versioned::decode(record)
+    ) -> Result<Reply, MachineError> {
+        let (revisions, mark_compacted): (u64, bool) = versioned::decode(record)
             .map_err(|error| MachineError::Command(format!("of a forced recovery: {error}")))?;
         let bump = Bump {
             revisions: Some(revisions),
@@ -98,6 +102,6 @@ impl Machine {
         self.auth.publish(&self.published.auth);
         self.placement.restore(batch)?;
         self.coordination.restore(batch)?;
-        Ok(rest.into())
+        Ok(Reply::Decided(true))
     }
 }

@@ -15,7 +15,7 @@ use crate::auth::Jwt;
 use crate::config::{Config, PlacementConfig, TlsFiles};
 use crate::http::{self, LogLevel};
 use crate::machine::{self, Machine, Published, Reply};
-use crate::members::MemberRecord;
+use crate::members::{self, MemberRecord};
 use crate::origin::Origins;
 use crate::peer;
 use crate::service::brokers::{balance, keep_proof, steer};
@@ -123,8 +123,13 @@ async fn open(
     let (directory, stores) = blocking(config.clone(), |config| {
         let (directory, stores) = open_stores(&config)?;
         if config.force_new_cluster {
-            let context = machine::forced_context(config.force_bump);
-            consensus::force_new_cluster(config.node_id, &directory, &stores, &context)?;
+            consensus::force_new_cluster_with_command(
+                config.node_id,
+                &directory,
+                &stores,
+                &members::forced_context(),
+                machine::encode_bump(config.force_bump).as_deref(),
+            )?;
         }
         Ok((directory, stores))
     })
