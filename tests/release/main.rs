@@ -1,5 +1,6 @@
 //! Contracts of released versions: stored data opens with the same responses, and every public name still exists.
-//! Additions pass; a removal or a change fails. Also: revisions continue across restores, forced recoveries and imports.
+//! Additions pass; a removal or a change fails.
+//! Revisions never go back across restores, forced recoveries and imports.
 
 mod bump;
 mod command_line;

@@ -287,8 +287,8 @@ impl Core {
         (conf_state, context.into())
     }
 
-    /// Leaves only the voter that a forced change names. That voter starts with this membership, but a member that joins
-    /// later and replays the log still has the lost members here.
+    /// Leaves only the voter that a forced change names. That voter starts with this membership, but a member that
+    /// joins later and replays the log still has the lost members here.
     fn apply_forced(&mut self, change: &ConfChangeV2) -> raft::Result<raft::eraftpb::ConfState> {
         if !self.conf_state.voters_outgoing.is_empty() {
             // An empty change leaves the joint membership.

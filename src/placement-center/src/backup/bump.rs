@@ -10,7 +10,7 @@ use storage::{ApplyBatch, Result};
 /// center counts as many between a backup and its own end, and after all restores that there can be, they are still
 /// exact as JSON numbers.
 const CONTROL_REVISIONS: u64 = 1 << 40;
-/// What each attempt skips of the ids of clusters and groups, which have 32 bits, and of the revisions of users and roles.
+/// What each attempt skips of the 32-bit ids of clusters and groups, and of the revisions of users and roles.
 const IDS: u32 = 1_000_000;
 
 /// How far the key revision moves: `--bump-revision` and `--mark-compacted`.

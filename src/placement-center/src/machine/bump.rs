@@ -14,7 +14,7 @@ use storage::ApplyBatch;
 /// The name under which a member reports that it can apply [`encode_skip`].
 pub const SKIP_FEATURE: &str = "skip-revisions";
 
-/// First byte of a skip command. The rest is a compaction that names the target revision, and needs the same permission.
+/// First byte of a skip command. The rest is a compaction with the target revision, and needs its permission.
 const SKIP_V1: u8 = 0x80;
 /// First byte of a bump command, which no client can send.
 const BUMP_V1: u8 = 0x81;
