@@ -101,6 +101,8 @@ pub enum Count {
     CrashAtChange,
     /// Disks replaced by empty ones.
     Wiped,
+    /// Flipped bits of synced data that kept a node from starting.
+    BitFlipsRefused,
     /// Messages of a node with an empty disk under an old id, refused.
     WipedRefused,
     /// Snapshots that set out.
@@ -167,7 +169,7 @@ pub enum Count {
 
 impl Count {
     /// All of them.
-    pub const ALL: [Count; 78] = [
+    pub const ALL: [Count; 79] = [
         Count::Events,
         Count::Elections,
         Count::Committed,
@@ -215,6 +217,7 @@ impl Count {
         Count::Transfers,
         Count::CrashAtChange,
         Count::Wiped,
+        Count::BitFlipsRefused,
         Count::WipedRefused,
         Count::SnapshotsSent,
         Count::SnapshotsFailed,

@@ -37,10 +37,12 @@ pub enum Fault {
     Transfer,
     /// The disk of a node is replaced by an empty one.
     Wipe,
+    /// A node crashes, and a bit of the synced data of its log is flipped.
+    BitFlip,
 }
 
 impl Fault {
-    const ALL: [Fault; 14] = [
+    const ALL: [Fault; 15] = [
         Fault::Partition,
         Fault::Clog,
         Fault::Crash,
@@ -55,6 +57,7 @@ impl Fault {
         Fault::Members,
         Fault::Transfer,
         Fault::Wipe,
+        Fault::BitFlip,
     ];
 }
 
@@ -217,7 +220,7 @@ impl Options {
         }
         // A cluster that shrinks and loses a disk may rightly lose its quorum: one or the other.
         if faults.iter().any(|(fault, _)| *fault == Fault::Members) {
-            faults.retain(|(fault, _)| *fault != Fault::Wipe);
+            faults.retain(|(fault, _)| !matches!(fault, Fault::Wipe | Fault::BitFlip));
         }
         faults
     }

@@ -2,6 +2,10 @@
 //! at its index (big-endian) as a checksum followed by its payload. What a record means is not known
 //! here.
 
+mod stamp;
+
+pub(crate) use stamp::Stamper;
+
 use crate::engine::{Change, Changes, Durability, Engine, EngineView};
 use crate::{Error, Family, Order, Result};
 use bytes::Bytes;
@@ -56,13 +60,13 @@ struct Shared {
     first: AtomicU64,
     last: AtomicU64,
     /// Held while a write is under way.
-    writing: Mutex<()>,
+    writing: Mutex<Stamper>,
 }
 
 impl LogStore {
     /// Takes over an opened engine and finds the bounds. Does not read the whole log; a damaged
     /// record is found when it is read.
-    pub(crate) fn open(engine: Engine) -> Result<LogStore> {
+    pub(crate) fn open(engine: Engine, stamper: Stamper) -> Result<LogStore> {
         let latest = engine.latest();
         let first = match latest.get(META_FAMILY, FIRST_KEY)? {
             Some(sealed) => match unseal(FIRST_KEY, &sealed) {
@@ -86,7 +90,7 @@ impl LogStore {
                 engine,
                 first: AtomicU64::new(first),
                 last: AtomicU64::new(last),
-                writing: Mutex::new(()),
+                writing: Mutex::new(stamper),
             }),
         })
     }
@@ -170,14 +174,49 @@ impl LogStore {
         }
     }
 
+    /// Reads the whole log and checks every checksum. Blocks; stops early once `go_on` returns false.
+    ///
+    /// # Errors
+    /// One for which [`Error::is_corruption`] holds if a record or value is corrupt or missing.
+    pub fn verify(&self, go_on: impl Fn() -> bool) -> Result<()> {
+        let view = self.shared.engine.bulk_view();
+        let mut values = view.scan(META_FAMILY, &[], None, Order::Forward)?;
+        while let Some((key, value)) = values.entry() {
+            if !stamp::is_intact(key, value) {
+                let name = String::from_utf8_lossy(key);
+                return Err(Error::Corrupt(format!("log row {name}: wrong checksum")));
+            }
+            values.advance()?;
+        }
+        let mut previous = None;
+        let mut records = view.scan(LOG_FAMILY, &[], None, Order::Forward)?;
+        while let Some((key, sealed)) = records.entry().filter(|_| go_on()) {
+            let index = index_of(key)?;
+            if unseal(key, sealed).is_none() {
+                return Err(Error::Corrupt(format!(
+                    "log record {index}: wrong checksum"
+                )));
+            }
+            // A truncation drops whole files, also from under this view.
+            let missing = index - 1;
+            if previous.is_some_and(|previous| previous != missing) && missing >= self.first_index()
+            {
+                return Err(Error::Corrupt(format!("log record {missing} is missing")));
+            }
+            previous = Some(index);
+            records.advance()?;
+        }
+        Ok(())
+    }
+
     /// One batch; with `sync`, durable when it returns, and with it everything written before.
     /// Refuses a hole with [`Error::Gap`], also into an empty log, and then writes nothing. After
     /// any other error the log takes no more writes.
     pub fn write(&self, write: &LogWrite, sync: bool) -> Result<()> {
-        let _turn = self.writing();
+        let mut stamper = self.writing();
         let (first, last) = (self.first_index(), self.last_index());
         check_contiguous(&write.records, first, last)?;
-        let mut changes = Changes::with_capacity(write.records.len() + write.values.len() + 1);
+        let mut changes = Changes::with_capacity(write.records.len() + write.values.len() + 2);
         let mut new_last = last;
         if let Some(tail) = write.records.last() {
             new_last = tail.index;
@@ -209,7 +248,7 @@ impl LogStore {
             true => Durability::Synced,
             false => Durability::Logged,
         };
-        self.shared.engine.write(&changes, durability)?;
+        stamper.write(&self.shared.engine, changes, durability)?;
         self.shared.last.store(new_last, Ordering::Release);
         Ok(())
     }
@@ -219,7 +258,7 @@ impl LogStore {
     /// does not lie above the first index; `first` may be one beyond the last record and no more.
     /// Durable when it returns.
     pub fn truncate_prefix(&self, first: u64, boundary: &[u8]) -> Result<()> {
-        let _turn = self.writing();
+        let mut stamper = self.writing();
         let (old_first, last) = (self.first_index(), self.last_index());
         if first <= old_first {
             return Ok(());
@@ -245,7 +284,7 @@ impl LogStore {
         ];
         // Synced: files are dropped next, and a power failure must not bring back a log whose
         // head they held.
-        self.shared.engine.write(&changes, Durability::Synced)?;
+        stamper.write(&self.shared.engine, changes, Durability::Synced)?;
         self.shared.first.store(first, Ordering::Release);
         let (from, to) = (key(old_first), key(first - 1));
         self.shared.engine.release(LOG_FAMILY, &from, &to)
@@ -260,7 +299,7 @@ impl LogStore {
         values: &[(&'static str, Bytes)],
         generation: u64,
     ) -> Result<()> {
-        let _turn = self.writing();
+        let mut stamper = self.writing();
         let (from, to) = (key(FIRST_INDEX), key(u64::MAX));
         let mut changes = vec![
             Change::DeleteRange {
@@ -276,7 +315,7 @@ impl LogStore {
             put_value(GENERATION_NAME, &generation.to_be_bytes()),
         ];
         changes.extend(values.iter().map(|(name, value)| put_value(name, value)));
-        self.shared.engine.write(&changes, Durability::Synced)?;
+        stamper.write(&self.shared.engine, changes, Durability::Synced)?;
         self.shared.first.store(first, Ordering::Release);
         self.shared.last.store(first - 1, Ordering::Release);
         self.shared.engine.release(LOG_FAMILY, &from, &to)
@@ -293,8 +332,8 @@ impl LogStore {
         }
     }
 
-    fn writing(&self) -> MutexGuard<'_, ()> {
-        // The lock guards no data; a panic under it left the engine's own batch atomic.
+    fn writing(&self) -> MutexGuard<'_, Stamper> {
+        // A panic under the lock leaves the engine's batch atomic, and at worst skips a write number.
         let turn = self.shared.writing.lock();
         turn.unwrap_or_else(PoisonError::into_inner)
     }

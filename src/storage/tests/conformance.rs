@@ -10,5 +10,6 @@ mod conformance {
     pub mod reads;
     pub mod snapshots;
     pub mod views;
+    pub mod wal;
     pub mod writes;
 }

@@ -35,6 +35,7 @@ impl World {
             Fault::Members => self.change_members(),
             Fault::Transfer => self.transfer(),
             Fault::Wipe => self.wipe(node),
+            Fault::BitFlip => self.flip_bit(node),
             Fault::Clog => {
                 let lasts = self.dice.around(2 * SECOND);
                 self.around.network.clog(now + lasts);
@@ -69,6 +70,28 @@ impl World {
                 }
             }
         }
+    }
+
+    /// Crashes a node and corrupts its log. Opening and verifying the log, as a start does, must report that. The
+    /// member is then replaced, if the others can do without it.
+    fn flip_bit(&mut self, at: usize) {
+        if self.nodes[at].running.is_none() {
+            return;
+        }
+        self.fall(at);
+        let seed = self.dice.number();
+        let Some(corrupt) = self.nodes[at].disk.with_flipped_bit(seed) else {
+            return;
+        };
+        let opened = corrupt.open(placement_center::machine::FAMILIES);
+        let verified = opened.and_then(|(_, stores)| stores.log.verify(|| true));
+        let is_refused = verified.as_ref().is_err_and(storage::Error::is_corruption);
+        let detail = || format!("node {}, seed {seed}: {verified:?}", at + 1);
+        self.around
+            .check
+            .require(is_refused, "corruption is never silent", detail);
+        self.around.count(Count::BitFlipsRefused);
+        self.wipe(at);
     }
 
     fn plan(&mut self, node: usize, fault: DiskFault) {

@@ -5,7 +5,7 @@
 //! LOCK       held exclusively while a process uses the directory
 //! FORMAT     version of this layout
 //! identity   cluster, node, and the lowest point the log may end at (see `identity`)
-//! raft/      the log
+//! raft/      the log; `raft/SYNCED` names its last synced write (see `log_store::stamp`)
 //! state/     the state; `state-N/` once a snapshot has replaced it, N as a value in the log says
 //! ```
 
@@ -17,8 +17,8 @@ mod identity;
 pub(crate) use identity::fuzz_identity;
 pub use identity::{Identity, Watermark};
 
-use crate::engine::{Engine, IdentityDevice, MemoryHome, Profile, RocksEngine, block_cache};
-use crate::log_store::LOG_FAMILIES;
+use crate::engine::{Engine, IdentityDevice, MemoryHome, Profile, block_cache};
+use crate::log_store::{LOG_FAMILIES, Stamper};
 use crate::state::{APPLIED_FAMILY, Home};
 use crate::{Error, Family, LogStore, Result, StateStore, StateWriter};
 use bytes::Bytes;
@@ -71,11 +71,6 @@ impl DataDir {
         let lock = files::prepare(path)?;
         let identity = IdentityFile::open(path)?;
         let cache = block_cache(options.block_cache_bytes);
-        let rocks = |name: &str, profile: Profile, families: &[Family]| {
-            let directory = path.join(name);
-            files::create_private_dir(&directory)?;
-            RocksEngine::open(&directory, &profile, families, &cache).map(Engine::rocks)
-        };
         let home = Home::disk(
             path,
             Profile::State {
@@ -83,7 +78,10 @@ impl DataDir {
             },
             cache.clone(),
         );
-        let log = rocks("raft", Profile::Log, LOG_FAMILIES)?;
+        let log_path = path.join("raft");
+        files::create_private_dir(&log_path)?;
+        let (engine, stamper) = Stamper::open_disk(&log_path, &cache)?;
+        let log = LogStore::open(engine, stamper)?;
         let stores = Stores::open(log, home, options.state_families)?;
         let directory = DataDir {
             identity,
@@ -104,7 +102,10 @@ impl DataDir {
         state_families: &[Family],
     ) -> Result<(DataDir, Stores)> {
         let identity = IdentityFile::open_memory(identity)?;
-        let stores = Stores::open(log(LOG_FAMILIES), Home::memory(home), state_families)?;
+        let engine = log(LOG_FAMILIES);
+        let stamper = Stamper::open_memory(&engine, home.marker())?;
+        let log = LogStore::open(engine, stamper)?;
+        let stores = Stores::open(log, Home::memory(home), state_families)?;
         let directory = DataDir {
             identity,
             _lock: None,
@@ -124,8 +125,7 @@ impl DataDir {
 }
 
 impl Stores {
-    fn open(log: Engine, home: Home, state_families: &[Family]) -> Result<Stores> {
-        let log = LogStore::open(log)?;
+    fn open(log: LogStore, home: Home, state_families: &[Family]) -> Result<Stores> {
         assert!(
             !state_families.contains(&APPLIED_FAMILY),
             "the family {} is the store's own",

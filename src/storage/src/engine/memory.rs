@@ -54,6 +54,17 @@ impl Image {
         self.table(family).get(key).cloned()
     }
 
+    /// The row at the position that `choose` picks, given the number of rows.
+    pub(super) fn row(
+        &self,
+        family: Family,
+        choose: impl FnOnce(usize) -> Option<usize>,
+    ) -> Option<(Arc<[u8]>, Vec<u8>)> {
+        let (_, table) = self.tables.iter().find(|(known, _)| *known == family)?;
+        let (key, value) = table.iter().nth(choose(table.len())?)?;
+        Some((Arc::clone(key), value.to_vec()))
+    }
+
     pub(super) fn apply(&mut self, batch: &Batch) {
         for write in &batch.writes {
             match write {

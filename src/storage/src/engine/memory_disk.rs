@@ -3,8 +3,14 @@
 //! identity of the node, so that one counter numbers every storage operation of the node and a test
 //! can crash it at each of them in turn.
 
+mod devices;
+
+pub(super) use devices::Device;
+pub(crate) use devices::{IdentityDevice, MemoryHome, MemoryMarker};
+
 use super::journal::{Batch, Journal};
 use super::memory::{Image, MemoryEngine};
+use super::memory_wal::Wal;
 use super::{Change, Engine};
 use crate::data_dir::{DataDir, Stores};
 use crate::error::EngineError;
@@ -63,6 +69,7 @@ pub struct MemoryDisk {
 #[derive(Default)]
 struct Contents {
     log: Area,
+    wal: Wal,
     /// The state, by generation: one in use, one that replaces it perhaps.
     states: BTreeMap<u64, Area>,
     /// The generation that was opened last.
@@ -90,10 +97,11 @@ struct Area {
 }
 
 impl Area {
-    fn settle(&mut self) {
-        for batch in self.journal.take() {
-            self.durable.apply(&batch);
-        }
+    /// Makes the journal durable and returns its batches.
+    fn settle(&mut self) -> Vec<Arc<Batch>> {
+        let batches = self.journal.take();
+        batches.iter().for_each(|batch| self.durable.apply(batch));
+        batches
     }
 }
 
@@ -188,6 +196,9 @@ impl MemoryDisk {
             area.settle();
             area.durable.clone()
         };
+        if let Which::Log = device.which {
+            self.lock().wal.flush(&image);
+        }
         Engine::memory(MemoryEngine::new(image, device))
     }
 
@@ -254,6 +265,9 @@ impl MemoryDisk {
             let kept = keep(bytes.len(), false);
             overwrite(&mut contents.identity, offset, &bytes[..kept]);
         }
+        if !matches!(crash, Crash::KeepAll | Crash::Killed(_)) {
+            contents.wal.marker.clear();
+        }
         contents.powered_off = false;
         contents.boot += 1;
         contents.opened = Weak::new();
@@ -280,6 +294,24 @@ impl MemoryDisk {
         let area = contents.area(if in_log { Which::Log } else { current });
         area.settle();
         area.durable.apply(&Batch::new(&vec![change]));
+    }
+
+    /// A copy of a crashed disk in which one bit of the log's synced data, chosen by the seed, is flipped. `None` if
+    /// the seed chose a part that is empty.
+    pub fn with_flipped_bit(&self, seed: u64) -> Option<MemoryDisk> {
+        let contents = self.lock();
+        let mut copy = Contents {
+            wal: contents.wal.clone(),
+            current: contents.current,
+            identity: contents.identity.clone(),
+            ..Contents::default()
+        };
+        copy.log.durable = copy.wal.flip_bit(&contents.log.durable, seed)?;
+        for (generation, state) in &contents.states {
+            copy.area(Which::State(*generation)).durable = state.durable.clone();
+        }
+        let shared = Arc::new(Mutex::new(copy));
+        Some(MemoryDisk { shared })
     }
 
     /// The durable bytes at `key`, as a crash that loses everything unsynced would leave them.
@@ -319,116 +351,6 @@ pub fn memory_stores(families: &'static [Family]) -> Stores {
     }
 }
 
-/// Where the states of a simulated disk are made.
-pub(crate) struct MemoryHome(Device);
-
-impl MemoryHome {
-    pub(crate) fn open(&self, generation: u64, families: &[Family]) -> Engine {
-        let device = Device {
-            which: Which::State(generation),
-            disk: self.0.disk.clone(),
-            boot: self.0.boot,
-            _holder: Arc::clone(&self.0._holder),
-        };
-        self.0.disk.engine(device, families)
-    }
-
-    /// Generations that are there.
-    pub(crate) fn generations(&self) -> Vec<u64> {
-        self.0.disk.lock().states.keys().copied().collect()
-    }
-
-    pub(crate) fn remove(&self, generation: u64) {
-        let mut contents = self.0.disk.lock();
-        if contents.boot == self.0.boot {
-            contents.states.remove(&generation);
-        }
-    }
-
-    /// This one counts from here on.
-    pub(crate) fn set_current(&self, generation: u64) {
-        self.0.disk.lock().current = generation;
-    }
-}
-
-/// One database of the disk, as the process of one boot sees it.
-pub(super) struct Device {
-    disk: MemoryDisk,
-    which: Which,
-    boot: u64,
-    /// Keeps a second opening out while this one lives.
-    _holder: Arc<()>,
-}
-
-impl Device {
-    pub(super) fn write(&self, batch: Arc<Batch>, sync: bool) -> EngineResult<()> {
-        let mut contents = self.disk.lock();
-        let fault = contents.begin(self.boot, batch.bytes)?;
-        let operation = contents.operations;
-        let area = contents.area(self.which);
-        if fault != Some(Fault::NoSpace) {
-            area.journal.push(batch);
-        }
-        if let Some(fault) = fault {
-            return Err(failure(fault, operation));
-        }
-        if sync {
-            area.settle();
-        }
-        Ok(())
-    }
-
-    pub(super) fn sync(&self) -> EngineResult<()> {
-        let mut contents = self.disk.lock();
-        if let Some(fault) = contents.begin(self.boot, 0)? {
-            return Err(failure(fault, contents.operations));
-        }
-        contents.area(self.which).settle();
-        Ok(())
-    }
-
-    pub(super) fn checkpoint(&self, directory: &Path, image: Image) -> EngineResult<()> {
-        let mut contents = self.disk.lock();
-        if let Some(fault) = contents.begin(self.boot, 0)? {
-            return Err(failure(fault, contents.operations));
-        }
-        if contents.checkpoints.contains_key(directory) {
-            return Err(EngineError::Other("the directory exists".into()));
-        }
-        contents.checkpoints.insert(directory.to_path_buf(), image);
-        Ok(())
-    }
-
-    pub(super) fn durable<T>(&self, read: impl FnOnce(&Image) -> T) -> T {
-        read(&self.disk.lock().area(self.which).durable)
-    }
-}
-
-/// The identity file on the simulated disk.
-pub(crate) struct IdentityDevice(Device);
-
-impl IdentityDevice {
-    pub(crate) fn read(&self) -> Vec<u8> {
-        self.0.disk.lock().identity.clone()
-    }
-
-    /// Writes `bytes` at `offset` and syncs.
-    pub(crate) fn write(&self, offset: usize, bytes: &[u8]) -> EngineResult<()> {
-        let mut contents = self.0.disk.lock();
-        let fault = contents.begin(self.0.boot, bytes.len())?;
-        match fault {
-            None => overwrite(&mut contents.identity, offset, bytes),
-            Some(fault) => {
-                if fault != Fault::NoSpace {
-                    contents.identity_pending = Some((offset, bytes.to_vec()));
-                }
-                return Err(failure(fault, contents.operations));
-            }
-        }
-        Ok(())
-    }
-}
-
 fn overwrite(file: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
     if bytes.is_empty() {
         return;
@@ -441,7 +363,7 @@ fn overwrite(file: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
 }
 
 /// SplitMix64: small, seedable, the same on every machine.
-fn next_random(state: &mut u64) -> u64 {
+pub(super) fn next_random(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut z = *state;
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

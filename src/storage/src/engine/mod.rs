@@ -5,12 +5,13 @@
 mod journal;
 mod memory;
 mod memory_disk;
+mod memory_wal;
 mod rocks;
 mod rocks_options;
 
 pub(crate) use memory::MemoryEngine;
 pub use memory_disk::{Crash, Fault, Loss, MemoryDisk, memory_stores};
-pub(crate) use memory_disk::{IdentityDevice, MemoryHome};
+pub(crate) use memory_disk::{IdentityDevice, MemoryHome, MemoryMarker};
 pub(crate) use rocks::{RocksCursor, RocksEngine};
 pub(crate) use rocks_options::{Profile, block_cache};
 
@@ -116,6 +117,22 @@ impl Engine {
         match &self.kind {
             Kind::Rocks(engine) => EngineView::Rocks(engine.view()),
             Kind::Memory(engine) => EngineView::Memory(engine.view()),
+        }
+    }
+
+    /// A [`view`](Self::view) for reading everything once: its scans leave the block cache alone.
+    pub(crate) fn bulk_view(&self) -> EngineView<'_> {
+        match &self.kind {
+            Kind::Rocks(engine) => EngineView::Rocks(engine.bulk_view()),
+            Kind::Memory(engine) => EngineView::Memory(engine.view()),
+        }
+    }
+
+    /// The first corruption that a read met.
+    pub(crate) fn corruption(&self) -> Option<&str> {
+        match &self.kind {
+            Kind::Rocks(engine) => engine.corruption(),
+            Kind::Memory(_) => None,
         }
     }
 

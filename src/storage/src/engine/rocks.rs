@@ -16,6 +16,7 @@ use rocksdb::{
 };
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 /// Between two looks at whether a write still has to wait: little beside a flush, which takes tens of milliseconds.
@@ -34,6 +35,8 @@ pub(crate) struct RocksEngine {
     db: DB,
     families: Vec<Family>,
     path: PathBuf,
+    /// The first corruption that a read met.
+    corruption: OnceLock<String>,
 }
 
 impl RocksEngine {
@@ -44,20 +47,10 @@ impl RocksEngine {
         families: &[Family],
         cache: &Cache,
     ) -> Result<RocksEngine> {
-        let descriptors = families.iter().map(|family| {
-            ColumnFamilyDescriptor::new(family.0, family_options(profile, *family, cache))
-        });
-        let options = database_options(profile);
-        let db =
-            DB::open_cf_descriptors(&options, path, descriptors).map_err(|error| Error::Open {
-                path: path.to_path_buf(),
-                source: error.into(),
-            })?;
-        let engine = RocksEngine {
-            db,
-            families: families.to_vec(),
-            path: path.to_path_buf(),
-        };
+        let engine = RocksEngine::open_with(path, families, || {
+            let descriptors = descriptors(profile, families, cache);
+            DB::open_cf_descriptors(&database_options(profile), path, descriptors)
+        })?;
         if let Profile::Log = profile {
             engine.lay_out_log_files().map_err(|source| Error::Open {
                 path: path.to_path_buf(),
@@ -65,6 +58,54 @@ impl RocksEngine {
             })?;
         }
         Ok(engine)
+    }
+
+    /// Recovers an existing log database in memory, without changing its files.
+    pub(crate) fn open_read_only(
+        path: &Path,
+        families: &[Family],
+        cache: &Cache,
+    ) -> Result<RocksEngine> {
+        RocksEngine::open_with(path, families, || {
+            let descriptors = descriptors(&Profile::Log, families, cache);
+            let options = database_options(&Profile::Log);
+            DB::open_cf_descriptors_read_only(&options, path, descriptors, false)
+        })
+    }
+
+    fn open_with(
+        path: &Path,
+        families: &[Family],
+        open: impl FnOnce() -> std::result::Result<DB, rocksdb::Error>,
+    ) -> Result<RocksEngine> {
+        let db = open().map_err(|error| Error::Open {
+            path: path.to_path_buf(),
+            source: match EngineError::from(error) {
+                // The directory exists, so CURRENT or the manifest names a file that does not.
+                EngineError::Io(text) if text.contains("No such file") => {
+                    EngineError::Corruption(text)
+                }
+                other => other,
+            },
+        })?;
+        Ok(RocksEngine {
+            db,
+            families: families.to_vec(),
+            path: path.to_path_buf(),
+            corruption: OnceLock::new(),
+        })
+    }
+
+    pub(crate) fn corruption(&self) -> Option<&str> {
+        self.corruption.get().map(String::as_str)
+    }
+
+    fn read_failed(&self, error: rocksdb::Error) -> Error {
+        let error = EngineError::from(error);
+        if let EngineError::Corruption(text) = &error {
+            self.corruption.get_or_init(|| text.clone());
+        }
+        Error::Get(error)
     }
 
     /// Fills the write-ahead log files that will be overwritten, so that every sync from the first
@@ -102,6 +143,13 @@ impl RocksEngine {
 
     pub(crate) fn view(&self) -> RocksView<'_> {
         RocksView::new(self, Some(self.db.snapshot()))
+    }
+
+    pub(crate) fn bulk_view(&self) -> RocksView<'_> {
+        RocksView {
+            fills_cache: false,
+            ..self.view()
+        }
     }
 
     pub(crate) fn latest(&self) -> RocksView<'_> {
@@ -248,12 +296,25 @@ impl RocksEngine {
     }
 }
 
+fn descriptors(
+    profile: &Profile,
+    families: &[Family],
+    cache: &Cache,
+) -> Vec<ColumnFamilyDescriptor> {
+    let descriptor = |family: &Family| {
+        ColumnFamilyDescriptor::new(family.0, family_options(profile, *family, cache))
+    };
+    families.iter().map(descriptor).collect()
+}
+
 /// Reads of one database: as of a moment, or the newest.
 pub(crate) struct RocksView<'a> {
     engine: &'a RocksEngine,
     /// For reads of single keys. Declared before the snapshot that it names, so dropped before it.
     options: ReadOptions,
     snapshot: Option<Snapshot<'a>>,
+    /// Whether scans keep the blocks they read in the cache.
+    fills_cache: bool,
 }
 
 impl<'a> RocksView<'a> {
@@ -262,6 +323,7 @@ impl<'a> RocksView<'a> {
             engine,
             options: options(snapshot.as_ref()),
             snapshot,
+            fills_cache: true,
         }
     }
 
@@ -271,7 +333,7 @@ impl<'a> RocksView<'a> {
             .engine
             .db
             .get_pinned_cf_opt(handle, key, &self.options)
-            .map_err(|error| Error::Get(error.into()))?;
+            .map_err(|error| self.engine.read_failed(error))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
@@ -281,7 +343,7 @@ impl<'a> RocksView<'a> {
             .engine
             .db
             .get_pinned_cf_opt(handle, key, &self.options)
-            .map_err(|error| Error::Get(error.into()))?;
+            .map_err(|error| self.engine.read_failed(error))?;
         Ok(value.is_some())
     }
 
@@ -293,6 +355,7 @@ impl<'a> RocksView<'a> {
         order: Order,
     ) -> Result<RocksCursor<'_>> {
         let mut options = options(self.snapshot.as_ref());
+        options.fill_cache(self.fills_cache);
         // RocksDB clamps a seek to these bounds and stops at them.
         options.set_iterate_lower_bound(start);
         if let Some(end) = end {
@@ -300,6 +363,7 @@ impl<'a> RocksView<'a> {
         }
         let handle = self.engine.family(family);
         let mut cursor = RocksCursor {
+            engine: self.engine,
             iterator: self.engine.db.raw_iterator_cf_opt(handle, options),
             order,
         };
@@ -322,6 +386,7 @@ fn options(snapshot: Option<&Snapshot<'_>>) -> ReadOptions {
 
 /// Position in a scan of one family.
 pub(crate) struct RocksCursor<'a> {
+    engine: &'a RocksEngine,
     iterator: DBRawIterator<'a>,
     order: Order,
 }
@@ -358,7 +423,7 @@ impl RocksCursor<'_> {
         }
         self.iterator
             .status()
-            .map_err(|error| Error::Get(error.into()))
+            .map_err(|error| self.engine.read_failed(error))
     }
 }
 

@@ -80,8 +80,8 @@ pub(crate) fn database_options(profile: &Profile) -> Options {
     if let Profile::Log = profile {
         // Overwriting an old file leaves its size alone, so a sync writes data and no metadata.
         options.set_recycle_log_file_num(RECYCLED_LOG_FILES);
-        // A torn tail is what a power failure leaves. That it cut nothing promised is checked
-        // against the watermark in the identity file.
+        // A torn tail is what a power failure leaves. That recovery drops nothing synced is
+        // checked before opening, see `log_store::stamp`.
         options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     }
     options

@@ -1,14 +1,13 @@
 //! What RocksDB alone does to the log: it drops table files as a whole.
 
 use super::*;
-use crate::engine::{Profile, RocksEngine, block_cache};
+use crate::engine::block_cache;
 use std::path::Path;
 
 fn open(path: &Path) -> LogStore {
     let cache = block_cache(1 << 20);
-    let engine = RocksEngine::open(path, &Profile::Log, LOG_FAMILIES, &cache);
-    let engine = Engine::rocks(engine.expect("the database opens"));
-    LogStore::open(engine).expect("the log is whole")
+    let (engine, stamper) = Stamper::open_disk(path, &cache).expect("the database opens");
+    LogStore::open(engine, stamper).expect("the log is whole")
 }
 
 #[test]

@@ -184,6 +184,12 @@ impl StateStore {
         self.engine().reclaim(&go_on)
     }
 
+    /// Describes the first checksum failure that any read of this state has met. A snapshot that replaces the state
+    /// clears it.
+    pub fn corruption(&self) -> Option<String> {
+        self.engine().corruption().map(str::to_owned)
+    }
+
     /// Bytes on disk, including what compaction has yet to reclaim.
     pub fn disk_bytes(&self) -> Result<u64> {
         self.engine().disk_bytes()

@@ -20,7 +20,7 @@ impl Snapshot {
     pub(super) fn take(store: &StateStore) -> Result<Snapshot> {
         let engine = store.engine();
         let bytes = engine.disk_bytes()?;
-        let view = OwnedView::take(engine);
+        let view = OwnedView::bulk(engine);
         let (applied, conf_state) = super::position(view.borrow_dependent())?;
         let applied = applied.ok_or_else(|| {
             Error::BadSnapshot("a state that nothing was applied to cannot be sent".to_owned())

@@ -21,6 +21,10 @@ impl OwnedView {
     pub(super) fn take(engine: Arc<Engine>) -> OwnedView {
         OwnedView::new(engine, |engine| engine.view())
     }
+
+    pub(super) fn bulk(engine: Arc<Engine>) -> OwnedView {
+        OwnedView::new(engine, |engine| engine.bulk_view())
+    }
 }
 
 /// Consistent snapshot of the state. Goes on showing the same state when a snapshot of another node replaces it.

@@ -42,6 +42,8 @@ fn check_record(node: &mut Node, value: Option<&[u8]>) -> Result<()> {
         "{message}"
     );
     assert_eq!(stores.log.read(4..6, usize::MAX)?.len(), 2);
+    let verified = stores.log.verify(|| true);
+    assert!(verified.is_err_and(|error| error.is_corruption()));
     Ok(())
 }
 
@@ -147,6 +149,7 @@ fn a_flipped_bit_in_a_table_is_an_error_not_a_short_scan() -> Result<()> {
     fs::write(&table, bytes).expect("the table is writable");
 
     let (_directory, stores) = node.open()?;
+    assert_eq!(stores.state.corruption(), None);
     let view = stores.state.view();
     for order in [Order::Forward, Order::Reverse] {
         let scanned = scan_all(&view, order);
@@ -155,5 +158,7 @@ fn a_flipped_bit_in_a_table_is_an_error_not_a_short_scan() -> Result<()> {
     }
     let read = view.get(KEYS, &0_u32.to_be_bytes());
     assert!(read.is_err_and(|error| error.is_corruption()));
+    let corruption = stores.state.corruption();
+    assert!(corruption.is_some_and(|text| text.contains("checksum")));
     Ok(())
 }
