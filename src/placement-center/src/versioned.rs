@@ -51,3 +51,27 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
         )))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use scheduler::entity::late;
+
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    struct Extended {
+        old: u8,
+        #[serde(default, deserialize_with = "late")]
+        new: Option<String>,
+    }
+
+    #[test]
+    fn a_trailing_field_defaults_only_at_the_end_of_the_input() {
+        let new = |bytes: &[u8]| decode::<Extended>(bytes).map(|record| record.new);
+        assert_eq!(new(&[V1, 7]), Ok(None));
+        assert_eq!(new(&[V1, 7, 1, 1, b'a']), Ok(Some("a".to_owned())));
+        // A bad tag, a truncated value, invalid UTF-8.
+        for corrupt in [&[V1, 7, 2][..], &[V1, 7, 1], &[V1, 7, 1, 1, 0xff]] {
+            assert!(new(corrupt).is_err(), "{corrupt:?}");
+        }
+    }
+}

@@ -1,18 +1,43 @@
-//! Fields that came to a stored thing after it had been stored. They stand behind all others and are left out while
-//! they say nothing: so what was written before them is read, and what does without them is written as before.
+//! Trailing fields that were added to a stored record after its first release. They come last and are omitted while
+//! they have their default value, so older records stay readable and records without them are written as before.
 
+use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+use std::fmt;
+use std::marker::PhantomData;
 
-/// Reads the last field of a stored thing, which may not be there.
+/// Reads the last field of a stored record, or returns its default if the input ends before the field.
 ///
 /// # Errors
-/// None.
+/// When the field is present but corrupt or truncated.
 pub fn late<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
     T: Deserialize<'de> + Default,
 {
-    Ok(T::deserialize(deserializer).unwrap_or_default())
+    if deserializer.is_human_readable() {
+        return T::deserialize(deserializer);
+    }
+    // In postcard a tuple of one is encoded as its element, and its size hint is absent exactly when no byte is left.
+    deserializer.deserialize_tuple(1, Trailing(PhantomData))
+}
+
+struct Trailing<T>(PhantomData<T>);
+
+impl<'de, T: Deserialize<'de> + Default> Visitor<'de> for Trailing<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a trailing field or the end of the input")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut rest: A) -> Result<T, A::Error> {
+        if rest.size_hint().is_none() {
+            return Ok(T::default());
+        }
+        rest.next_element()?
+            .ok_or_else(|| A::Error::invalid_length(0, &self))
+    }
 }
 
 /// Whether a late field says nothing.
