@@ -168,7 +168,8 @@ impl<S: StateMachine> Apply<S> {
                 replies: &mut replies,
             };
             commands += context.apply(item)?;
-            if bytes >= BATCH_BYTES_MAX || batch.bytes() >= WRITTEN_BYTES_MAX {
+            let is_full = bytes >= BATCH_BYTES_MAX || batch.bytes() >= WRITTEN_BYTES_MAX;
+            if is_full || self.machine.ends_batch() {
                 break;
             }
         }

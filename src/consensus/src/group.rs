@@ -148,8 +148,11 @@ impl Group {
         let mut unstopped = JoinOnDrop(Some(threads.clone()));
         let driver = DriverTask(Some(runtime.spawn(async move {
             let end = driver.run().await;
-            // Whoever stopped it joins the threads, where waiting for them is no harm.
-            unstopped.disarm();
+            // A shutdown joins the threads where waiting does no harm. A driver that ends because its group was
+            // dropped, before the abort reaches it, has to join them itself.
+            if !end.as_ref().is_ok_and(|end| end.is_abandoned) {
+                unstopped.disarm();
+            }
             end
         })));
         let rest = Rest {

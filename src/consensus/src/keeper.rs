@@ -26,6 +26,11 @@ pub(crate) enum Duty {
     Snapshot {
         to: u64,
     },
+    /// The log has lost acknowledged entries up to `index`: raises the watermark to there, so that the member does not
+    /// start again, and ends the group.
+    Halt {
+        index: u64,
+    },
 }
 
 /// Flushing and saving; one at a time, the driver gives the next after the report.
@@ -58,11 +63,24 @@ impl KeeperThread {
                     to,
                     snapshot: self.snapshot(to),
                 },
+                Duty::Halt { index } => return self.halt(index),
             };
             // The driver ended: it does not need the report, and the queue ends too.
             let _ = self.reports_tx.blocking_send(report);
         }
         Ok(())
+    }
+
+    fn halt(&self, index: u64) -> Result<(), FatalError> {
+        let save = Save {
+            flush: false,
+            watermark: index,
+        };
+        perform(save, &self.state, &self.identity)?;
+        Err(FatalError::WriteLog(storage::Error::Corrupt(format!(
+            "the log ends at index {}, but this member acknowledged index {index} to the leader",
+            self.log.last_index()
+        ))))
     }
 
     fn snapshot(&self, to: u64) -> Option<Snapshot> {

@@ -36,6 +36,12 @@ pub trait StateMachine: Send + 'static {
         Ok(())
     }
 
+    /// Whether the batch must be committed now, before the next entry. Asked after every entry; a machine that needs
+    /// the stored state at one exact index says yes there, and finds it in [`StateMachine::committed`].
+    fn ends_batch(&self) -> bool {
+        false
+    }
+
     /// A batch is committed: the state store now holds everything up to `applied`; publish it to
     /// readers. Called before any reply of the batch is sent, and again (with an unchanged position)
     /// after a housekeeping batch that changed something. Nothing to do for a machine whose readers look into the

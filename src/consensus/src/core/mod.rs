@@ -16,6 +16,7 @@ mod effects;
 mod election;
 mod inspect;
 mod logger;
+mod loss;
 mod message;
 #[cfg(feature = "mutants")]
 pub mod mutation;
@@ -44,6 +45,7 @@ use crate::log::{LogView, codec};
 use crate::status::Role;
 use bytes::Bytes;
 use election::Occasion;
+use loss::Loss;
 use raft::eraftpb::{ConfChangeV2, ConfState, EntryType, HardState, MessageType};
 use raft::{RawNode, StateRole};
 use raft_prost::Message as _;
@@ -112,6 +114,7 @@ pub struct Core {
     ticks: u64,
     /// When each member was last heard of, in ticks.
     heard: BTreeMap<u64, u64>,
+    loss: Loss,
     shipping: Shipping,
     installing: Option<Install>,
     /// What the election timeout was last computed from, and what came out.
@@ -151,6 +154,7 @@ impl Core {
             time_ms,
             ticks: 0,
             heard: BTreeMap::new(),
+            loss: Loss::None,
             shipping: Shipping::default(),
             installing: None,
             election: None,
@@ -165,6 +169,9 @@ impl Core {
 
     /// One heartbeat interval has passed.
     pub fn tick(&mut self) {
+        if self.lost_entries().is_some() {
+            return;
+        }
         self.ticks += 1;
         if self.is_alone() && self.role() != Role::Leader {
             // raft-rs asserts that a sole voter's log is durable when its election timeout elapses.
@@ -188,7 +195,20 @@ impl Core {
     /// [`StepError`] if no honest member sends such a message now; it changed nothing.
     pub fn step(&mut self, message: Message) -> Result<(), StepError> {
         let message = message.0;
-        check::check(&message, self.receiver())?;
+        if self.lost_entries().is_some() {
+            return Err(StepError::Busy);
+        }
+        let checked = check::check(&message, self.receiver());
+        if loss::is_heartbeat(&message) {
+            match checked {
+                Ok(()) => self.loss = Loss::None,
+                Err(StepError::Index(index)) if index == message.commit => {
+                    self.suspect_loss(&message)
+                }
+                Err(_) => {}
+            }
+        }
+        checked?;
         let is_append = message.msg_type == MessageType::MsgAppend as i32;
         if is_append
             && !message.entries.is_empty()
@@ -214,9 +234,12 @@ impl Core {
             }
         }
         let from = message.from;
-        self.heard_of(from);
         if self.is_stale_rejection(&message) {
             return Ok(());
+        }
+        // A member that campaigns does not follow this one, however current its log was.
+        if message.msg_type != MessageType::MsgRequestPreVote as i32 {
+            self.heard_of(from);
         }
         if self.take_commit_notice(&message) {
             self.settle();

@@ -109,6 +109,11 @@ impl Duties {
         }
     }
 
+    /// Has the keeper record that entries up to `index` were lost, and end the group. Called at every tick until then.
+    pub(super) fn halt(&self, index: u64) {
+        let _ = self.duties_tx.try_send(Duty::Halt { index });
+    }
+
     /// The keeper is done; returns the truncation of the log that its flush allows, if any.
     pub(super) fn kept(&mut self, core: &mut Core, flushed_index: u64) -> Option<Job> {
         self.in_progress = false;

@@ -80,6 +80,8 @@ pub(crate) struct Stop {
 pub(crate) struct DriverEnd {
     /// The log is durable and committed up to here.
     pub(crate) watermark: u64,
+    /// The group was dropped without a shutdown.
+    pub(crate) is_abandoned: bool,
 }
 
 /// The driver's ends of the channels to its threads.
@@ -152,6 +154,7 @@ pub(crate) struct Driver<R> {
     /// Numbers of the writes that are not durable yet.
     writes: VecDeque<u64>,
     stopping: Option<(Stopwatch, Duration)>,
+    is_abandoned: bool,
     role: Role,
     leader: Option<u64>,
 }
@@ -206,6 +209,7 @@ impl<R: Send + 'static> Driver<R> {
             readers: Readers::default(),
             writes: VecDeque::new(),
             stopping: None,
+            is_abandoned: false,
         }
     }
 
@@ -243,6 +247,7 @@ impl<R: Send + 'static> Driver<R> {
         self.controls.fail_all();
         Ok(DriverEnd {
             watermark: self.watermark(),
+            is_abandoned: self.is_abandoned,
         })
     }
 
@@ -283,10 +288,7 @@ impl<R: Send + 'static> Driver<R> {
                 }
             }
             Event::Control(control) => self.controls.take(&mut self.core, control),
-            // A group dropped without a shutdown has no time to give.
-            Event::Stop(stop) => self.stop(stop.unwrap_or(Stop {
-                deadline: Duration::ZERO,
-            })),
+            Event::Stop(stop) => self.stop(stop),
             // The end of the turn sees it.
             Event::Reads | Event::Deadline => {}
         }
@@ -347,6 +349,9 @@ impl<R: Send + 'static> Driver<R> {
     }
 
     fn tick(&mut self) {
+        if let Some(index) = self.core.lost_entries() {
+            return self.duties.halt(index);
+        }
         self.core.tick();
         self.snapshots.tick(&self.core);
         self.refusals.tick();
@@ -386,11 +391,14 @@ impl<R: Send + 'static> Driver<R> {
         }
     }
 
-    fn stop(&mut self, stop: Stop) {
+    /// `None`: the group was dropped without a shutdown, and has no time to give.
+    fn stop(&mut self, stop: Option<Stop>) {
+        self.is_abandoned = stop.is_none();
         self.inbox.proposals_rx.close();
         self.inbox.reads_rx.close();
         self.inbox.controls_rx.close();
-        self.stopping = Some((Stopwatch::start(), stop.deadline));
+        let deadline = stop.map_or(Duration::ZERO, |stop| stop.deadline);
+        self.stopping = Some((Stopwatch::start(), deadline));
         // A leader that leaves without a word costs the others an election timeout.
         self.controls.transfer(&mut self.core, None, None);
     }

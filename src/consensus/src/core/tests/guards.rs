@@ -149,3 +149,60 @@ fn leadership_moves_to_the_voter_that_is_asked() {
     assert_eq!(cluster.member(3).core.role(), Role::Leader);
     cluster.assert_same_history();
 }
+
+/// A heartbeat from member 1 to member 2 that commits five entries more than member 2 holds.
+fn heartbeat_beyond_the_log(cluster: &mut Cluster) -> Message {
+    let core = &cluster.member(2).core;
+    Message(RaftMessage {
+        commit: core.last_index() + 5,
+        ..message(MessageType::MsgHeartbeat, 1, 2, core.term())
+    })
+}
+
+#[test]
+fn a_follower_that_lost_acknowledged_entries_halts_and_does_not_vote() {
+    let mut cluster = Cluster::led_by_one();
+    for _ in 0..3 {
+        let heartbeat = heartbeat_beyond_the_log(&mut cluster);
+        let core = &mut cluster.member(2).core;
+        assert_eq!(core.lost_entries(), None);
+        assert!(core.step(heartbeat).is_err());
+        core.tick();
+    }
+    let core = &mut cluster.member(2).core;
+    assert_eq!(core.lost_entries(), Some(core.last_index() + 5));
+    let request = RaftMessage {
+        index: core.last_index(),
+        log_term: core.term(),
+        ..message(MessageType::MsgRequestVote, 3, 2, core.term() + 1)
+    };
+    assert_eq!(core.step(Message(request)), Err(StepError::Busy));
+    (0..100).for_each(|_| core.tick());
+    assert_eq!(core.role(), Role::Follower);
+}
+
+#[test]
+fn bad_heartbeats_between_good_ones_halt_nothing() {
+    let mut cluster = Cluster::led_by_one();
+    for _ in 0..10 {
+        let heartbeat = heartbeat_beyond_the_log(&mut cluster);
+        assert!(cluster.member(2).core.step(heartbeat).is_err());
+        cluster.tick_all();
+        cluster.rest();
+    }
+    assert_eq!(cluster.member(2).core.lost_entries(), None);
+}
+
+#[test]
+fn a_member_that_only_campaigns_does_not_count_as_caught_up() {
+    let mut cluster = Cluster::led_by_one();
+    cluster.isolate(2);
+    for _ in 0..30 {
+        cluster.tick_all();
+        cluster.rest();
+    }
+    let leader = &mut cluster.member(1).core;
+    let request = message(MessageType::MsgRequestPreVote, 2, 1, leader.term() + 1);
+    leader.step(Message(request)).expect("a valid request");
+    assert!(leader.has_caught_up(3) && !leader.has_caught_up(2));
+}

@@ -75,6 +75,7 @@ fn asked(rx: &Receiver<Duty>) -> Option<Save> {
     match rx.try_recv().ok()? {
         Duty::Save(save) => Some(save),
         Duty::Snapshot { to } => panic!("nobody wants a snapshot for node {to}"),
+        Duty::Halt { index } => panic!("no entries up to {index} were lost"),
     }
 }
 
