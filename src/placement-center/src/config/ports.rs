@@ -69,7 +69,9 @@ impl Config {
         let Some((key, address)) = self.own_peer_address() else {
             return Ok(());
         };
-        let Some(listener) = self.client_listener_at(address) else {
+        // A single member is never dialled, so it gets a warning only.
+        let is_alone = self.nodes.len() <= 1 && self.join.is_empty();
+        let Some(listener) = self.client_listener_at(address).filter(|_| !is_alone) else {
             return Ok(());
         };
         let is_local = is_loopback(address) || ip_of(address).is_some_and(is_of_this_machine);

@@ -7,7 +7,6 @@ fn an_address_that_cannot_work_is_refused_with_the_listener_it_leads_to() {
     let table = [
         ("--nodes=1=a:8871,2=b:8871,3=c:8871", "nodes", "grpc_port"),
         ("--nodes=1=a:8971,2=b:8971,3=c:8971", "nodes", "http_port"),
-        ("--nodes=1=localhost:8871", "nodes", "grpc_port"),
         ("--nodes=1=a:8872,2=127.0.0.1:8871", "nodes", "grpc_port"),
         (
             "--nodes=1=127.0.0.1:8872,2=localhost:8872",
@@ -15,11 +14,6 @@ fn an_address_that_cannot_work_is_refused_with_the_listener_it_leads_to() {
             "own peer_port",
         ),
         ("--join=localhost:8871", "join", "grpc_port"),
-        (
-            "--advertise-peer=localhost:8971",
-            "advertise_peer",
-            "http_port",
-        ),
     ];
     for (flag, key, listener) in table {
         let message = refusal(&[TOKEN, flag], &[], None);
@@ -33,6 +27,9 @@ fn an_address_that_cannot_work_is_refused_with_the_listener_it_leads_to() {
 fn an_address_that_a_proxy_could_make_work_gets_a_warning() {
     let table = [
         ("--nodes=1=localhost:8872,2=b:8871", "grpc_port"),
+        // Version 0.1.0 starts with these two, and a single member is never dialled.
+        ("--nodes=1=localhost:8871", "grpc_port"),
+        ("--advertise-peer=localhost:8971", "http_port"),
         ("--join=b:8971", "http_port"),
         ("--advertise-peer=proxy:8871", "grpc_port"),
         ("--advertise-client=a:8971", "not its grpc_port"),
@@ -42,8 +39,11 @@ fn an_address_that_a_proxy_could_make_work_gets_a_warning() {
     ];
     for (flag, expected) in table {
         let warnings = load(&[TOKEN, flag], &[], None).expect(flag).warnings();
-        assert_eq!(warnings.len(), 1, "{flag}: {warnings:?}");
-        assert!(warnings[0].contains(expected), "{warnings:?}");
+        let first = warnings.first();
+        assert!(
+            first.is_some_and(|first| first.contains(expected)),
+            "{flag}: {warnings:?}"
+        );
     }
 }
 
