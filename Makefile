@@ -1,5 +1,5 @@
 # Every way to build, run and check this repository. `make` alone lists them.
-# One Cargo profile (release) serves all of them, so that RocksDB is compiled once.
+# Tests and lints use the dev profile, everything else the release profile. Both link one RocksDB (bin/rocksdb.sh).
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -8,6 +8,9 @@ MAKEFLAGS += --no-print-directory --no-builtin-rules
 
 CARGO ?= cargo
 FLAGS := --release --locked
+# `make test PROFILE=release` tests the optimized build.
+PROFILE ?= dev
+TEST_FLAGS := --profile $(PROFILE) --locked --workspace
 CONF ?= config/placement-center.toml
 FUZZ_SECONDS ?= 60
 # The documentation is for those who work on the code: it shows private items and may link to them.
@@ -15,13 +18,15 @@ RUSTDOC_LINTS := -D warnings --allow rustdoc::private_intra_doc_links
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh tests/compat/*.sh .ci/run packaging/debian/p*)
 
 .PHONY: help setup build examples dist run cluster cluster-stop demo demo-stop \
-	test upgrade-test console-test api-test compat-test fuzz check fix bench bench-control deny clean
+	test test-long corruption-test upgrade-test console-test api-test compat-test \
+	fuzz check fix bench bench-control deny clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
-setup: ## install what the build needs (Debian); nothing to do, nothing done
+setup: ## install what the build needs (Debian) and compile RocksDB, unless that is done
 	@bin/setup.sh
+	@bin/rocksdb.sh
 
 build: setup ## build the binaries into target/release
 	@$(CARGO) build $(FLAGS) --package cmd --bins
@@ -51,31 +56,38 @@ demo-stop: ## stop them
 # most of them wait for elections, leases and silence.
 test: setup ## run every test; ARGS=name runs those whose name contains it
 	@bin/setup.sh test
-	@$(CARGO) build $(FLAGS) --workspace --bins --examples
+	@$(CARGO) build $(TEST_FLAGS) --bins --examples
 	@if $(CARGO) nextest --version >/dev/null 2>&1; then \
-	    $(CARGO) test $(FLAGS) --workspace --doc --quiet $(ARGS); \
-	    $(CARGO) nextest run $(FLAGS) --workspace --test-threads $$((2 * $$(nproc))) $(ARGS); \
+	    $(CARGO) test $(TEST_FLAGS) --doc --quiet $(ARGS); \
+	    $(CARGO) nextest run $(TEST_FLAGS) --test-threads $$((2 * $$(nproc))) $(ARGS); \
 	else \
-	    $(CARGO) test $(FLAGS) --workspace --no-fail-fast $(ARGS); \
+	    $(CARGO) test $(TEST_FLAGS) --no-fail-fast $(ARGS); \
 	fi
 
-console-test: ## try the console in a headless browser; pictures in target/console-screenshots
+test-long: setup ## simulate 1,000 seeds and every mutant, optimized; ARGS=name runs one of these tests
+	@$(CARGO) test $(FLAGS) --package simulator --test seeds --test mutants -- --ignored --nocapture $(ARGS)
+
+corruption-test: setup ## flip bytes across the files of a killed member, FLIPS per file (20); some minutes
+	@CORRUPTION_FLIPS=$(or $(FLIPS),20) $(CARGO) test $(TEST_FLAGS) --test corruption -- --nocapture sweep::
+
+console-test: setup ## try the console in a headless browser; pictures in target/console-screenshots
 	@bin/setup.sh browser
-	@$(CARGO) test $(FLAGS) --package placement-center-suite --test console -- --nocapture
+	@$(CARGO) test $(TEST_FLAGS) --test console -- --nocapture
 
 upgrade-test: setup ## upgrade three members one at a time under load; OLD=path names the released server
+	@bin/setup.sh test
 	@test -f "$(OLD)" || { echo "upgrade-test: OLD=path must name a released placement-center binary" >&2; exit 2; }
-	@OLD="$(abspath $(OLD))" $(CARGO) test --locked --workspace --test release -- --ignored --nocapture upgrade::
+	@OLD="$(abspath $(OLD))" $(CARGO) test $(TEST_FLAGS) --test release -- --ignored --nocapture upgrade::
 
 api-test: setup ## try every route of the HTTP API with made-up requests (schemathesis, some minutes)
 	@tests/api/install.sh
-	@API_TEST=1 $(CARGO) test $(FLAGS) --package placement-center-suite --test api -- --nocapture
+	@API_TEST=1 $(CARGO) test $(TEST_FLAGS) --test api -- --nocapture
 
 compat-test: COMPAT_DIR ?= $(or $(CARGO_TARGET_DIR),target)/compat
 compat-test: setup ## run kube-apiserver and RabbitMQ against three members; installs both from conda-forge
 	@tests/compat/install.sh "$(abspath $(COMPAT_DIR))"
-	@$(CARGO) build --locked --workspace --bins
-	@COMPAT_DIR="$(abspath $(COMPAT_DIR))" $(CARGO) test --locked --workspace --test compat -- --ignored --nocapture --test-threads 1
+	@$(CARGO) build $(TEST_FLAGS) --bins
+	@COMPAT_DIR="$(abspath $(COMPAT_DIR))" $(CARGO) test $(TEST_FLAGS) --test compat -- --ignored --nocapture --test-threads 1
 
 fuzz: setup ## feed every decoder made-up input, FUZZ_SECONDS each (60); ARGS=name for one of them; see docs/testing.md
 	@if ! $(CARGO) fuzz --version >/dev/null 2>&1; then \
@@ -90,13 +102,13 @@ fuzz: setup ## feed every decoder made-up input, FUZZ_SECONDS each (60); ARGS=na
 
 check: setup ## formatting, lints, documentation, shell scripts; writes nothing
 	@$(CARGO) fmt --all --check
-	@$(CARGO) clippy $(FLAGS) --workspace --all-targets -- -D warnings
-	@RUSTDOCFLAGS="$(RUSTDOC_LINTS)" $(CARGO) doc $(FLAGS) --workspace --no-deps --document-private-items --quiet
+	@$(CARGO) clippy $(TEST_FLAGS) --all-targets -- -D warnings
+	@RUSTDOCFLAGS="$(RUSTDOC_LINTS)" $(CARGO) doc $(TEST_FLAGS) --no-deps --document-private-items --quiet
 	@if command -v shellcheck >/dev/null; then shellcheck $(SCRIPTS); else echo "check: no shellcheck here, scripts not checked"; fi
 
 fix: setup ## format, and repair what the lints can repair; writes
 	@$(CARGO) fmt --all
-	@$(CARGO) clippy $(FLAGS) --workspace --all-targets --fix --allow-dirty --allow-staged
+	@$(CARGO) clippy $(TEST_FLAGS) --all-targets --fix --allow-dirty --allow-staged
 	@$(CARGO) fmt --all
 
 bench: setup ## measure against etcd, print the table of docs/benchmarks.md; ARGS="--quick" for a short look

@@ -36,13 +36,13 @@ missing_packages() {
   if ! has_libclang; then
     echo libclang-dev
   fi
-  # The release tests read stored data with etcdctl.
-  command -v etcdctl >/dev/null || echo etcd-client
   if [ "$wanted" = test ] || [ "$wanted" = browser ]; then
     compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || [ -d /usr/lib/faketime ] ||
       [ -d /usr/local/lib/faketime ] || echo libfaketime
     command -v nginx >/dev/null || [ -x /usr/sbin/nginx ] || echo nginx
     command -v openssl >/dev/null || echo openssl
+    command -v etcdctl >/dev/null || echo etcd-client
+    command -v etcd >/dev/null || echo etcd-server
   fi
   if [ "$wanted" = browser ]; then
     command -v chromium >/dev/null || echo chromium
@@ -81,10 +81,12 @@ say "installing ${packages[*]}"
 "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
   apt-get install --yes --quiet --quiet --no-install-recommends "${packages[@]}"
 
-# The package starts a web server on port 80. The tests need only the program.
-if [[ " ${packages[*]} " == *" nginx "* ]] && [ -d /run/systemd/system ]; then
-  "${as_root[@]}" systemctl disable --now nginx
-fi
+# These packages start a server. The tests need only the programs.
+for service in nginx etcd; do
+  if [[ " ${packages[*]} " =~ \ $service(-server)?\  ]] && [ -d /run/systemd/system ]; then
+    "${as_root[@]}" systemctl disable --now "$service"
+  fi
+done
 
 mapfile -t packages < <(missing_packages)
 if [ "${#packages[@]}" -ne 0 ]; then

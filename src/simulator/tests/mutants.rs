@@ -54,11 +54,13 @@ fn hunt(mutant: Option<Mutant>) -> Option<(u64, Violation)> {
 }
 
 #[test]
+#[ignore = "takes minutes even when optimized: make test-long"]
 fn every_planted_bug_of_the_driver_is_found() {
     find_each(&Mutant::ALL, |mutant| hunt(Some(mutant)));
 }
 
 #[test]
+#[ignore = "takes minutes even when optimized: make test-long"]
 fn every_planted_bug_of_the_core_is_found() {
     let mut bugs = Mutation::ALL.to_vec();
     // Breaks no rule; see below.
@@ -104,6 +106,7 @@ fn hunt_product(bug: Bug, is_it: impl Fn(&Violation) -> bool) -> Option<(u64, Vi
 }
 
 #[test]
+#[ignore = "takes minutes even when optimized: make test-long"]
 fn every_rule_of_watches_notices_its_planted_bug() {
     find_each(&WATCHES, |(rule, bug)| {
         // A violation names every rule that the watcher saw broken.
@@ -113,6 +116,7 @@ fn every_rule_of_watches_notices_its_planted_bug() {
 }
 
 #[test]
+#[ignore = "takes minutes even when optimized: make test-long"]
 fn every_planted_bug_of_leases_is_found() {
     find_each(&LEASES, |bug| hunt_product(bug, |_| true));
 }
@@ -134,11 +138,13 @@ const FLAWS: [Flaw; 9] = [
 ];
 
 #[test]
+#[ignore = "takes minutes even when optimized: make test-long"]
 fn every_planted_bug_of_the_registry_is_found() {
     find_each(&REGISTRY, |bug| hunt_product(bug, |_| true));
 }
 
 #[test]
+#[ignore = "takes minutes even when optimized: make test-long"]
 fn every_planted_bug_of_coordination_is_found() {
     find_each(&FLAWS, |flaw| {
         registry::plant(Some(flaw));

@@ -9,8 +9,10 @@ use std::time::Instant;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Seeds of one run of the suite; `SIM_SEEDS` names another number, `SIM_FIRST` the first of them.
+/// Seeds of the long run; `SIM_SEEDS` names another number, `SIM_FIRST` the first of them.
 const SEEDS: u64 = 1_000;
+/// Seeds of `make test`, which runs unoptimized.
+const SAMPLE_SEEDS: u64 = 40;
 /// Seeds are shared out among this many threads.
 const THREADS: usize = 2;
 
@@ -48,9 +50,28 @@ fn run_share(next: &AtomicU64, end: u64, met: &Mutex<Met>) -> Vec<String> {
 }
 
 #[test]
-#[allow(clippy::disallowed_methods)] // measures how many seeds a minute takes
+fn no_rule_breaks_in_a_sample_of_seeds() {
+    let unseen = run_seeds(SAMPLE_SEEDS).unseen();
+    for count in [
+        Count::WritesAcknowledged,
+        Count::TailTorn,
+        Count::BitFlipsRefused,
+    ] {
+        assert!(!unseen.contains(&count), "never seen: {count:?}");
+    }
+}
+
+#[test]
+#[ignore = "takes minutes even when optimized: make test-long"]
 fn no_rule_breaks_and_every_fault_strikes() {
-    let (first, seeds) = (number("SIM_FIRST", 0), number("SIM_SEEDS", SEEDS));
+    let unseen = run_seeds(SEEDS).unseen();
+    assert!(unseen.is_empty(), "never seen: {unseen:?}");
+}
+
+/// Fails if a seed breaks a rule; returns what the seeds met.
+#[allow(clippy::disallowed_methods)] // measures how many seeds a minute takes
+fn run_seeds(default: u64) -> Counters {
+    let (first, seeds) = (number("SIM_FIRST", 0), number("SIM_SEEDS", default));
     let (next, met) = (AtomicU64::new(first), Mutex::new(Met::default()));
     let began = Instant::now();
     let broken: Vec<String> = std::thread::scope(|scope| {
@@ -72,6 +93,5 @@ fn no_rule_breaks_and_every_fault_strikes() {
         broken.len(),
         broken[0]
     );
-    let unseen: Vec<Count> = counters.unseen();
-    assert!(unseen.is_empty(), "never seen: {unseen:?}");
+    counters
 }
