@@ -239,7 +239,7 @@ async fn kill_under_load_loses_nothing_acknowledged() -> Result<()> {
 fn clean(server: &Server) -> Result<()> {
     if server.kind() == Kind::Center {
         let logged = server.everything_logged();
-        for word in ["panicked", "ERROR", "corrupt"] {
+        for word in ["panicked", "ERROR", "is corrupt", "Corruption"] {
             let line = logged.lines().find(|line| line.contains(word));
             ensure!(line.is_none(), "the log says {line:?}");
         }

@@ -121,10 +121,14 @@ tests:
         values: "3x60"
       - series: 'placement_brokers_frozen{job="placement-center", instance="a", cluster="main"}'
         values: "2x60"
+      - series: 'placement_alarm{job="placement-center", instance="a", alarm="CORRUPT"}'
+        values: "1x60"
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 60m
         exp_samples:
+          - labels: '{alertname="PlacementAlarm"}'
+            value: 1
           - labels: '{alertname="PlacementBrokersFrozen"}'
             value: 1
           - labels: '{alertname="PlacementCenterDown"}'

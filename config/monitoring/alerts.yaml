@@ -79,6 +79,14 @@ groups:
           summary: "{{ $labels.instance }}: one sync in a hundred takes {{ $value | humanizeDuration }}"
           description: "Every write waits for it. Give data_path a local SSD that nothing else keeps busy."
 
+      - alert: PlacementAlarm
+        expr: placement_alarm{job=~".*placement.*"} == 1
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance }} refuses requests: alarm {{ $labels.alarm }}"
+          description: "`placement-ctl doctor` names the cause. Replace a corrupt member; free space for NOSPACE."
+
       - alert: PlacementSpaceLow
         expr: >-
           etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*placement.*"}

@@ -70,7 +70,7 @@ pub(crate) fn not_applied(status: &Status) -> Verdict {
         Code::InvalidArgument if wants_login(status.message()) => Verdict::LogInAgain,
         Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded => Verdict::NotApplied,
         // What one member lacks, another one has: a store that can be read, the key that signs tokens.
-        Code::Internal => Verdict::NotApplied,
+        Code::Internal | Code::DataLoss => Verdict::NotApplied,
         Code::Unimplemented if says("signs no tokens") => Verdict::NotApplied,
         // The same code says that the store is full, which waiting does not mend.
         Code::ResourceExhausted if says("too many requests") => Verdict::NotApplied,

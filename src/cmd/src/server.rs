@@ -120,11 +120,12 @@ fn serve(effective: &Effective) -> u8 {
     match live(config, listeners, Arc::clone(&logging)) {
         Ok(code) => code,
         Err(error) => {
-            log::error!("{error:#}");
             let code = match refusal::is_final(&error) {
                 true => code::NO_MEMBER,
                 false => code::FAILED,
             };
+            let error = refusal::with_remedy(error);
+            log::error!("{error:#}");
             if logging.reaches_console() {
                 code
             } else {

@@ -7,6 +7,7 @@ pub mod coordination;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 pub mod http;
+pub mod integrity;
 pub mod kv;
 pub mod lease;
 pub mod machine;

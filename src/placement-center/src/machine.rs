@@ -4,6 +4,7 @@
 mod access;
 mod bump;
 mod clusters;
+mod integrity;
 mod leases;
 mod priority;
 mod reply;
@@ -76,6 +77,8 @@ pub struct Published {
     pub coordination: Arc<coordination::Published>,
     /// Users and roles.
     pub auth: Arc<auth::Published>,
+    /// Alarms and the results of corruption checks.
+    pub integrity: Arc<crate::integrity::Published>,
     /// The newest changes of keys, for those who watch.
     pub recent: Arc<Recent>,
 }
@@ -89,6 +92,7 @@ pub struct Machine {
     placement: placement::Store,
     coordination: coordination::Store,
     auth: auth::Store,
+    integrity: crate::integrity::Store,
     published: Published,
 }
 
@@ -116,6 +120,7 @@ impl Machine {
         let placement = placement::Store::open(&view)?;
         let coordination = coordination::Store::open(&view)?;
         let auth = auth::Store::open(&view)?;
+        let integrity = crate::integrity::Store::open(state)?;
         let published = Published {
             kv: Arc::new(kv.published()),
             leases: Arc::new(leases.published()),
@@ -123,6 +128,7 @@ impl Machine {
             placement: placement.published(),
             coordination: coordination.published(),
             auth: Arc::new(auth.published()),
+            integrity: integrity.published(),
             recent: Arc::new(Recent::new(tuning)),
         };
         let machine = Machine {
@@ -132,6 +138,7 @@ impl Machine {
             placement,
             coordination,
             auth,
+            integrity,
             published: published.clone(),
         };
         Ok((machine, published))
@@ -152,7 +159,15 @@ impl StateMachine for Machine {
             return self.move_revisions(&command, context.index, batch);
         }
         let (signs, command) = decode(command)?;
-        let Signs { author, fence } = signs;
+        let Signs {
+            author,
+            fence,
+            integrity,
+        } = signs;
+        if let Some(command) = integrity {
+            self.integrity.apply(command, batch);
+            return Ok(Reply::Auth(Ok(())));
+        }
         if self.auth.is_enabled()
             && let Err(refusal) = self.permit(author.as_ref(), &command, batch)?
         {
@@ -219,7 +234,13 @@ impl StateMachine for Machine {
         };
         self.members
             .reconfigured(context.index, configuration, &said, batch);
+        let was_removed = |id| self.members.was_removed(id);
+        self.integrity.forget_members(was_removed, batch);
         Ok(())
+    }
+
+    fn ends_batch(&self) -> bool {
+        self.integrity.is_hash_requested()
     }
 
     fn committed(&mut self, _applied: Applied) {
@@ -228,6 +249,7 @@ impl StateMachine for Machine {
         self.members.publish(&self.published.members);
         self.placement.publish();
         self.coordination.publish();
+        self.integrity.publish();
         let newest = self.published.kv.revision();
         let changes = self.kv.take_changes();
         self.published.recent.committed(newest, changes);
@@ -247,6 +269,7 @@ impl StateMachine for Machine {
         self.members = members::Store::open(&view)?;
         self.placement.restore(&view)?;
         self.coordination.restore(&view)?;
+        self.integrity.reload()?;
         self.kv.publish(&self.published.kv);
         self.leases.publish_all(&self.published.leases);
         self.members.publish_all(&self.published.members);
@@ -284,7 +307,7 @@ pub enum Reply {
     Placed(placement::Placed),
     /// Of a command of coordination; its refusal is a reply, too.
     Answered(coordination::Answered),
-    /// Of a change of users and roles, or of any command that its author may not have done.
+    /// Of a change of users, roles or alarms, or of any command that its author may not have done.
     Auth(Result<(), auth::Refusal>),
 }
 
@@ -337,16 +360,19 @@ pub fn encode_placement(command: &scheduler::Command) -> Bytes {
 
 pub use access::{encode_auth, signed};
 pub use clusters::encode_registry;
+pub use integrity::{encode_alarm, encode_hash_state};
 pub use leases::{
     encode_lease_checkpoint, encode_lease_expire, encode_lease_grant, encode_lease_revoke,
 };
 
 fn encode(command: command::Command) -> Bytes {
-    let command = Command {
+    encode_whole(&Command {
         command: Some(command),
-        author: None,
-        fence: None,
-    };
+        ..Command::default()
+    })
+}
+
+fn encode_whole(command: &Command) -> Bytes {
     let mut out = Vec::with_capacity(1 + command.encoded_len());
     out.put_u8(COMMAND_V1);
     command.encode_raw(&mut out);
@@ -383,6 +409,8 @@ struct Signs {
     author: Option<auth::Author>,
     /// Who must serve for it to take effect.
     fence: Option<Fence>,
+    /// What to apply in its place.
+    integrity: Option<command::Integrity>,
 }
 
 /// Decodes a command and its signs; keys and values share the memory of `bytes`.
@@ -401,10 +429,18 @@ fn decode(mut bytes: Bytes) -> Result<(Signs, command::Command), MachineError> {
         command,
         author,
         fence,
+        integrity,
     } = Command::decode(body).map_err(|error| MachineError::Command(error.to_string()))?;
     let command =
         command.ok_or_else(|| MachineError::Command("its kind is not known".to_owned()))?;
-    Ok((Signs { author, fence }, command))
+    Ok((
+        Signs {
+            author,
+            fence,
+            integrity,
+        },
+        command,
+    ))
 }
 
 #[cfg(test)]

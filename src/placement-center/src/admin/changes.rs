@@ -4,6 +4,7 @@
 use super::cluster::RETRY_PAUSE;
 use super::wire::Told;
 use super::{AddMember, AdminError, Cluster, MemberRef, RestartCheck};
+use crate::integrity::Alarm;
 use crate::members::MemberRecord;
 use bytes::Bytes;
 use consensus::{ChangeError, ChangeRefused, MemberChange, TransferError};
@@ -238,6 +239,8 @@ impl Cluster {
             let lag = progress.map_or(0, |peer| status.last_index.saturating_sub(peer.matched));
             if *voter != self.node_id && is_silent {
                 reasons.push(format!("node {voter} does not answer"));
+            } else if self.published.integrity.is_active(Alarm::corrupt(*voter)) {
+                reasons.push(format!("node {voter} is corrupt"));
             } else if lag > RESTART_LAG_MAX {
                 reasons.push(format!("node {voter} lacks {lag} entries"));
             } else {

@@ -279,6 +279,7 @@ impl Cluster {
             chain_hash: format!("{:016x}", applied.chain_hash),
             revision: self.published.kv.revision(),
             figures: Some(self.figures().await),
+            integrity: Some(self.published.integrity.report(self.node_id)),
             features: vec![crate::machine::SKIP_FEATURE.to_owned()],
         }
     }

@@ -1,6 +1,7 @@
 //! What administrators see and ask: plain data, serialisable, so that members can ask each other and REST
 //! can show the answers as they are.
 
+use crate::integrity::Integrity;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
@@ -168,6 +169,9 @@ pub struct NodeStatus {
     /// What it has counted; of an older version, nothing.
     #[serde(default)]
     pub figures: Option<Figures>,
+    /// Alarms and the results of its corruption checks; absent in version 0.1.0.
+    #[serde(default)]
+    pub integrity: Option<Integrity>,
     /// The optional log records that it can apply; an older version reports none.
     #[serde(default)]
     pub features: Vec<String>,

@@ -9,6 +9,7 @@ use storage::{ApplyBatch, Order, Read, Result};
 /// Makes the state that a cluster had at an index of its log that of a new one. Returns the new key revision.
 pub(super) fn renew(batch: &mut ApplyBatch<'_>, index: u64, plan: &Plan) -> Result<i64> {
     forget_members(batch)?;
+    crate::integrity::clear_alarms(batch);
     raise_epochs(batch, index, plan.attempt)?;
     plan.bump.apply(plan.attempt, batch)
 }

@@ -81,6 +81,9 @@ const TABLE: &[(&str, Rule, Rule)] = &[
     ("/v1/access", Anybody, Root),
 ];
 
+/// The routes that a corrupt member refuses begin with these.
+const DATA_ROUTES: [&str; 3] = ["/v1/kv", "/v1/leases", "/v1/clusters"];
+
 /// What scripts of pages send along by custom.
 const SCRIPT: &str = "x-requested-with";
 
@@ -111,6 +114,11 @@ pub async fn admit(
     let extensions = request.extensions();
     let route = extensions.get::<MatchedPath>().map(MatchedPath::as_str);
     let rule = rule(request.method(), route);
+    if let Err(failure) = context.check_integrity()
+        && route.is_some_and(|route| DATA_ROUTES.iter().any(|data| route.starts_with(data)))
+    {
+        return ApiError::from(failure).into_response();
+    }
     let client = extensions.get::<Client>().cloned().unwrap_or_default();
     let reads = [Method::GET, Method::HEAD].contains(request.method());
     let what = (!reads).then(|| format!("{} {}", request.method(), request.uri().path()));

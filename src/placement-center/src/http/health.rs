@@ -21,7 +21,7 @@ const SERIALIZABLE: Parameter =
 const OVERLOOK: Parameter = Parameter::new(
     "exclude",
     Values::Text,
-    "With `NOSPACE`, a store over its quota is overlooked.",
+    "An alarm to ignore: `NOSPACE` or `CORRUPT`.",
 );
 const VERBOSE: Parameter = Parameter::new("verbose", Values::Flag, "Answers with a line a check.");
 const EXCLUDE: Parameter = Parameter::new(
@@ -108,7 +108,7 @@ struct Health {
 /// One thing that can be wrong with a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
-    /// No corruption is known of. A node that finds its state corrupt stops, so one that answers has none.
+    /// No read or scan has met corruption here, and no CORRUPT alarm names this member.
     DataCorruption,
     /// The local state can be read.
     SerializableRead,
@@ -138,7 +138,7 @@ impl Check {
 
     async fn run(self, shared: &Shared) -> Result<(), String> {
         match self {
-            Check::DataCorruption => Ok(()),
+            Check::DataCorruption => shared.parts.context.corruption().map_or(Ok(()), Err),
             Check::SerializableRead => local_read(shared).await,
             Check::LinearizableRead => linearizable_read(shared).await,
             Check::NonLearner => {
@@ -180,12 +180,9 @@ async fn local_read(shared: &Shared) -> Result<(), String> {
     }
 }
 
-/// etcd's one-line health: `?serializable=true` asks this node alone, `?exclude=NOSPACE` overlooks a
-/// store over its quota.
+/// etcd's one-line health: `?serializable=true` asks this node alone, `?exclude=NOSPACE` ignores that alarm.
 async fn health(State(shared): State<Shared>, uri: Uri) -> Response {
-    let serializable = lenient_values(&uri, "serializable").any(|value| value == "true");
-    let overlook_space = lenient_values(&uri, "exclude").any(|value| value == "NOSPACE");
-    let reason = unhealthy(&shared, serializable, overlook_space).await;
+    let reason = unhealthy(&shared, &uri).await;
     let status = if reason.is_empty() {
         StatusCode::OK
     } else {
@@ -196,9 +193,14 @@ async fn health(State(shared): State<Shared>, uri: Uri) -> Response {
 }
 
 /// Why the node is unhealthy; empty when it is not.
-async fn unhealthy(shared: &Shared, serializable: bool, overlook_space: bool) -> String {
+async fn unhealthy(shared: &Shared, uri: &Uri) -> String {
+    let serializable = lenient_values(uri, "serializable").any(|value| value == "true");
+    let excludes = |alarm| lenient_values(uri, "exclude").any(|value| value == alarm);
     let parts = &shared.parts;
-    if !overlook_space && parts.context.is_over_quota() {
+    if !excludes("CORRUPT") && parts.context.corruption().is_some() {
+        return "ALARM CORRUPT".to_owned();
+    }
+    if !excludes("NOSPACE") && parts.context.is_out_of_space() {
         return "ALARM NOSPACE".to_owned();
     }
     if let Err(reason) = local_read(shared).await {

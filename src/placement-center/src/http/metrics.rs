@@ -62,6 +62,7 @@ async fn metrics(State(shared): State<Shared>) -> impl IntoResponse {
         parts.config.storage.quota_bytes,
         disk_bytes,
     );
+    crate::metrics::alarms(&mut page, &parts.context);
     leases(&mut page, parts.context.leases().published());
     brokers(
         &mut page,

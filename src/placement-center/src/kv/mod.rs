@@ -26,6 +26,7 @@ mod range;
 mod record;
 mod refusal;
 mod replay;
+mod replicated;
 mod select;
 mod skipped;
 mod snapshot;
@@ -45,6 +46,7 @@ pub use page::{Page, PageRequest};
 pub use published::Published;
 pub use refusal::Refusal;
 pub use replay::{Interest, ReplayRequest, Replayed, replay};
+pub use replicated::ReplicatedRows;
 pub use skipped::{REVISION_MAX, Skipped};
 pub use store::Store;
 
@@ -61,7 +63,7 @@ const REVISION: Family = Family("kv_revision");
 /// First key of a bucket -> living keys in it.
 const COUNT: Family = Family("kv_count");
 /// The counters of the store.
-const META: Family = Family("kv_meta");
+pub(crate) const META: Family = Family("kv_meta");
 
 /// Families of this sub state machine; the state store is opened with them.
 pub const FAMILIES: &[Family] = &[CURRENT, HISTORY, REVISION, COUNT, META];

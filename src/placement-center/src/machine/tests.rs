@@ -86,7 +86,7 @@ fn commands_survive_the_log() {
         let signed = signed(&bytes, author.clone());
         let signs = Signs {
             author: Some(author),
-            fence: None,
+            ..Signs::default()
         };
         assert_eq!(decode(signed).expect("decode"), (signs, command));
     }

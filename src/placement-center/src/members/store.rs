@@ -76,6 +76,11 @@ impl Store {
         Published::new(self.members.clone())
     }
 
+    /// Whether the id belonged to a member that was removed.
+    pub fn was_removed(&self, id: u64) -> bool {
+        self.members.was_removed(id)
+    }
+
     /// Tells readers of the committed state.
     pub fn publish(&mut self, published: &Published) {
         if std::mem::take(&mut self.changed) {

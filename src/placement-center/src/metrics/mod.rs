@@ -4,6 +4,7 @@
 //! A figure that means the same as in etcd has etcd's name, so that dashboards and alerts made for etcd
 //! work unchanged; every other name starts with `placement_`.
 
+mod alarms;
 mod brokers;
 mod coordination;
 mod etcd;
@@ -16,6 +17,7 @@ mod snapshots;
 pub mod text;
 mod tls;
 
+pub use alarms::alarms;
 pub use brokers::brokers;
 pub use coordination::coordination;
 pub use etcd::etcd;

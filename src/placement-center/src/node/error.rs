@@ -2,6 +2,7 @@
 
 use crate::config::Invalid;
 use crate::peer::Dismissal;
+use consensus::core::OpenError;
 use std::error::Error;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -180,4 +181,20 @@ impl RunError {
         let refused = source.downcast_ref::<NotAMember>();
         refused.is_some_and(NotAMember::is_final)
     }
+}
+
+/// Whether an error, or one of its causes, says that the data directory is corrupt or has lost data.
+pub fn is_corruption(error: &(dyn Error + 'static)) -> bool {
+    use consensus::StartError::{Core, LogBehindWatermark, TermBehindWatermark, VoteChanged};
+    let is_lost = |error: &consensus::StartError| match error {
+        LogBehindWatermark { .. } | TermBehindWatermark { .. } | VoteChanged { .. } => true,
+        Core(error) => !matches!(error, OpenError::Log(_) | OpenError::Raft(_)),
+        _ => false,
+    };
+    std::iter::successors(Some(error), |&error| error.source()).any(|error| {
+        error
+            .downcast_ref()
+            .is_some_and(storage::Error::is_corruption)
+            || error.downcast_ref().is_some_and(is_lost)
+    })
 }

@@ -5,6 +5,7 @@
 
 mod announce;
 mod compaction;
+mod controllers;
 mod error;
 mod founding;
 mod listeners;
@@ -15,7 +16,7 @@ mod round_trips;
 mod start;
 mod tasks;
 
-pub use error::{NotAMember, NotReady, RunError, StartError};
+pub use error::{NotAMember, NotReady, RunError, StartError, is_corruption};
 pub use listeners::{Addresses, BindError, Listeners};
 
 use crate::admin::{Admin, Cluster};

@@ -2,6 +2,7 @@
 
 use super::announce::announce;
 use super::compaction::compact;
+use super::controllers::spawn_controllers;
 use super::error::StartError;
 use super::founding::{self, Founding};
 use super::listeners::into_tokio;
@@ -14,13 +15,11 @@ use crate::admin::{AuditLog, Cluster};
 use crate::auth::Jwt;
 use crate::config::{Config, PlacementConfig, TlsFiles};
 use crate::http::{self, LogLevel};
+use crate::integrity::Monitor;
 use crate::machine::{self, Machine, Published, Reply};
 use crate::members::{self, MemberRecord};
 use crate::origin::Origins;
 use crate::peer;
-use crate::service::brokers::{balance, keep_proof, steer};
-use crate::service::leases::{end_expired, write_checkpoints};
-use crate::service::upkeep::look_after;
 use crate::service::{self, Brokers, Context, Identity, Leases};
 use crate::tls::Tls;
 use crate::watch;
@@ -29,7 +28,7 @@ use replica::{Wire, wire};
 use std::convert::Infallible;
 use std::net::TcpListener;
 use std::sync::{Arc, OnceLock};
-use storage::{DataDir, OpenOptions, StateStore, Stores};
+use storage::{DataDir, LogStore, OpenOptions, StateStore, Stores};
 use tokio_util::sync::CancellationToken;
 
 /// Election timeouts that a request waits for a leader: one to notice that the old one is gone, one to elect,
@@ -41,6 +40,7 @@ struct Opened {
     handle: Handle<Reply>,
     group: Group,
     state: StateStore,
+    log: LogStore,
     published: Published,
     leases: Arc<Leases>,
     brokers: Arc<Brokers>,
@@ -191,16 +191,14 @@ fn serve(
     tasks.spawn("announcement", announcing);
     let promoting = promote(opened.handle.clone(), members, stop.clone());
     tasks.spawn("promotion", promoting);
-    let ending = end_expired(Arc::clone(&opened.leases), stop.clone());
-    tasks.spawn("lease expiry", ending);
-    let writing = write_checkpoints(opened.leases, stop.clone());
-    tasks.spawn("lease checkpoints", writing);
-    let balancing = balance(Arc::clone(&opened.brokers), stop.clone());
-    tasks.spawn("balance", balancing);
-    let proving = keep_proof(Arc::clone(&opened.brokers), stop.clone());
-    tasks.spawn("proof of leadership", proving);
-    tasks.spawn("brokers", steer(opened.brokers, stop.clone()));
-    tasks.spawn("registry", look_after(context.upkeep(), stop.clone()));
+    spawn_controllers(&context, (opened.leases, opened.brokers), &mut tasks, &stop);
+    let monitor = Monitor {
+        context: Arc::clone(&context),
+        admin: cluster.clone(),
+        log: opened.log,
+        interval: config.storage.corruption_check_interval,
+    };
+    tasks.spawn("corruption checks", monitor.run(stop.clone()));
     let (addresses, renewal) = (sockets.addresses, sockets.tls.renewal());
     let shared = http::Shared::new(http::Parts {
         config: Arc::new(config),
@@ -450,7 +448,7 @@ fn start_group(
     directory: DataDir,
     stores: Stores,
 ) -> Result<Opened, StartError> {
-    let state = stores.state.clone();
+    let (state, log) = (stores.state.clone(), stores.log.clone());
     let (machine, published) = Machine::open(&state).map_err(StartError::Machine)?;
     let (links, wire) = wire();
     let election = config.election;
@@ -465,6 +463,7 @@ fn start_group(
         handle,
         group,
         state,
+        log,
         published,
         leases: Arc::new(leases),
         brokers: Arc::new(brokers),

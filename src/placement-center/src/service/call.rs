@@ -11,6 +11,13 @@ use tonic::{Code, Request, Response, Status};
 /// Set to `true` by etcd clients that prefer an error to an answer from a member without a leader.
 const REQUIRE_LEADER_METADATA: HeaderName = HeaderName::from_static("hasleader");
 
+/// The services that a corrupt member still serves: an operator needs them to diagnose and replace it.
+const ADMINISTRATION: [&str; 3] = [
+    "etcdserverpb.Cluster",
+    "etcdserverpb.Maintenance",
+    "etcdserverpb.Auth",
+];
+
 /// A call in flight. Dropped unfinished, it counts as cancelled: its client went away.
 pub(super) struct Call {
     context: Arc<Context>,
@@ -66,10 +73,25 @@ impl Call {
             deadline,
             finished: false,
         };
+        if let Err(failure) = context.check_integrity()
+            && !ADMINISTRATION.contains(&rpc.service())
+        {
+            return Err(call.refuse(match rpc.service().starts_with("placement.") {
+                true => failure.into_native_status(),
+                false => failure.into_etcd_status(),
+            }));
+        }
         match context.readmit() {
             Ok(()) => Ok(call),
             Err(refusal) => Err(call.refuse(Failure::from(refusal).into_etcd_status())),
         }
+    }
+
+    /// Ends a stream of the etcd services once this member is corrupt.
+    pub(super) fn check_integrity(&self) -> Result<(), Status> {
+        self.context
+            .check_integrity()
+            .map_err(Failure::into_etcd_status)
     }
 
     pub(super) fn deadline(&self) -> Deadline {

@@ -73,6 +73,8 @@ pub enum Failure {
     Unsupported(&'static str),
     /// The request grows a store that is over its quota.
     NoSpace,
+    /// This member's state is corrupt, or a CORRUPT alarm says so.
+    Corrupt,
     /// There are as many leases as are allowed.
     TooManyLeases,
     /// The encoded request exceeds the limit.
@@ -158,6 +160,7 @@ impl Failure {
                 "leave the option out",
             ),
             Failure::NoSpace => limits::no_space(),
+            Failure::Corrupt => administration::corrupt(),
             Failure::TooManyLeases => limits::too_many_leases(),
             Failure::TooLarge => limits::too_large(),
             Failure::TooLong => limits::too_long(),
@@ -285,6 +288,8 @@ impl Row {
     pub fn native_code(&self) -> Code {
         match (self.code, self.outcome) {
             (Code::Unavailable, Outcome::Unknown) => Code::DeadlineExceeded,
+            // Another member can serve it.
+            (Code::DataLoss, _) => Code::Unavailable,
             (code, _) => code,
         }
     }

@@ -124,6 +124,7 @@ impl Context {
         request: RangeRequest,
         deadline: Deadline,
     ) -> Result<RangeResponse, Failure> {
+        self.check_integrity()?;
         kv::check_range(&request)?;
         if !request.serializable {
             self.read_barrier(deadline).await?;
@@ -148,7 +149,7 @@ impl Context {
 
     /// Refuses to grow a store that is over its quota.
     pub(super) fn check_quota(&self) -> Result<(), Failure> {
-        if self.is_over_quota() {
+        if self.is_out_of_space() {
             Err(Failure::NoSpace)
         } else {
             Ok(())

@@ -66,6 +66,7 @@ impl<T: Source> Watch<T> {
             // While a snapshot takes the place of the state, nobody can be judged.
             context.auth().known().await;
             context.readmit()?;
+            context.check_integrity()?;
             message.ok_or(Failure::Stopping(Outcome::NotApplied))
         };
         tokio::select! {

@@ -1,5 +1,5 @@
 //! `grpc.health.v1`: a service is SERVING while this node knows a leader, because without one it can answer
-//! nothing but serializable reads.
+//! nothing but serializable reads, and is not corrupt.
 
 use super::Context;
 use super::metrics::Rpc;
@@ -35,7 +35,8 @@ impl HealthService {
 
 impl Context {
     fn serving_status(&self) -> ServingStatus {
-        if self.handle.status().leader.is_some() && !self.draining.is_cancelled() {
+        let is_led = self.handle.status().leader.is_some();
+        if is_led && !self.draining.is_cancelled() && self.corruption().is_none() {
             ServingStatus::Serving
         } else {
             ServingStatus::NotServing

@@ -4,6 +4,7 @@
 //! consensus or read barrier, and what a failure looks like. Which keys hold what belongs to `kv`.
 
 mod access;
+mod alarms;
 pub mod brokers;
 mod call;
 mod connection;

@@ -1,6 +1,6 @@
 //! What the members tell: who leads, whether all hold the same, how far the log reaches back, clocks and disks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use placement_center::admin::{MemberRole, NodeStatus};
@@ -54,6 +54,7 @@ pub async fn look(client: &Client) -> Vec<Finding> {
     findings.extend([
         progress(&cluster),
         digests,
+        integrity(&cluster),
         log_age(&cluster),
         versions(&cluster),
     ]);
@@ -174,6 +175,29 @@ fn digests(cluster: &Cluster) -> Finding {
         all => Finding::new(what, Verdict::Unknown, format!("{compared} of {all} could be compared"))
             .advise("under load replicas are hardly ever at the same entry: look again when less is written"),
     }
+}
+
+fn integrity(cluster: &Cluster) -> Finding {
+    let what = "integrity";
+    let reports =
+        answers(cluster).filter_map(|status| Some((status.node_id, status.integrity.as_ref()?)));
+    let mut problems = BTreeSet::new();
+    for (id, report) in reports {
+        problems.extend(
+            report
+                .corruption
+                .iter()
+                .map(|cause| format!("member {id} is corrupt: {cause}")),
+        );
+        problems.extend(report.alarms.iter().map(ToString::to_string));
+    }
+    if problems.is_empty() {
+        return Finding::good(what, "no corruption found, no alarm active");
+    }
+    Finding::new(what, Verdict::Bad, Vec::from_iter(problems).join("; ")).advise(
+        "replace a corrupt member: `placement-ctl member remove`, then a new one with a new id and an empty data \
+         directory; `etcdctl alarm disarm` clears an alarm whose cause is gone",
+    )
 }
 
 fn log_age(cluster: &Cluster) -> Finding {

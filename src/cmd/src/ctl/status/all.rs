@@ -182,6 +182,7 @@ mod tests {
             chain_hash: "00".to_owned(),
             revision: 60,
             figures: None,
+            integrity: None,
             features: Vec::new(),
         };
         Standing {

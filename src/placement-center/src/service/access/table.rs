@@ -92,7 +92,7 @@ const TABLE: &[(&str, Rule)] = &[
     ("/etcdserverpb.Cluster/MemberRemove", Root),
     ("/etcdserverpb.Cluster/MemberUpdate", Root),
     ("/etcdserverpb.Cluster/MemberPromote", Root),
-    // Changes nothing here; etcdctl asks for the alarms when it is to tell the health.
+    // etcdctl lists the alarms to report health. Changing one needs root, which the handler checks.
     ("/etcdserverpb.Maintenance/Alarm", User),
     (STATUS, User),
     ("/etcdserverpb.Maintenance/Defragment", Root),

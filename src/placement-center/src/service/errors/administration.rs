@@ -74,3 +74,13 @@ fn conflict(message: impl Into<std::borrow::Cow<'static, str>>) -> Row {
         HINT_MEMBERS,
     )
 }
+
+pub(super) fn corrupt() -> Row {
+    row(
+        Code::DataLoss,
+        "corrupt cluster",
+        StatusCode::SERVICE_UNAVAILABLE,
+        "corrupt",
+        "use another member; /readyz of this one names the cause",
+    )
+}

@@ -10,7 +10,7 @@ pub(super) fn no_space() -> Row {
         "mvcc: database space exceeded",
         StatusCode::INSUFFICIENT_STORAGE,
         "no_space",
-        "delete keys and compact, or raise storage.quota_mib; the alarm clears by itself",
+        "delete keys and compact, or raise storage.quota_mib; only an alarm activated by hand needs disarming",
     )
 }
 

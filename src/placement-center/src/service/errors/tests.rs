@@ -45,6 +45,7 @@ fn table() -> Vec<Expected> {
         (Failure::NotFound("no".to_owned()), NotFound, "etcdserver: no", 404, "not_found", NotApplied, None),
         (Failure::Invalid("no"), InvalidArgument, "etcdserver: no", 400, "invalid_argument", NotApplied, None),
         (Failure::Unsupported("no"), Unimplemented, "etcdserver: no", 501, "not_supported", NotApplied, None),
+        (Failure::Corrupt, DataLoss, "etcdserver: corrupt cluster", 503, "corrupt", NotApplied, None),
         (Failure::NoSpace, ResourceExhausted, "etcdserver: mvcc: database space exceeded", 507, "no_space", NotApplied, None),
         (Failure::TooManyLeases, ResourceExhausted, "etcdserver: too many leases", 429, "too_many_leases", NotApplied, None),
         (Failure::TooLong, ResourceExhausted, "etcdserver: the answer is too long: read the range in parts, with a limit or as a stream", 413, "answer_too_long", NotApplied, None),
@@ -134,6 +135,7 @@ fn kind(failure: &Failure) -> &'static str {
         Failure::Invalid(_) => "invalid",
         Failure::Unsupported(_) => "unsupported",
         Failure::NoSpace => "no space",
+        Failure::Corrupt => "corrupt",
         Failure::TooManyLeases => "too many leases",
         Failure::TooLarge => "too large",
         Failure::TooLong => "too long",
@@ -182,7 +184,7 @@ fn kind(failure: &Failure) -> &'static str {
 }
 
 /// Arms of [`kind`]: whoever adds one there adds rows above.
-const KINDS: usize = 72;
+const KINDS: usize = 73;
 
 #[test]
 fn every_failure_looks_as_the_table_says() {
@@ -237,7 +239,9 @@ fn native_clients_never_see_unavailable_for_what_may_have_happened() {
             status.metadata().contains_key(OUTCOME_METADATA),
             "{failure:?}"
         );
-        if row.outcome == Outcome::NotApplied {
+        if failure == Failure::Corrupt {
+            assert_eq!(status.code(), Code::Unavailable, "another member serves it");
+        } else if row.outcome == Outcome::NotApplied {
             assert_eq!(status.code(), code, "{failure:?}");
         } else {
             assert!(

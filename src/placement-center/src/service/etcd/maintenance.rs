@@ -1,9 +1,10 @@
-//! `etcdserverpb.Maintenance`: what an operator asks one member. Local answers, but for the hand-over of
+//! `etcdserverpb.Maintenance`: what an operator asks one member. Local answers, but for alarms and the transfer of
 //! leadership.
 
 use super::snapshot::{self, BackupStream};
 use super::{ETCD_API_VERSION, downgrade};
 use crate::admin::{AdminError, MemberRef, audited};
+use crate::integrity::AlarmKind;
 use crate::service::call::Call;
 use crate::service::metrics::Rpc;
 use crate::service::{Context, Deadline, Failure};
@@ -33,29 +34,19 @@ impl MaintenanceService {
         MaintenanceService { context }
     }
 
-    /// NOSPACE is a condition, not a switch: it is raised while the store is over its quota. Switching it
-    /// off by hand is accepted, because the procedure for etcd ends with it, and answers what still holds.
-    fn alarms(&self, request: AlarmRequest) -> Result<AlarmResponse, Failure> {
+    async fn alarms(
+        &self,
+        request: AlarmRequest,
+        deadline: Deadline,
+    ) -> Result<AlarmResponse, Failure> {
         let action = AlarmAction::try_from(request.action)
             .map_err(|_| Failure::Invalid("unknown alarm action"))?;
-        let asked = AlarmType::try_from(request.alarm)
-            .map_err(|_| Failure::Invalid("unknown alarm type"))?;
-        if action == AlarmAction::Activate {
-            return Err(Failure::Unsupported(
-                "alarms are raised and cleared by the server itself",
-            ));
-        }
-        let member_id = self.context.identity().node_id;
-        let concerns_us = request.member_id == 0 || request.member_id == member_id;
-        let concerns_space = matches!(asked, AlarmType::None | AlarmType::Nospace);
-        let raised = concerns_us && concerns_space && self.context.is_over_quota();
-        let alarm = AlarmMember {
-            member_id,
-            alarm: AlarmType::Nospace.into(),
-        };
+        AlarmType::try_from(request.alarm).map_err(|_| Failure::Invalid("unknown alarm type"))?;
+        let which = (request.member_id, AlarmKind::from_wire(request.alarm));
+        let alarms = self.context.alarm(action, which, deadline).await?;
         Ok(AlarmResponse {
             header: Some(self.context.header(self.context.published().revision())),
-            alarms: raised.then_some(alarm).into_iter().collect(),
+            alarms: alarms.into_iter().map(AlarmMember::from).collect(),
         })
     }
 
@@ -67,12 +58,7 @@ impl MaintenanceService {
         if status.leader.is_none() {
             errors.push("etcdserver: no leader".to_owned());
         }
-        if context.is_over_quota() {
-            errors.push(format!(
-                "memberID:{} alarm:NOSPACE ",
-                context.identity().node_id
-            ));
-        }
+        errors.extend(context.alarms().iter().map(|alarm| format!("{alarm} ")));
         StatusResponse {
             header: Some(context.header(context.published().revision())),
             version: ETCD_API_VERSION.to_owned(),
@@ -131,7 +117,8 @@ impl Maintenance for MaintenanceService {
         request: Request<AlarmRequest>,
     ) -> Result<Response<AlarmResponse>, Status> {
         let (call, request) = Call::etcd(&self.context, Rpc::Alarm, request)?;
-        call.finish_etcd(self.alarms(request))
+        let alarms = self.alarms(request, call.deadline()).await;
+        call.finish_etcd(alarms)
     }
 
     async fn status(

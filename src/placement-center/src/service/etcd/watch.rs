@@ -186,6 +186,7 @@ impl Stream for WatchStream {
             return Poll::Ready(None);
         }
         let answer = std::task::ready!(this.poll_answer(task));
+        let answer = this.call.check_integrity().and(answer);
         if let Err(status) = &answer {
             this.is_over = true;
             this.requests = None;

@@ -37,7 +37,11 @@ impl QueueError {
         };
         let is_refusal = matches!(
             failure,
-            Failure::Refused(_) | Failure::NoSpace | Failure::TooManyLeases | Failure::TooLarge
+            Failure::Refused(_)
+                | Failure::NoSpace
+                | Failure::Corrupt
+                | Failure::TooManyLeases
+                | Failure::TooLarge
         );
         let status = failure.into_etcd_status();
         match is_refusal {

@@ -315,7 +315,7 @@ async fn a_full_store_refuses_growth_alone_and_recovers_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn alarms_are_not_raised_by_hand() {
+async fn invalid_alarm_requests_are_refused() {
     let node = Fixture::start().await;
     let mut maintenance = node.maintenance().await;
     let alarm = |action: i32, alarm: i32| AlarmRequest {
@@ -323,10 +323,6 @@ async fn alarms_are_not_raised_by_hand() {
         alarm,
         member_id: 0,
     };
-    assert_eq!(
-        told(maintenance.alarm(alarm(1, 1)).await).0,
-        Code::Unimplemented
-    );
     assert_eq!(
         told(maintenance.alarm(alarm(9, 0)).await).0,
         Code::InvalidArgument

@@ -156,7 +156,9 @@ fn written(reply: Result<Reply, consensus::ProposeError>, kind: WriteKind) -> Op
 fn answer(context: &Context, read: &Read, view: &View) -> OperationResult {
     let range = &read.range;
     let claim = context.claim(Asked::Range(&range.key, &range.range_end));
-    let judged = context.judge(&claim, view);
+    let judged = context
+        .check_integrity()
+        .and_then(|()| context.judge(&claim, view));
     let answer = judged.and_then(|()| Ok(kv::range(view, range, usize::MAX)?));
     result(answer.map(|range| match read.kind {
         ReadKind::Get => Answer::Get(translate::get_response(range)),

@@ -1,0 +1,236 @@
+//! The alarms as replicated state, and the snapshots that the apply thread takes for the hash comparison.
+
+use super::{Alarm, AlarmKind, Integrity, StateHash};
+use crate::{kv, versioned};
+use parking_lot::Mutex;
+use protocol::etcdserverpb::alarm_request::AlarmAction;
+use protocol::placement::internal::v1::command;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use storage::{ApplyBatch, Error, Read, Result, Snapshot, StateStore};
+use tokio::sync::Notify;
+
+/// The row of all alarms. It lies in the column family of the key-value counters, where version 0.1.0 ignores it; that
+/// version could not open a state with another column family.
+const KEY: &[u8] = b"alarms";
+
+/// Removes all alarms from a state that becomes that of a new cluster.
+pub fn clear_alarms(batch: &mut ApplyBatch<'_>) {
+    batch.delete(kv::META, KEY);
+}
+
+/// The apply thread's side.
+pub struct Store {
+    state: StateStore,
+    alarms: BTreeSet<Alarm>,
+    changed: bool,
+    hash_requested: bool,
+    published: Arc<Published>,
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.alarms.fmt(f)
+    }
+}
+
+impl Store {
+    /// Reads the alarms.
+    ///
+    /// # Errors
+    /// When the state cannot be read or is corrupt.
+    pub fn open(state: &StateStore) -> Result<Store> {
+        let mut store = Store {
+            state: state.clone(),
+            alarms: BTreeSet::new(),
+            changed: false,
+            hash_requested: false,
+            published: Arc::default(),
+        };
+        store.reload()?;
+        Ok(store)
+    }
+
+    /// Reads and publishes the alarms again, after a snapshot replaced the state.
+    ///
+    /// # Errors
+    /// As for [`Store::open`].
+    pub fn reload(&mut self) -> Result<()> {
+        let row = self.state.view().get(kv::META, KEY)?;
+        let alarms = row.map(|row| versioned::decode(&row)).transpose();
+        let alarms = alarms.map_err(|error| Error::Corrupt(format!("the alarms: {error}")))?;
+        (self.alarms, self.changed) = (alarms.unwrap_or_default(), true);
+        self.publish();
+        Ok(())
+    }
+
+    /// What readers share with this store.
+    pub fn published(&self) -> Arc<Published> {
+        Arc::clone(&self.published)
+    }
+
+    /// Applies a command; idempotent.
+    pub fn apply(&mut self, command: command::Integrity, batch: &mut ApplyBatch<'_>) {
+        let request = match command {
+            command::Integrity::HashState(_) => return self.hash_requested = true,
+            command::Integrity::Alarm(request) => request,
+        };
+        let Some(kind) = AlarmKind::from_wire(request.alarm) else {
+            return;
+        };
+        let member_id = request.member_id;
+        match request.action() {
+            AlarmAction::Activate => self.alarms.insert(Alarm { member_id, kind }),
+            AlarmAction::Deactivate => self.alarms.remove(&Alarm { member_id, kind }),
+            AlarmAction::Get => return,
+        };
+        self.save(batch);
+    }
+
+    /// Drops the CORRUPT alarms of members that were removed: replacing a member is the remedy.
+    pub fn forget_members(
+        &mut self,
+        was_removed: impl Fn(u64) -> bool,
+        batch: &mut ApplyBatch<'_>,
+    ) {
+        let before = self.alarms.len();
+        let stays =
+            |alarm: &Alarm| alarm.kind != AlarmKind::Corrupt || !was_removed(alarm.member_id);
+        self.alarms.retain(stays);
+        if self.alarms.len() != before {
+            self.save(batch);
+        }
+    }
+
+    fn save(&mut self, batch: &mut ApplyBatch<'_>) {
+        batch.put(kv::META, KEY, &versioned::encode(&self.alarms));
+        self.changed = true;
+    }
+
+    /// Whether the state is wanted as of the entry applied last, so that its batch must end.
+    pub fn is_hash_requested(&self) -> bool {
+        self.hash_requested
+    }
+
+    /// Tells readers of the committed batch.
+    pub fn publish(&mut self) {
+        if std::mem::take(&mut self.changed) {
+            (self.published).update(|known| known.alarms = self.alarms.clone());
+        }
+        if std::mem::take(&mut self.hash_requested) {
+            self.published.request_scan(&self.state);
+        }
+    }
+}
+
+/// Alarms and the results of this member's checks.
+#[derive(Debug, Default)]
+pub struct Published {
+    /// Whether there is any alarm or fault, so that requests take no lock while there is none.
+    is_alarmed: AtomicBool,
+    known: Mutex<Known>,
+    /// The state to scan next; a newer one replaces it.
+    to_scan: Mutex<Option<Snapshot>>,
+    scan_requested: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    alarms: BTreeSet<Alarm>,
+    /// Corruption that this member found in its own files. Stays until it restarts.
+    fault: Option<String>,
+    state_hash: Option<StateHash>,
+}
+
+impl Published {
+    fn update(&self, change: impl FnOnce(&mut Known)) {
+        let mut known = self.known.lock();
+        change(&mut known);
+        let is_alarmed = !known.alarms.is_empty() || known.fault.is_some();
+        self.is_alarmed.store(is_alarmed, Ordering::Release);
+    }
+
+    fn if_alarmed<T>(&self, read: impl FnOnce(&Known) -> Option<T>) -> Option<T> {
+        let is_alarmed = self.is_alarmed.load(Ordering::Acquire);
+        is_alarmed.then(|| read(&self.known.lock())).flatten()
+    }
+
+    /// Whether this alarm is in the replicated state.
+    pub fn is_active(&self, alarm: Alarm) -> bool {
+        let found = self.if_alarmed(|known| known.alarms.get(&alarm).copied());
+        found.is_some()
+    }
+
+    /// Whether a NOSPACE alarm was activated, for whichever member.
+    pub fn has_nospace_alarm(&self) -> bool {
+        let is_nospace = |alarm: &&Alarm| alarm.kind == AlarmKind::Nospace;
+        let found = self.if_alarmed(|known| known.alarms.iter().find(is_nospace).copied());
+        found.is_some()
+    }
+
+    /// Why this member, whose id is `own_id`, must not serve its state; `None` while it may.
+    pub fn corruption(&self, own_id: u64) -> Option<String> {
+        self.if_alarmed(|known| {
+            let mut alarms = [own_id, 0].into_iter().map(Alarm::corrupt);
+            let alarm = alarms.find(|alarm| known.alarms.contains(alarm));
+            let alarm = alarm.map(|alarm| format!("alarm activated: {alarm}"));
+            known.fault.clone().or(alarm)
+        })
+    }
+
+    /// All that this member knows. A fault in its own files is listed as an alarm even before that is replicated.
+    pub fn report(&self, own_id: u64) -> Integrity {
+        let corruption = self.corruption(own_id);
+        let known = self.known.lock();
+        let mut alarms = known.alarms.clone();
+        alarms.extend(known.fault.as_ref().map(|_| Alarm::corrupt(own_id)));
+        Integrity {
+            corruption,
+            state_hash: known.state_hash.clone(),
+            alarms: alarms.into_iter().collect(),
+        }
+    }
+
+    /// Records corruption of this member's files; the first one counts.
+    pub fn set_fault(&self, fault: String) {
+        self.update(|known| {
+            known.fault.get_or_insert_with(|| {
+                log::error!("this member's data is corrupt, so it refuses client requests; replace it: {fault}");
+                fault
+            });
+        });
+    }
+
+    pub(super) fn has_fault(&self) -> bool {
+        self.if_alarmed(|known| known.fault.as_ref().map(drop))
+            .is_some()
+    }
+
+    pub(super) fn set_state_hash(&self, hash: StateHash) {
+        self.known.lock().state_hash = Some(hash);
+    }
+
+    /// Has the state scanned as it is now.
+    pub(super) fn request_scan(&self, state: &StateStore) {
+        match state.snapshot() {
+            Ok(snapshot) => {
+                *self.to_scan.lock() = Some(snapshot);
+                self.scan_requested.notify_one();
+            }
+            // An empty state has nothing to scan, and the store itself remembers corruption.
+            Err(error) => log::debug!("no snapshot for the corruption check: {error}"),
+        }
+    }
+
+    /// Waits for the next state to scan. Cancel-safe.
+    pub(super) async fn next_scan(&self) -> Snapshot {
+        loop {
+            if let Some(snapshot) = self.to_scan.lock().take() {
+                return snapshot;
+            }
+            self.scan_requested.notified().await;
+        }
+    }
+}

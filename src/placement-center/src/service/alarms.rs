@@ -1,0 +1,123 @@
+//! Alarms as clients see them: listing, activating and clearing, and the refusal of requests on a corrupt member.
+
+use super::{Context, Deadline, Failure};
+use crate::admin::{AdminError, noted};
+use crate::auth::Asked;
+use crate::integrity::{self, Alarm, AlarmKind};
+use crate::machine;
+use bytes::Bytes;
+use protocol::etcdserverpb::alarm_request::AlarmAction;
+use std::time::Duration;
+
+/// Alarms that can be active at once: two for each member of any cluster, and some for ids that are none.
+const ALARMS_MAX: usize = 256;
+/// How long a listing waits to be current. A member without a quorum must still answer.
+const BARRIER_TIME: Duration = Duration::from_millis(500);
+
+impl Context {
+    /// Alarms and the results of the corruption checks.
+    pub fn integrity(&self) -> &integrity::Published {
+        &self.published.integrity
+    }
+
+    /// Why this member must not serve its state, including what a read met a moment ago; `None` while it may.
+    pub fn corruption(&self) -> Option<String> {
+        if let Some(fault) = self.state.corruption() {
+            self.integrity().set_fault(fault);
+        }
+        self.integrity().corruption(self.identity.node_id)
+    }
+
+    /// Refuses a request for data on a corrupt member. One atomic load while there is no alarm.
+    ///
+    /// # Errors
+    /// [`Failure::Corrupt`].
+    pub(crate) fn check_integrity(&self) -> Result<(), Failure> {
+        let corruption = self.integrity().corruption(self.identity.node_id);
+        corruption.map_or(Ok(()), |_| Err(Failure::Corrupt))
+    }
+
+    /// Whether writes that grow the store are refused: it is over its quota, or NOSPACE was activated.
+    pub fn is_out_of_space(&self) -> bool {
+        self.is_over_quota() || self.integrity().has_nospace_alarm()
+    }
+
+    /// The active alarms as this member knows them, with its own NOSPACE while the store is over its quota.
+    pub fn alarms(&self) -> Vec<Alarm> {
+        let member_id = self.identity.node_id;
+        let mut alarms = self.integrity().report(member_id).alarms;
+        let kind = AlarmKind::Nospace;
+        if self.is_over_quota() && !alarms.contains(&Alarm { member_id, kind }) {
+            alarms.push(Alarm { member_id, kind });
+        }
+        alarms
+    }
+
+    /// Lists the alarms of a kind (`None`: of all kinds), or activates or deactivates one and returns it. An alarm
+    /// whose cause persists stays after its deactivation.
+    pub(super) async fn alarm(
+        &self,
+        action: AlarmAction,
+        (member_id, kind): (u64, Option<AlarmKind>),
+        deadline: Deadline,
+    ) -> Result<Vec<Alarm>, Failure> {
+        self.catch_up(deadline).await;
+        let mut alarms = self.alarms();
+        let is_full = alarms.len() >= ALARMS_MAX;
+        alarms.retain(|alarm| kind.is_none_or(|kind| kind == alarm.kind));
+        let verb = match action {
+            AlarmAction::Get => return Ok(alarms),
+            AlarmAction::Activate if is_full => {
+                return Err(Failure::Invalid("too many alarms are active"));
+            }
+            AlarmAction::Activate => {
+                alarms = Vec::from_iter(kind.map(|kind| Alarm { member_id, kind }));
+                "activate"
+            }
+            AlarmAction::Deactivate => {
+                alarms.retain(|alarm| member_id == 0 || alarm.member_id == member_id);
+                "deactivate"
+            }
+        };
+        for alarm in &alarms {
+            if self.integrity().is_active(*alarm) != (action == AlarmAction::Activate) {
+                let changing = async {
+                    self.allow(Asked::Everything)?;
+                    self.write_integrity(machine::encode_alarm(action, *alarm), deadline)
+                        .await
+                };
+                noted(&format!("{verb} {alarm}"), changing).await?;
+                self.catch_up(deadline).await;
+            }
+        }
+        Ok(alarms)
+    }
+
+    async fn catch_up(&self, deadline: Deadline) {
+        if self.handle.status().leader.is_some() {
+            // On failure the local state has to do.
+            let _ = self
+                .read_barrier(deadline.no_later_than(BARRIER_TIME))
+                .await;
+        }
+    }
+
+    /// Proposes an alarm or hash command, unless a member's version would ignore it. A member that does not respond
+    /// holds nothing up: whatever its version, it can apply the command.
+    pub(crate) async fn write_integrity(
+        &self,
+        command: Bytes,
+        deadline: Deadline,
+    ) -> Result<(), Failure> {
+        for (member, status) in self.admin.status_all().await? {
+            if status.is_ok_and(|status| status.integrity.is_none()) {
+                let reason = format!(
+                    "member {} runs a version without alarms; upgrade all members first",
+                    member.id
+                );
+                return Err(AdminError::Refused(reason).into());
+            }
+        }
+        self.write(command, deadline).await.map(drop)
+    }
+}

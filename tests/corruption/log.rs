@@ -1,0 +1,67 @@
+//! A Raft log that is corrupt, or has lost its end.
+
+use anyhow::Result;
+use harness::{Cluster, Server, wait};
+
+use crate::steps::{DEADLINE, assert_keys, copy, corrupt_value, flip, put, refusal};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_with_a_corrupt_log_record_refuses_to_start_and_changes_nothing() -> Result<()> {
+    let mut server = Server::center()?;
+    put(&server, 0..20).await?;
+    server.kill()?;
+    for number in [10, 19] {
+        let (file, at) = corrupt_value(&server.data().join("raft"), number)?;
+        server.respawn()?;
+        assert_eq!(refusal(&mut server)?, Some(1));
+        flip(&file, at)?;
+    }
+    server.restart()?;
+    assert_keys(&server, 20).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_corrupt_follower_and_a_lagging_one_form_no_majority() -> Result<()> {
+    let mut cluster = Cluster::three()?;
+    let leader = cluster.leader(DEADLINE)?;
+    let (corrupt, lagging) = (cluster.others(leader)[0], cluster.others(leader)[1]);
+    cluster.kill(lagging)?;
+    put(cluster.member(leader)?, 0..20).await?;
+    cluster.kill(corrupt)?;
+    cluster.kill(leader)?;
+    corrupt_value(&cluster.member(corrupt)?.data().join("raft"), 10)?;
+    cluster.respawn(lagging)?;
+    cluster.respawn(corrupt)?;
+    refusal(cluster.member_mut(corrupt)?)?;
+    cluster.restart(leader)?;
+    cluster.ready(lagging)?;
+    assert_keys(cluster.member(lagging)?, 20).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_whose_disk_was_rolled_back_stops_for_good() -> Result<()> {
+    let mut cluster = Cluster::three()?;
+    let leader = cluster.leader(DEADLINE)?;
+    let (lossy, healthy) = (cluster.others(leader)[0], cluster.others(leader)[1]);
+    let data = cluster.member(lossy)?.data();
+    let older = data.with_file_name("older");
+    cluster.pause(lossy)?;
+    copy(&data, &older)?;
+    cluster.resume(lossy)?;
+    put(cluster.member(leader)?, 0..20).await?;
+    cluster.converged(&cluster.ids(), DEADLINE)?;
+    cluster.kill(lossy)?;
+    copy(&older, &data)?;
+
+    cluster.respawn(lossy)?;
+    refusal(cluster.member_mut(lossy)?)?;
+    cluster.respawn(lossy)?;
+    assert_eq!(refusal(cluster.member_mut(lossy)?)?, Some(3));
+    wait::until("the restart check to refuse", DEADLINE, || {
+        let check = cluster
+            .ask(leader, &format!("/v1/members/{healthy}/check"))
+            .ok()?;
+        (check["may_restart"] == false).then_some(())
+    })?;
+    assert_keys(cluster.member(healthy)?, 20).await
+}
