@@ -78,11 +78,13 @@ fn run_seeds(default: u64) -> Counters {
         let shares: Vec<_> = (0..THREADS)
             .map(|_| scope.spawn(|| run_share(&next, first + seeds, &met)))
             .collect();
-        let shares = shares.into_iter().map(|share| share.join().unwrap());
+        let shares = shares
+            .into_iter()
+            .map(|share| share.join().expect("no seed panics"));
         shares.flatten().collect()
     });
     let core_minutes = began.elapsed().as_secs_f64() / 60.0 * THREADS as f64;
-    let Met { counters, traces } = met.into_inner().unwrap();
+    let Met { counters, traces } = met.into_inner().expect("no seed panics");
     println!(
         "{seeds} seeds from {first}: {:.0} seeds per core-minute; traces {traces:016x}; {counters}",
         seeds as f64 / core_minutes
