@@ -59,7 +59,7 @@ test: setup ## run every test; ARGS=name runs those whose name contains it
 	@$(CARGO) build $(TEST_FLAGS) --bins --examples
 	@if $(CARGO) nextest --version >/dev/null 2>&1; then \
 	    $(CARGO) test $(TEST_FLAGS) --doc --quiet $(ARGS); \
-	    $(CARGO) nextest run $(TEST_FLAGS) --test-threads $$((2 * $$(nproc))) $(ARGS); \
+	    $(CARGO) nextest run $(subst --profile,--cargo-profile,$(TEST_FLAGS)) --test-threads $$((2 * $$(nproc))) $(ARGS); \
 	else \
 	    $(CARGO) test $(TEST_FLAGS) --no-fail-fast $(ARGS); \
 	fi
