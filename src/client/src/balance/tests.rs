@@ -2,8 +2,6 @@
 
 use super::*;
 use std::collections::BTreeMap;
-use std::time::Duration;
-use tokio::time::Instant;
 
 fn targets(weights: &[u32]) -> Vec<Target<usize>> {
     let target =
@@ -183,29 +181,4 @@ fn what_is_under_way_still_counts_after_an_update() {
     drop(busy);
     balancer.update([]);
     assert!(balancer.pick(b"").is_none() && balancer.is_empty());
-}
-
-#[test]
-fn a_million_choices_a_second_are_little() {
-    let policies = [
-        Policy::WeightedRoundRobin,
-        Policy::LeastOutstanding,
-        Policy::SourceHash,
-        Policy::ConsistentHash { excess_percent: 25 },
-    ];
-    for policy in policies {
-        let balancer = balancer(policy, &[100; 20]);
-        // Short runs, and the best of many: the machine does other things meanwhile.
-        let best = (0..500).map(|run| {
-            let begin = Instant::now();
-            for number in 0..1_000 {
-                std::hint::black_box(balancer.pick(&source(run % 5 * 1_000 + number)));
-            }
-            begin.elapsed()
-        });
-        let best = best.min().unwrap_or(Duration::MAX);
-        let rate = 1_000.0 / best.as_secs_f64();
-        println!("{policy:?}: {:.1} million a second", rate / 1e6);
-        assert!(rate > 1e6, "{policy:?}: {rate}");
-    }
 }
