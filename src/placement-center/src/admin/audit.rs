@@ -1,9 +1,10 @@
 //! The line in the audit log for each change that somebody asked for, by whichever API: who, from where, what, and
 //! what became of it. Writes the lines, and takes them apart again for those who look them up.
 
-use super::{AdminError, AuditEntry};
+use super::{AdminError, AuditEntry, MemberView, wording};
 use crate::auth::Caller;
-use std::fmt::{Debug, Display};
+use serde_json::json;
+use std::fmt::Display;
 
 /// Where changes that people make are logged.
 const AUDIT: &str = "audit";
@@ -25,15 +26,41 @@ pub trait AuditLog: Send + Sync {
     fn newest(&self, count: usize) -> Result<Vec<String>, String>;
 }
 
+/// The result of a change of members.
+pub(crate) trait Detail {
+    /// What the result adds to the line of its change.
+    fn detail(&self) -> Option<String>;
+}
+
+impl Detail for () {
+    fn detail(&self) -> Option<String> {
+        None
+    }
+}
+
+/// The leader after a transfer.
+impl Detail for u64 {
+    fn detail(&self) -> Option<String> {
+        Some(format!("member {self} leads"))
+    }
+}
+
+impl Detail for MemberView {
+    fn detail(&self) -> Option<String> {
+        let fields = json!({ "id": self.id, "alias": self.alias, "role": self.role });
+        Some(wording::value(&fields))
+    }
+}
+
 /// Has the cluster changed, and logs what became of that.
-pub(crate) async fn audited<T: Debug>(
+pub(crate) async fn audited<T: Detail>(
     what: &impl Display,
     change: impl Future<Output = Result<T, AdminError>>,
 ) -> Result<T, AdminError> {
     let mut line = Line::begin(what);
     let result = change.await;
-    if let Ok(done) = &result {
-        line.what = short(&format!("{what}: {done:?}"));
+    if let Some(detail) = result.as_ref().ok().and_then(Detail::detail) {
+        line.what = short(&format!("{what}: {detail}"));
     }
     line.end(result.as_ref());
     result

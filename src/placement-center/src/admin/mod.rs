@@ -10,6 +10,7 @@ mod progress;
 pub(crate) mod testing;
 mod view;
 mod wire;
+pub(crate) mod wording;
 
 pub use audit::AuditLog;
 pub(crate) use audit::{Line, audited, note, noted};

@@ -8,6 +8,7 @@ use super::path::{Names, NoQuery};
 use super::reference::{Api, Parameter, Values, about};
 use super::users::{Deleted, Named};
 use super::{Shared, json_body};
+use crate::admin::wording;
 use crate::auth::{Permission, Refusal};
 use crate::service::Failure;
 use crate::service::native::prefix_end;
@@ -199,7 +200,10 @@ async fn grant(
         ApiError::bad_request(format!("parameter access is {asked:?}"), HINT_ACCESS)
     })?;
     let permission = permission(&query, *access)?;
-    let what = format!("grant {permission:?} to role {role:?}");
+    let what = format!(
+        "grant {} to role {role:?}",
+        wording::permission(&permission)
+    );
     let granted = PermissionOfRole {
         role: role.clone(),
         permission: Some(permission),
@@ -216,8 +220,8 @@ async fn revoke(
 ) -> Result<Json<Named>, ApiError> {
     let query = Query::parse(&uri, &[PREFIX, KEY, RANGE_END])?;
     let permission = permission(&query, Type::Read)?;
-    let keys = (&permission.key, &permission.range_end);
-    let what = format!("revoke the permission on {keys:?} from role {role:?}");
+    let keys = wording::keys(&permission.key, &permission.range_end);
+    let what = format!("revoke the permission on {keys} from role {role:?}");
     let revoked = PermissionOfRole {
         role: role.clone(),
         permission: Some(permission),

@@ -1,6 +1,7 @@
 //! What the audit log says of requests: of names, groups, services, and whatever concerns a whole fleet. Locks, leads
 //! and counters change too often to be written down.
 
+use crate::admin::wording;
 use crate::service::placement::names::cluster;
 use protocol::placement::v1::*;
 
@@ -66,9 +67,9 @@ impl Change for PublishRequest {
 
 impl Change for StartRestartRequest {
     fn words(&self) -> Option<String> {
-        let (nodes, cluster) = (&self.nodes, cluster(&self.cluster));
+        let (nodes, cluster) = (wording::nodes(&self.nodes), cluster(&self.cluster));
         Some(format!(
-            "restart nodes {nodes:?} of cluster {cluster:?}, one after the other"
+            "restart {nodes} of cluster {cluster:?}, one after the other"
         ))
     }
 }

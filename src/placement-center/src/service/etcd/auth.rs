@@ -1,5 +1,6 @@
 //! `etcdserverpb.Auth`: translates between messages and what every API does with users and roles.
 
+use crate::admin::wording;
 use crate::auth::{Asked, Caller, Password, Refusal};
 use crate::service::call::Call;
 use crate::service::metrics::Rpc;
@@ -269,7 +270,9 @@ impl Auth for AuthService {
         request: Request<AuthRoleGrantPermissionRequest>,
     ) -> Result<Response<AuthRoleGrantPermissionResponse>, Status> {
         let describe = |AuthRoleGrantPermissionRequest { name, perm }| {
-            let what = format!("grant {perm:?} to role {name:?}");
+            let granted =
+                Option::as_ref(&perm).map_or_else(|| "nothing".to_owned(), wording::permission);
+            let what = format!("grant {granted} to role {name:?}");
             let permission = PermissionOfRole {
                 role: name,
                 permission: perm,
@@ -291,8 +294,8 @@ impl Auth for AuthService {
                 key,
                 range_end,
             } = request;
-            let what =
-                format!("revoke the permission on {key:?}, {range_end:?} from role {role:?}");
+            let keys = wording::keys(&key, &range_end);
+            let what = format!("revoke the permission on {keys} from role {role:?}");
             let permission = Permission {
                 key,
                 range_end,

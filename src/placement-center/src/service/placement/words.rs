@@ -1,25 +1,29 @@
 //! What the audit log says of what administrators ask for. The same is said where it is asked for over HTTP.
 
 use super::names::cluster;
+use super::translate::{caps_from, labels_from, limits_from};
+use crate::admin::wording;
 use protocol::placement::v1::*;
 
 pub(super) fn limits(request: &SetLimitsRequest) -> String {
     let of = cluster(&request.cluster);
-    let limits = request.limits.as_ref();
-    let limits = limits.map_or_else(String::new, |limits| format!("{limits:?}"));
+    let limits = wording::value(&request.limits.as_ref().map(limits_from));
     format!("set the limits of cluster {of:?} to {limits}")
 }
 
 pub(super) fn balance(request: &SetBalanceRequest) -> String {
     let of = cluster(&request.cluster);
-    format!("make the balance of cluster {of:?} {:?}", request.balance())
+    let balance = request.balance().as_str_name().to_lowercase();
+    format!("make the balance of cluster {of:?} {balance:?}")
 }
 
 pub(super) fn node(request: &UpdateNodeRequest) -> String {
     let mut changes = Vec::new();
     changes.extend(request.weight.map(|weight| format!("weight {weight}")));
-    changes.extend(request.labels.as_ref().map(|labels| format!("{labels:?}")));
-    changes.extend(request.caps.as_ref().map(|caps| format!("{caps:?}")));
+    let labels = request.labels.clone().map(labels_from);
+    changes.extend(labels.map(|labels| format!("labels ({})", wording::value(&labels))));
+    let caps = request.caps.map(caps_from);
+    changes.extend(caps.map(|caps| format!("caps ({})", wording::value(&caps))));
     let marks = [
         (request.cordoned, ["uncordon", "cordon"]),
         (request.draining, ["undrain", "drain"]),
@@ -45,7 +49,8 @@ pub(super) fn settings(request: &SetConfigRequest) -> String {
         node => format!("node {node}"),
     };
     let of = cluster(&request.cluster);
-    format!("change settings {names:?} for {whom} of cluster {of:?}")
+    let names = wording::value(&names);
+    format!("change settings {names} for {whom} of cluster {of:?}")
 }
 
 pub(super) fn transfer(request: &TransferLeaderRequest) -> String {
@@ -69,7 +74,7 @@ pub(super) fn recovery(request: &RecoverShardRequest) -> String {
 pub(crate) fn accepted_loss((of, group, number): (&str, &str, u32), nodes: &[u32]) -> String {
     let copy = match nodes.is_empty() {
         true => "the copy that goes furthest".to_owned(),
-        false => format!("a copy of {nodes:?}"),
+        false => format!("a copy on {}", wording::nodes(nodes)),
     };
     format!(
         "accept the loss of records of shard {group}/{number} of cluster {of:?} and go on with {copy}"

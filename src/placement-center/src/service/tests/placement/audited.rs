@@ -25,6 +25,10 @@ async fn change_brokers(client: &mut PlacementServiceClient<Channel>) {
         cluster: cluster(),
         node: 7,
         weight: Some(300),
+        labels: Some(Labels {
+            rack: "a".to_owned(),
+            ..Labels::default()
+        }),
         draining: Some(true),
         ..UpdateNodeRequest::default()
     };
@@ -105,11 +109,11 @@ async fn each_change_of_an_administrator_is_in_the_audit_log() {
     bounded(change_plans(&mut client)).await;
     for words in [
         "set the limits of cluster \"audited\"",
-        "change node 7 of cluster \"audited\": weight 300, drain: there is no cluster",
-        "change settings [\"other\", \"password\"] for node 7 of cluster \"audited\"",
-        "make the balance of cluster \"audited\" Manual",
+        "change node 7 of cluster \"audited\": weight 300, labels (rack \"a\"), drain: there is no cluster",
+        "change settings \"other\", \"password\" for node 7 of cluster \"audited\"",
+        "make the balance of cluster \"audited\" \"manual\"",
         "have node 2 lead shard orders/3 of cluster \"audited\"",
-        "accept the loss of records of shard orders/3 of cluster \"audited\" and go on with a copy of [5]",
+        "accept the loss of records of shard orders/3 of cluster \"audited\" and go on with a copy on node 5",
         "cancel operator 777",
         "plan for cluster \"audited\"",
         "approve plan 4 of cluster \"audited\"",
