@@ -142,7 +142,7 @@ fn version(group: &GroupView) -> String {
 }
 
 /// What a policy is to be; the rest stays.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = PolicyChange)]
 #[serde(default, deny_unknown_fields)]
 struct Wish {
@@ -262,8 +262,9 @@ async fn update(
             HINT_UPDATE,
         ));
     }
-    let what =
-        format!("change group {group:?} of cluster {cluster:?}: {shards:?} shards, {policy:?}");
+    let changes = serde_json::json!({ "shards": shards, "policy": policy });
+    let changes = crate::admin::wording::value(&changes);
+    let what = format!("change group {group:?} of cluster {cluster:?}: {changes}");
     let look = |state: &scheduler::State| {
         let found = find_group(state, find_cluster(state, &cluster)?.id, &group)?;
         let shown = GroupView::of(state, found);

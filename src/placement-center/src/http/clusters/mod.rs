@@ -279,7 +279,8 @@ async fn set_limits(
     let body = json_body::read(request, &shared.limits).await?;
     let limits: Limits = json_body::parse(&body, HINT_LIMITS)?;
     let cluster = shared.cluster(&name).await?;
-    let what = format!("set the limits of cluster {name:?} to {limits:?}");
+    let values = crate::admin::wording::value(&limits);
+    let what = format!("set the limits of cluster {name:?} to {values}");
     let command = Command::SetLimits { cluster, limits };
     Ok(revision(&shared.change(&what, command).await?))
 }
@@ -300,7 +301,8 @@ async fn set_balance(
     let body = json_body::read(request, &shared.limits).await?;
     let Balancing { balance } = json_body::parse(&body, HINT_BALANCE)?;
     let cluster = shared.cluster(&name).await?;
-    let what = format!("make the balance of cluster {name:?} {balance:?}");
+    let mode = crate::admin::wording::value(&balance);
+    let what = format!("make the balance of cluster {name:?} {mode}");
     let command = Command::SetBalance { cluster, balance };
     Ok(revision(&shared.change(&what, command).await?))
 }

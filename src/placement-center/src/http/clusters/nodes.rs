@@ -242,7 +242,8 @@ async fn describe(
             HINT_CHANGE,
         ));
     }
-    let what = format!("weight {weight:?}, labels {labels:?}, caps {caps:?} for");
+    let fields = serde_json::json!({ "weight": weight, "labels": labels, "caps": caps });
+    let what = format!("set {} for", crate::admin::wording::value(&fields));
     changed(&shared, name, &what, |node| {
         Command::DescribeNode(Description {
             node,

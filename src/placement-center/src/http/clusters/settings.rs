@@ -136,8 +136,9 @@ async fn change(
     } else {
         format!("node {node}")
     };
+    let names = crate::admin::wording::value(&names);
     let what = format!(
-        "change settings {names:?} for {whom} of cluster {}:{}",
+        "change settings {names} for {whom} of cluster {}:{}",
         cluster.kind, cluster.name
     );
     let removed = values.iter().filter(|(_, value)| value.is_none());

@@ -129,7 +129,8 @@ async fn start(
         nodes,
         node_timeout_ms,
     } = body.transpose()?.unwrap_or_default();
-    let what = format!("restart nodes {nodes:?} of cluster {cluster:?}, one after the other");
+    let which = crate::admin::wording::nodes(&nodes);
+    let what = format!("restart {which} of cluster {cluster:?}, one after the other");
     let request = StartRestartRequest {
         cluster: Some(shared.cluster_name(&cluster).await?),
         nodes,
