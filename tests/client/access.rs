@@ -2,10 +2,12 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use harness::server::Kind;
-use harness::{Options as ServerOptions, Server, binary};
+use harness::{Options as ServerOptions, Server, binary, wait};
+use placement_client::cluster::{Layout, NodeState};
 use placement_client::{Client, Code, Options, Tls, Told, Watch, Watcher};
 use protocol::etcdserverpb::auth_client::AuthClient;
 use protocol::etcdserverpb::{
@@ -171,8 +173,8 @@ async fn a_client_logs_in_and_again_when_its_token_is_forgotten() -> Result<()> 
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn certificates_are_shown_and_asked_for() -> Result<()> {
+/// A center that requires client certificates, and a directory with one for `ann`.
+fn center_with_certificates() -> Result<(Server, TempDir)> {
     let folder = TempDir::new_in(binary::scratch()?)?;
     let path = |name: &str| folder.path().join(name);
     for arguments in [
@@ -197,7 +199,85 @@ async fn certificates_are_shown_and_asked_for() -> Result<()> {
         config,
         ..ServerOptions::default()
     };
-    let server = Server::start(Kind::Center, options)?;
+    Ok((Server::start(Kind::Center, options)?, folder))
+}
+
+/// The order of steps in the manual. The certificate names a user that does not exist, so only the login admits.
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_with_a_login_keep_their_leases_when_access_is_restricted() -> Result<()> {
+    let (server, folder) = center_with_certificates()?;
+    fs::write(folder.path().join("password"), "secret")?;
+    let ctl = |line: &str| {
+        let output = Command::new(binary::placement_ctl()?)
+            .current_dir(folder.path())
+            .args([
+                "--endpoint",
+                &server.endpoint(),
+                "--http-endpoint",
+                &server.http_endpoint(),
+            ])
+            .args(
+                "--timeout 60 --cacert client-ca.crt --cert client-ann.crt --key client-ann.key"
+                    .split(' '),
+            )
+            .args(line.split(' '))
+            .output()?;
+        ensure!(output.status.success(), "{line}: {output:?}");
+        Ok(())
+    };
+    ctl("user add root --new-password-file password")?;
+    ctl("user grant root root")?;
+    ctl("role add broker")?;
+    ctl("user add fleet --new-password-file password")?;
+    ctl("user grant fleet broker")?;
+    let read = |name: &str| fs::read(folder.path().join(name));
+    let tls =
+        Tls::new(read("client-ca.crt")?).identity(read("client-ann.crt")?, read("client-ann.key")?);
+    let options = Options::new([server.endpoint()])
+        .deadline(DEADLINE)
+        .tls(tls);
+    let mut fleet = Vec::new();
+    for node in 1..=3 {
+        let client = options.clone().user("fleet", "secret").client()?;
+        fleet.push(brokers::serving(&client, node).await?);
+    }
+    let (anonymous, mut anonymous_view) = brokers::serving(&options.client()?, 4).await?;
+
+    ctl("access restrict")?;
+    let restricted = Instant::now();
+    // Every lease from before the restriction has run out by then.
+    while restricted.elapsed() < 2 * brokers::LEASE {
+        for (broker, _) in &fleet {
+            ensure!(
+                broker.lease().holds(),
+                "lost after {:?}",
+                restricted.elapsed()
+            );
+        }
+        wait::back_off().await;
+    }
+    ensure!(
+        !anonymous.lease().holds(),
+        "a broker without a login is locked out"
+    );
+    // Their view of the cluster has survived too.
+    for (_, view) in &mut fleet {
+        let is_fenced = |layout: &Layout| {
+            layout
+                .nodes
+                .get(&4)
+                .is_some_and(|node| node.state() == NodeState::Fenced)
+        };
+        timeout(DEADLINE, view.wait_for(is_fenced)).await??;
+    }
+    ctl("--user root --password-file password access open")?;
+    brokers::serve(&anonymous, &mut anonymous_view).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn certificates_are_shown_and_asked_for() -> Result<()> {
+    let (server, folder) = center_with_certificates()?;
+    let path = |name: &str| folder.path().join(name);
     let read = |name: &str| fs::read(path(name)).with_context(|| name.to_owned());
     let options = || Options::new([server.endpoint()]).deadline(std::time::Duration::from_secs(5));
     let tls = Tls::new(read("client-ca.crt")?);

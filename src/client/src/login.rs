@@ -37,11 +37,23 @@ impl Login {
         token.clone()
     }
 
-    /// Keeps what the center gave: nothing, where it asks nobody who he is.
+    /// Keeps the token of a login, or a placeholder if access is open and the center gave none.
     pub(crate) fn renew(&self, value: Option<MetadataValue<Ascii>>) {
         let mut token = self.token.lock().unwrap_or_else(PoisonError::into_inner);
         token.number += 1;
-        token.value = value;
+        token.value = value.or_else(|| self.placeholder());
+    }
+
+    /// Names the user to a center with open access, which can then report which brokers have a login. Once access is
+    /// restricted it is refused as an invalid token, so the client logs in. A request without any token would instead
+    /// be taken for the user in the client certificate, and be denied for good if there is no such user.
+    fn placeholder(&self) -> Option<MetadataValue<Ascii>> {
+        let digits: String = self
+            .name
+            .bytes()
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
+        format!("user-{digits}").parse().ok()
     }
 }
 
@@ -54,5 +66,17 @@ impl Clone for Login {
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Login({:?})", self.name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn open_access_leaves_a_placeholder_that_names_the_user() {
+        let login = Login::new("ann".to_owned(), "secret".to_owned());
+        login.renew(None);
+        assert_eq!(login.token().value.expect("a token"), "user-616e6e");
     }
 }

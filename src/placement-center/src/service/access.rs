@@ -5,6 +5,7 @@
 //! taken. A command carries its author and is judged by all members when it is applied; here it is only signed.
 
 mod door;
+mod presented;
 mod table;
 
 pub(super) use door::OnBehalf;
@@ -82,7 +83,7 @@ impl Context {
     }
 
     /// Judges what shows nothing of a view.
-    pub(super) fn allow(&self, asked: Asked<'_>) -> Result<(), Failure> {
+    pub(crate) fn allow(&self, asked: Asked<'_>) -> Result<(), Failure> {
         if !self.auth().is_restricted() {
             return Ok(());
         }

@@ -17,7 +17,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 /// Where clients of etcd put their token; HTTP has a header of its own for it.
-const TOKEN: &str = "token";
+pub(super) const TOKEN: &str = "token";
 
 /// What a request says of its user.
 #[derive(Debug, PartialEq, Eq)]
