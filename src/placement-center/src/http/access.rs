@@ -16,6 +16,7 @@ const TABLE: &[(&str, Rule, Rule)] = &[
     ("/v1/kv/{*key}", User, User),
     ("/v1/kv", User, User),
     ("/v1/kv/", User, User),
+    ("/v1/watch", User, Root),
     // Of probes and collectors of figures, which have no user.
     ("/health", Anybody, Root),
     ("/livez", Anybody, Root),
@@ -37,6 +38,9 @@ const TABLE: &[(&str, Rule, Rule)] = &[
     ("/v1/leader", User, Root),
     // Ending a lease deletes its keys, which is judged with them.
     ("/v1/leases/{lease}", User, User),
+    ("/v1/leases/{lease}/renew", Root, User),
+    // Every user may grant a lease; the list would reveal those of others.
+    ("/v1/leases", Root, User),
     // Who changes brokers and their shards is an administrator; those of their routes that only change have no row.
     ("/v1/clusters", User, Root),
     ("/v1/clusters/{cluster}", User, Root),
@@ -82,7 +86,7 @@ const TABLE: &[(&str, Rule, Rule)] = &[
 ];
 
 /// The routes that a corrupt member refuses begin with these.
-const DATA_ROUTES: [&str; 3] = ["/v1/kv", "/v1/leases", "/v1/clusters"];
+const DATA_ROUTES: [&str; 4] = ["/v1/kv", "/v1/watch", "/v1/leases", "/v1/clusters"];
 
 /// What scripts of pages send along by custom.
 const SCRIPT: &str = "x-requested-with";

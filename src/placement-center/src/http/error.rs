@@ -108,6 +108,11 @@ impl ApiError {
         &self.message
     }
 
+    /// What to do about it.
+    pub(super) fn hint(&self) -> &str {
+        &self.hint
+    }
+
     /// The stable word of this failure.
     pub fn code(&self) -> &'static str {
         self.code

@@ -7,6 +7,7 @@ use super::Shared;
 use super::decode::Query;
 use super::error::ApiError;
 use super::reference::{Api, Parameter, Values, about};
+use crate::admin::wording;
 use crate::auth::Caller;
 use crate::placement::Entry;
 use axum::extract::State;
@@ -21,6 +22,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio_util::sync::CancellationToken;
 
 /// Readers at the same time. They are people with a browser; each costs a connection and a look every second.
 pub(super) const READERS_MAX: usize = 256;
@@ -35,7 +37,7 @@ const LOOK: Duration = Duration::from_secs(1);
 const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
 
 /// What a browser sends when it comes back.
-const LAST: &str = "last-event-id";
+pub(super) const LAST: &str = "last-event-id";
 
 const HINT: &str = "send the id of the last event that was seen, or 0 for all that are known";
 
@@ -91,10 +93,60 @@ async fn events(
         is_over: false,
         _slot: slot,
     };
+    Ok(event_stream(reader.follow()))
+}
+
+/// A response of server-sent events that proxies neither buffer nor close.
+pub(super) fn event_stream(
+    events: impl Stream<Item = Result<Event, Infallible>> + Send + 'static,
+) -> impl IntoResponse {
     let alive = KeepAlive::new().interval(SIGN_OF_LIFE);
     // Otherwise nginx holds events back until its buffer is full.
     let unbuffered = [("x-accel-buffering", "no")];
-    Ok((unbuffered, Sse::new(reader.follow()).keep_alive(alive)))
+    (unbuffered, Sse::new(events).keep_alive(alive))
+}
+
+/// A leader of the center, or the lack of one, and when this member learned of it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Leadership {
+    leader: Option<u64>,
+    term: u64,
+    since_ms: u64,
+}
+
+/// The current members and leader, and when that leadership began. Records it if it is new.
+fn observe(shared: &Shared) -> (Center, u64) {
+    let handle = shared.parts.context.handle();
+    // Locked first, so that an older status never replaces a newer one.
+    let mut known = shared.leadership.lock();
+    let center = Center::of(&handle.status());
+    let Center { leader, term, .. } = center;
+    let same = known.filter(|known| (known.leader, known.term) == (leader, term));
+    let since_ms = same.map_or_else(|| handle.time_ms(), |same| same.since_ms);
+    *known = Some(Leadership {
+        leader,
+        term,
+        since_ms,
+    });
+    (center, since_ms)
+}
+
+/// Records when the leader changes, for readers that connect later.
+///
+/// # Errors
+/// Never: the type is what a task of the node returns.
+pub(crate) async fn record_leader_changes(
+    shared: Shared,
+    stop: CancellationToken,
+) -> Result<(), Infallible> {
+    let handle = shared.parts.context.handle();
+    while !stop.is_cancelled() {
+        observe(&shared);
+        // A new term with the same leader wakes nothing, hence the timeout.
+        let changed = tokio::time::timeout(LOOK, handle.leader_changed());
+        stop.run_until_cancelled(changed).await;
+    }
+    Ok(())
 }
 
 struct Reader {
@@ -150,8 +202,9 @@ impl Center {
         let members = |center: &Center| (center.voters.clone(), center.learners.clone());
         if before.is_some_and(|before| members(before) != members(self)) {
             let text = format!(
-                "the center has the voters {:?} and the learners {:?}",
-                self.voters, self.learners
+                "the center has the voters {} and the learners {}",
+                wording::value(&self.voters),
+                wording::value(&self.learners)
             );
             changes.push(("members", text));
         }
@@ -199,8 +252,13 @@ impl Reader {
     fn gather(&mut self) {
         let parts = &self.shared.parts;
         let time_ms = parts.context.handle().time_ms();
-        let center = Center::of(&parts.context.handle().status());
+        let (center, led_since_ms) = observe(&self.shared);
         for (kind, text) in center.changes(self.center.as_ref()) {
+            let time_ms = if kind == "leader" {
+                led_since_ms
+            } else {
+                time_ms
+            };
             let told = json!({ "time_ms": time_ms, "kind": kind, "text": text });
             self.ready.push_back(event(None, &told));
         }
@@ -244,7 +302,7 @@ fn shape(entry: &Entry) -> Value {
 }
 
 /// With a number, a reader that comes back goes on behind it.
-fn event(number: Option<u64>, told: &Value) -> Event {
+pub(super) fn event(number: Option<u64>, told: &Value) -> Event {
     let event = Event::default();
     let event = match number {
         Some(number) => event.id(number.to_string()),

@@ -7,9 +7,9 @@ use super::error::ApiError;
 use super::kv_json::{KeyValue, Keys};
 use super::reference::{Api, Parameter, Values, about};
 use super::shared::Changed;
-use super::{Shared, kv_json, layers};
+use super::{Shared, kv_json, layers, leases};
 use crate::service::native::kv::KvService;
-use crate::service::{Deadline, fence, session};
+use crate::service::{Deadline, Outcome, fence, session};
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
@@ -17,7 +17,9 @@ use http::{HeaderMap, Uri};
 use protocol::placement::v1::{
     Consistency, DeleteRequest, GetRequest, ListPrefixRequest, SetRequest,
 };
+use serde::Serialize;
 use std::sync::Arc;
+use utoipa::ToSchema;
 
 /// Where keys begin in a path.
 const PATH: &str = "/v1/kv/";
@@ -50,6 +52,22 @@ const SESSION: Parameter = Parameter::new(
     "Writes only while the broker of this registration serves: `kind/cluster/node/epoch`.",
 );
 
+const TTL: Parameter = Parameter::new(
+    "ttl",
+    Values::Number(1, crate::lease::TTL_MAX.cast_unsigned()),
+    "Attaches the key to a new lease of this many seconds. Instead of `lease`.",
+);
+const LEASE: Parameter = Parameter::new(
+    "lease",
+    Values::Pattern("^[0-9a-f]{1,16}$"),
+    "Attaches the key to this lease, in hexadecimal. Instead of `ttl`.",
+);
+const ALL: Parameter = Parameter::new(
+    "all",
+    Values::Flag,
+    "Deletes every key in the store. Instead of `prefix`.",
+);
+
 const GET: &[Parameter] = &[RAW, REVISION, CONSISTENCY];
 pub(super) const LIST: &[Parameter] = &[PREFIX, LIMIT, AFTER, KEYS_ONLY, REVISION, CONSISTENCY];
 
@@ -66,6 +84,14 @@ pub(super) fn routes() -> Api<Shared> {
                 .answers::<Keys>(200)
                 .fails(&[410]),
         )
+        .delete(
+            "/v1/kv",
+            delete_prefix,
+            about("delete_keys", "Deletes all keys with a prefix, atomically. An empty prefix is refused; `all` deletes every key.")
+                .needs_one_of(&[PREFIX, ALL])
+                .headers(&[SESSION])
+                .answers::<DeletedKeys>(200),
+        )
         .get(
             path,
             get,
@@ -79,10 +105,11 @@ pub(super) fn routes() -> Api<Shared> {
         .put(
             path,
             put,
-            about("put_key", "Writes a key. The body is the value.")
+            about("put_key", "Writes a key. The body is the value. Without `ttl` or `lease`, the key no longer expires.")
+                .query(&[TTL, LEASE])
                 .headers(&[IF_MATCH, IF_NONE_MATCH, SESSION])
                 .takes_bytes("The value, as it is.")
-                .answers::<Changed>(200)
+                .answers::<WrittenKey>(200)
                 .fails(&[507]),
         )
         .delete(
@@ -92,6 +119,23 @@ pub(super) fn routes() -> Api<Shared> {
                 .headers(&[IF_MATCH, SESSION])
                 .answers::<Changed>(200),
         )
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct WrittenKey {
+    /// Revision that holds the change.
+    revision: u64,
+    /// The lease that the key is attached to, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<String>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct DeletedKeys {
+    /// Revision of the store after the request.
+    revision: u64,
+    /// Number of keys that were deleted; may be 0.
+    deleted: u64,
 }
 
 impl Shared {
@@ -140,8 +184,9 @@ async fn put(
     State(shared): State<Shared>,
     headers: HeaderMap,
     request: Request,
-) -> Result<Json<Changed>, ApiError> {
-    Query::parse(request.uri(), &[])?;
+) -> Result<Json<WrittenKey>, ApiError> {
+    let query = Query::parse(request.uri(), &[TTL, LEASE])?;
+    let (ttl, lease) = expiry(&query)?;
     let key = key_of(request.uri(), PATH)?.into();
     let expected_mod_revision = condition(&headers)?;
     let value = layers::read_body(request.into_body(), &shared.limits).await?;
@@ -151,14 +196,73 @@ async fn put(
         expected_mod_revision,
     };
     let fence = fence::fence(&headers)?;
-    let set = shared
-        .store()
-        .written(request, fence, shared.deadline())
-        .await?;
+    let (context, deadline) = (&shared.parts.context, shared.deadline());
+    let granted = match ttl {
+        Some(ttl) => Some(leases::new_lease(&shared, ttl, deadline).await?.id),
+        None => None,
+    };
+    let lease = granted.or(lease);
+    let store = shared.store();
+    let set = store
+        .written(request, lease.unwrap_or(0), fence, deadline)
+        .await;
+    let is_unused = match &set {
+        Ok(set) => !set.written,
+        Err(failure) => failure.row().outcome == Outcome::NotApplied,
+    };
+    if let Some(id) = granted.filter(|_| is_unused) {
+        // If this fails too, the lease expires.
+        let _ = context.lease_revoke(id, deadline).await;
+    }
+    let set = set?;
     match expected_mod_revision {
         Some(expected) if !set.written => Err(condition_failed(expected)),
-        _ => Ok(Changed::at(set.revision.cast_unsigned())),
+        _ => Ok(Json(WrittenKey {
+            revision: set.revision.cast_unsigned(),
+            lease: lease.map(leases::shown),
+        })),
     }
+}
+
+/// The TTL or the existing lease of a put.
+fn expiry(query: &Query) -> Result<(Option<u64>, Option<i64>), ApiError> {
+    let lease = query
+        .text(LEASE)
+        .map(|id| leases::parsed(&id))
+        .transpose()?;
+    let hint = "give ?ttl=SECONDS for a new lease, or ?lease=ID of POST /v1/leases";
+    match (query.number(TTL)?, lease) {
+        (Some(_), Some(_)) => Err(ApiError::bad_request("both ttl and lease are given", hint)),
+        // The store would take it for no lease, and the key would never expire.
+        (_, Some(0)) => Err(ApiError::bad_request("the lease is 0", hint)),
+        expiry => Ok(expiry),
+    }
+}
+
+async fn delete_prefix(
+    State(shared): State<Shared>,
+    headers: HeaderMap,
+    uri: Uri,
+) -> Result<Json<DeletedKeys>, ApiError> {
+    let query = Query::parse(&uri, &[PREFIX, ALL])?;
+    let prefix = query.bytes(PREFIX).unwrap_or_default().to_vec();
+    if prefix.is_empty() != query.flag(ALL)? {
+        let message = match prefix.is_empty() {
+            true => "the prefix is missing or empty, which would delete every key",
+            false => "both prefix and all are given",
+        };
+        let hint = "give a ?prefix= that is not empty, or ?all=true to delete every key";
+        return Err(ApiError::bad_request(message, hint));
+    }
+    let (store, fence) = (shared.store(), fence::fence(&headers)?);
+    let response = store
+        .delete_prefix(prefix.into(), fence, shared.deadline())
+        .await?;
+    let revision = response.header.map_or(0, |header| header.revision);
+    Ok(Json(DeletedKeys {
+        revision: revision.cast_unsigned(),
+        deleted: response.deleted.cast_unsigned(),
+    }))
 }
 
 /// Answers 404 for a key that does not exist: the caller learns whether this request deleted it. A

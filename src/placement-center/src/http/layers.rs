@@ -177,7 +177,7 @@ pub async fn not_found(request: Request) -> ApiError {
         StatusCode::NOT_FOUND,
         "route_not_found",
         format!("no route {}", request.uri().path()),
-        "routes: /health /livez /readyz /version /metrics /v1/status /v1/config /v1/log-level /v1/kv /v1/kv/{key} /v1/leases /v1/members /v1/users /v1/roles /v1/clusters",
+        "routes: /health /livez /readyz /version /metrics /v1/status /v1/config /v1/log-level /v1/kv /v1/kv/{key} /v1/watch /v1/leases /v1/members /v1/users /v1/roles /v1/clusters",
     )
 }
 

@@ -1,24 +1,28 @@
 //! `/v1/leases`: who holds what for how long, for people and scripts. An id is written as etcdctl prints it,
-//! in hexadecimal. Granting and renewing are for programs, which have gRPC for it.
+//! in hexadecimal.
 
-use super::Shared;
 use super::decode::{AFTER, LIMIT, Query};
 use super::error::ApiError;
 use super::kv_json::Key;
 use super::reference::{Api, Parameter, Values, about};
 use super::shared::Changed;
+use super::{Shared, json_body};
 use crate::admin::noted;
 use crate::kv::Refusal;
-use crate::service::Failure;
+use crate::lease::Life;
+use crate::service::{Deadline, Failure};
 use axum::Json;
 use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
-use http::Uri;
-use serde::Serialize;
+use axum::extract::{Path, Request, State};
+use http::{StatusCode, Uri};
+use protocol::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse};
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 const HINT_ID: &str =
     "write the id of the lease in hexadecimal, as GET /v1/leases and etcdctl print it";
+
+const HINT_GRANT: &str = "send {\"ttl\": 60}: whole seconds, at least 1";
 
 const KEYS: Parameter = Parameter::new(
     "keys",
@@ -39,6 +43,26 @@ pub(super) fn routes() -> Api<Shared> {
             )
             .query(&[LIMIT, AFTER])
             .answers::<LeasePage>(200),
+        )
+        .post(
+            "/v1/leases",
+            grant,
+            about(
+                "grant_lease",
+                "Creates a lease. A TTL too short to outlast a leader election is raised.",
+            )
+            .takes::<NewLease>(HINT_GRANT)
+            .answers::<GrantedLease>(201)
+            .fails(&[507]),
+        )
+        .post(
+            "/v1/leases/{lease}/renew",
+            renew,
+            about(
+                "renew_lease",
+                "Restarts the TTL of a lease. An expired one is not found.",
+            )
+            .answers::<GrantedLease>(200),
         )
         .get(
             path,
@@ -85,6 +109,69 @@ struct LeaseTold {
     /// Its keys, if they were asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
     keys: Option<Vec<Key>>,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct NewLease {
+    /// Seconds until it expires, unless it is renewed.
+    #[schema(minimum = 1)]
+    ttl: u64,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct GrantedLease {
+    id: String,
+    /// Seconds until it expires, unless it is renewed.
+    ttl: i64,
+}
+
+async fn grant(
+    State(shared): State<Shared>,
+    request: Request,
+) -> Result<(StatusCode, Json<GrantedLease>), ApiError> {
+    Query::parse(request.uri(), &[])?;
+    let body = json_body::read(request, &shared.limits).await?;
+    let NewLease { ttl } = json_body::parse(&body, HINT_GRANT)?;
+    if ttl == 0 {
+        return Err(ApiError::bad_request("ttl is 0", HINT_GRANT));
+    }
+    let lease = new_lease(&shared, ttl, shared.deadline()).await?;
+    let granted = GrantedLease {
+        id: shown(lease.id),
+        ttl: lease.ttl,
+    };
+    Ok((StatusCode::CREATED, Json(granted)))
+}
+
+/// Grants a lease with a random id.
+pub(super) async fn new_lease(
+    shared: &Shared,
+    ttl: u64,
+    deadline: Deadline,
+) -> Result<LeaseGrantResponse, Failure> {
+    let ttl = i64::try_from(ttl).map_err(|_| Refusal::LeaseTtlTooLarge)?;
+    let request = LeaseGrantRequest { ttl, id: 0 };
+    shared.parts.context.lease_grant(request, deadline).await
+}
+
+async fn renew(
+    State(shared): State<Shared>,
+    name: Named,
+    uri: Uri,
+) -> Result<Json<GrantedLease>, ApiError> {
+    Query::parse(&uri, &[])?;
+    let id = named(name)?;
+    let context = &shared.parts.context;
+    let ttl = match context.keep_alive(&[id], shared.deadline()).await?.pop() {
+        Some(Life::Live { ttl, .. }) => ttl,
+        Some(Life::Expiring) => context.lease_end(id).await?,
+        Some(Life::Missing) | None => 0,
+    };
+    match ttl {
+        0 => Err(Failure::Refused(Refusal::LeaseNotFound).into()),
+        ttl => Ok(Json(GrantedLease { id: shown(id), ttl })),
+    }
 }
 
 async fn list(State(shared): State<Shared>, uri: Uri) -> Result<Json<LeasePage>, ApiError> {

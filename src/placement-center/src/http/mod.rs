@@ -35,9 +35,11 @@ mod server;
 mod shared;
 mod status;
 mod users;
+mod watch;
 mod write_deadline;
 
 pub use error::ApiError;
+pub(crate) use events::record_leader_changes;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use fuzzing::fuzz_request;
 pub use layers::{Counters, Limits, panic_text};
@@ -89,6 +91,7 @@ fn api() -> Api<Shared> {
         .merge(log_level::routes())
         .merge(metrics::routes())
         .merge(kv::routes())
+        .merge(watch::routes())
         .merge(leases::routes())
         .merge(users::routes())
         .merge(roles::routes())

@@ -2,7 +2,7 @@
 
 use super::LogLevel;
 use super::error::ApiError;
-use super::events::READERS_MAX;
+use super::events::{Leadership, READERS_MAX};
 use super::layers::{Counters, Limits};
 use crate::admin::Admin;
 use crate::auth::State;
@@ -12,6 +12,7 @@ use crate::service::Context;
 use crate::tls::Tls;
 use axum::Json;
 use http::StatusCode;
+use parking_lot::Mutex;
 use protocol::placement::internal::v1::auth_change::Change;
 use serde::Serialize;
 use std::sync::Arc;
@@ -64,6 +65,8 @@ pub struct Shared {
     disk_reads: Arc<Semaphore>,
     /// Places for those who follow the events.
     pub(super) readers: Arc<Semaphore>,
+    /// The leader as last observed.
+    pub(super) leadership: Arc<Mutex<Option<Leadership>>>,
 }
 
 impl Shared {
@@ -81,6 +84,7 @@ impl Shared {
             started: Instant::now(),
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
             readers: Arc::new(Semaphore::new(READERS_MAX)),
+            leadership: Arc::default(),
         }
     }
 

@@ -234,6 +234,8 @@ fn listen(
     stop: &CancellationToken,
 ) {
     probes::serve(sockets.metrics, &shared, tasks, stop);
+    let recording = http::record_leader_changes(shared.clone(), stop.clone());
+    tasks.spawn("leader changes", recording);
     let (tls, pages) = (sockets.tls, http::router(shared));
     tasks.spawn("certificates", tls.clone().keep(stop.clone()));
     let stopping = stop.clone().cancelled_owned();

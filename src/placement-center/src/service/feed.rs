@@ -81,7 +81,7 @@ impl<T: Source> Watch<T> {
 impl Context {
     /// Resolves once this node has been without a leader for longer than an election takes. Others may have one, and
     /// news that this node does not hear of.
-    pub(super) async fn deserted(&self) {
+    pub(crate) async fn deserted(&self) {
         loop {
             let changed = timeout(self.leader_wait, self.handle.leader_changed()).await;
             if changed.is_err() && self.handle.status().leader.is_none() {

@@ -108,7 +108,7 @@ async fn the_examples_are_understood() {
     let node = TestNode::start().await;
     let document = node.get("/v1/openapi.json").await.json();
     for (path, method, operation) in operations(&document) {
-        if operation["operationId"] == "follow_events" {
+        if operation["responses"]["200"]["content"]["text/event-stream"].is_object() {
             continue;
         }
         let mut target = path.to_owned();

@@ -92,8 +92,13 @@ pub(crate) struct Reader(Lines<BufReader<TcpStream>>);
 
 impl Reader {
     pub(crate) async fn open(address: SocketAddr, last: &str) -> Reader {
+        Reader::at(address, "/v1/events", last).await
+    }
+
+    /// Follows the stream at any path; each of `headers` ends in CRLF.
+    pub(super) async fn at(address: SocketAddr, path: &str, headers: &str) -> Reader {
         let mut stream = TcpStream::connect(address).await.expect("connect");
-        let head = format!("GET /v1/events HTTP/1.1\r\nhost: test\r\n{last}\r\n");
+        let head = format!("GET {path} HTTP/1.1\r\nhost: test\r\n{headers}\r\n");
         stream.write_all(head.as_bytes()).await.expect("send");
         Reader(BufReader::new(stream).lines())
     }
@@ -105,6 +110,15 @@ impl Reader {
 
     /// The same, where it may be of several kinds.
     pub(crate) async fn next_of(&mut self, kinds: &[&str]) -> (Value, String) {
+        self.next_where(|event| kinds.iter().any(|kind| event["kind"] == *kind))
+            .await
+    }
+
+    /// The next event that is wanted, and its id.
+    pub(super) async fn next_where(
+        &mut self,
+        is_wanted: impl Fn(&Value) -> bool,
+    ) -> (Value, String) {
         let reading = async {
             let mut id = String::new();
             loop {
@@ -119,14 +133,14 @@ impl Reader {
                 }
                 if let Some(data) = line.strip_prefix("data: ") {
                     let event: Value = serde_json::from_str(data).expect("JSON");
-                    if kinds.iter().any(|kind| event["kind"] == *kind) {
+                    if is_wanted(&event) {
                         return (event, id);
                     }
                 }
             }
         };
         let read = timeout(PATIENCE, reading).await;
-        read.unwrap_or_else(|_| panic!("no event of {kinds:?}"))
+        read.expect("the event arrives")
     }
 
     /// Waits for the end of the stream.
@@ -176,6 +190,26 @@ async fn events_are_told_as_they_happen_and_again_to_who_was_away() {
     // A node that stops does not wait for its readers.
     node.stop().await;
     reader.end().await;
+}
+
+#[tokio::test]
+async fn the_leader_event_has_the_time_of_the_election() {
+    let node = TestNode::start().await;
+    make(&node, "main").await;
+    for moves in 1..=20 {
+        limit(&node, "main", moves).await;
+    }
+    let mut reader = Reader::open(node.http, "last-event-id: 0\r\n").await;
+    let elected = reader.next("leader").await.0["time_ms"].as_u64();
+    let mut changed = None;
+    for _ in 1..=20 {
+        changed = reader.next("limits").await.0["time_ms"].as_u64();
+    }
+    assert!(
+        elected.is_some() && elected < changed,
+        "{elected:?} {changed:?}"
+    );
+    node.stop().await;
 }
 
 #[tokio::test]

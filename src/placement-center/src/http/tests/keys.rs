@@ -169,7 +169,11 @@ async fn wrong_requests_are_told_what_is_wrong() {
         assert_error(&node.get(path).await, 400, "bad_request");
     }
     assert_error(&node.put("/v1/kv/", b"x").await, 400, "bad_request");
-    assert_error(&node.put("/v1/kv/a?ttl=5", b"x").await, 400, "bad_request");
+    assert_error(
+        &node.put("/v1/kv/a?expires=5", b"x").await,
+        400,
+        "bad_request",
+    );
     assert_error(&node.delete("/v1/kv/").await, 400, "bad_request");
     assert_error(&node.delete("/v1/kv/a?all").await, 400, "bad_request");
     assert_error(
@@ -298,5 +302,41 @@ async fn a_full_store_refuses_to_grow_and_says_so_everywhere() {
         "the alarm clears by itself"
     );
     assert_eq!(node.get("/health").await.status, 200);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_prefix_is_deleted_and_the_whole_store_only_on_request() {
+    let node = TestNode::start().await;
+    for key in ["a", "a/1", "a/2", "a0", "%FF%FF"] {
+        node.put(&format!("/v1/kv/{key}"), b"1").await;
+    }
+    for query in [
+        "",
+        "/",
+        "?prefix=",
+        "?prefix",
+        "?all=false",
+        "?prefix=a&all",
+    ] {
+        assert_eq!(
+            node.delete(&format!("/v1/kv{query}")).await.status,
+            400,
+            "{query}"
+        );
+    }
+    for (header, status) in [("if-match: 2", 400), ("placement-session: a/b/1/1", 409)] {
+        let refused = send(node.http, "DELETE", "/v1/kv?prefix=a", &[header], b"").await;
+        assert_eq!(refused.status, status, "{header}");
+    }
+    for (query, count) in [
+        ("prefix=a/", 2),
+        ("prefix=a/", 0),
+        ("prefix=%FF", 1),
+        ("all", 2),
+    ] {
+        let deleted = node.delete(&format!("/v1/kv?{query}")).await.json();
+        assert_eq!(deleted["deleted"], count, "{query}");
+    }
     node.stop().await;
 }

@@ -1,6 +1,7 @@
 //! `/v1/leases` against a real store.
 
 use super::server::TestNode;
+use super::users::ask;
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::{LeaseGrantRequest, PutRequest, kv_client::KvClient};
 use serde_json::json;
@@ -75,6 +76,60 @@ async fn leases_are_listed_shown_and_revoked() {
         "etcd_debugging_lease_revoked_total 1",
     ] {
         assert!(text.lines().any(|found| found == line), "{line}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn leases_are_granted_renewed_and_attached_to_keys() {
+    let node = TestNode::start().await;
+    let granted = ask(&node, "POST /v1/leases", &[], r#"{"ttl":600}"#).await;
+    let lease = granted.json();
+    assert_eq!((granted.status, &lease["ttl"]), (201, &json!(600)));
+    let id = lease["id"].as_str().expect("an id");
+    let renew = format!("POST /v1/leases/{id}/renew");
+    assert_eq!(ask(&node, &renew, &[], "").await.json(), lease);
+    let put = node.put(&format!("/v1/kv/a?lease={id}"), b"1").await;
+    assert_eq!(put.json(), json!({ "revision": 2, "lease": id }));
+
+    let put = node
+        .put_if("/v1/kv/b?ttl=60", "if-none-match: *", b"1")
+        .await
+        .json();
+    let own = format!("/v1/leases/{}?keys", put["lease"].as_str().expect("an id"));
+    let own = node.get(&own).await.json();
+    assert_eq!(
+        (&own["ttl"], &own["keys"][0]["key"]),
+        (&json!(60), &json!("b"))
+    );
+    let taken = node
+        .put_if("/v1/kv/b?ttl=60", "if-none-match: *", b"2")
+        .await;
+    assert_eq!(taken.status, 412);
+    assert_eq!(node.get("/v1/leases").await.json()["count"], 2);
+
+    node.delete(&format!("/v1/leases/{id}")).await;
+    assert_eq!(node.get("/v1/kv/a").await.status, 404);
+    for (line, body, code) in [
+        (renew.as_str(), "", "lease_not_found"),
+        ("PUT /v1/kv/c?lease=1f", "", "lease_not_found"),
+        ("PUT /v1/kv/c?lease=0", "", "bad_request"),
+        ("PUT /v1/kv/c?lease=", "", "bad_request"),
+        ("PUT /v1/kv/c?ttl=0", "", "bad_request"),
+        ("PUT /v1/kv/c?ttl=5&lease=1f", "", "bad_request"),
+        ("POST /v1/leases", r#"{"ttl":0}"#, "bad_request"),
+        ("POST /v1/leases", r#"{"ttl":-1}"#, "bad_request"),
+        (
+            "POST /v1/leases",
+            r#"{"ttl":18446744073709551615}"#,
+            "ttl_too_large",
+        ),
+    ] {
+        assert_eq!(
+            ask(&node, line, &[], body).await.error_code(),
+            code,
+            "{line} {body}"
+        );
     }
     node.stop().await;
 }

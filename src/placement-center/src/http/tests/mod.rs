@@ -2,6 +2,7 @@
 //! what a proper client would never send.
 #![allow(clippy::disallowed_methods, reason = "tests spawn what they wait for")]
 
+mod audit;
 pub(crate) mod client;
 mod clusters;
 pub(crate) mod console;
@@ -14,3 +15,4 @@ mod registry;
 pub(crate) mod server;
 mod transport;
 mod users;
+mod watch;

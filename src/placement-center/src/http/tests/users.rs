@@ -10,18 +10,18 @@ use tokio::time::timeout;
 
 const JSON: &str = "content-type: application/json";
 /// root:root, ann:ann, ann:bob
-const ROOT: &str = "authorization: Basic cm9vdDpyb290";
-const ANN: &str = "authorization: Basic YW5uOmFubg==";
+pub(super) const ROOT: &str = "authorization: Basic cm9vdDpyb290";
+pub(super) const ANN: &str = "authorization: Basic YW5uOmFubg==";
 const WRONG: &str = "authorization: Basic YW5uOmJvYg==";
 
-async fn ask(node: &TestNode, line: &str, who: &[&str], body: &str) -> Answer {
+pub(super) async fn ask(node: &TestNode, line: &str, who: &[&str], body: &str) -> Answer {
     let (method, path) = line.split_once(' ').expect("method and path");
     let headers = [who, &[JSON]].concat();
     send(node.http, method, path, &headers, body.as_bytes()).await
 }
 
 /// Adds root and ann, each with its name as password; ann may write and read `ann/`. Then restricts access.
-async fn restricted() -> TestNode {
+pub(super) async fn restricted() -> TestNode {
     let node = TestNode::start().await;
     let steps = [
         (
@@ -78,6 +78,13 @@ async fn every_route_asks_who_it_is() {
         ("GET /v1/kv?prefix=ann", "", [401, 403, 200]),
         ("GET /v1/kv", "", [401, 403, 200]),
         ("DELETE /v1/kv/bob", "", [401, 403, 200]),
+        ("DELETE /v1/kv?prefix=ann%2F", "", [401, 200, 200]),
+        ("DELETE /v1/kv?prefix=ann", "", [401, 403, 200]),
+        ("DELETE /v1/kv?all", "", [401, 403, 200]),
+        ("PUT /v1/kv/ann/b?ttl=600", "v", [401, 200, 200]),
+        ("PUT /v1/kv/bob?ttl=600", "v", [401, 403, 200]),
+        ("POST /v1/leases", r#"{"ttl":600}"#, [401, 201, 201]),
+        ("POST /v1/leases/1/renew", "", [401, 404, 404]),
         ("POST /v1/members/9/promote", "", [401, 403, 404]),
         ("DELETE /v1/users/none", "", [401, 403, 404]),
         ("PUT /v1/access", r#"{"restricted":true}"#, [401, 403, 200]),
@@ -98,6 +105,25 @@ async fn every_route_asks_who_it_is() {
         (wrong.status, wrong.error_code().as_str()),
         (401, "authentication_failed")
     );
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_lease_is_of_no_use_without_permission_on_its_keys() {
+    let node = restricted().await;
+    let put = ask(&node, "PUT /v1/kv/bob?ttl=600", &[ROOT], "v")
+        .await
+        .json();
+    let id = put["lease"].as_str().expect("an id");
+    for line in [
+        format!("POST /v1/leases/{id}/renew"),
+        format!("PUT /v1/kv/ann/a?lease={id}"),
+        "PUT /v1/kv/bob?ttl=600".to_owned(),
+    ] {
+        assert_eq!(ask(&node, &line, &[ANN], "").await.status, 403, "{line}");
+    }
+    let leases = ask(&node, "GET /v1/leases", &[ROOT], "").await.json();
+    assert_eq!(leases["count"], 1, "a refused put leaves no lease");
     node.stop().await;
 }
 

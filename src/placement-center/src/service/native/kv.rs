@@ -3,11 +3,13 @@
 use super::pipeline::Pipeline;
 use super::translate;
 use crate::auth::Asked;
+use crate::machine::Reply;
 use crate::service::call::Call;
 use crate::service::metrics::Rpc;
 use crate::service::{Context, Deadline, Failure, fence};
 use crate::{kv, machine};
 use bytes::Bytes;
+use protocol::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse};
 use protocol::placement::internal::v1::Fence;
 use protocol::placement::v1::kv_service_server::KvService as Service;
 use protocol::placement::v1::{
@@ -53,11 +55,12 @@ impl KvService {
     pub(crate) async fn written(
         &self,
         request: SetRequest,
+        lease: i64,
         fence: Option<Fence>,
         deadline: Deadline,
     ) -> Result<SetResponse, Failure> {
         self.context.check_quota()?;
-        let command = fenced(translate::encode_set(request)?, fence);
+        let command = fenced(translate::encode_leased_set(request, lease)?, fence);
         translate::set_response(self.context.write(command, deadline).await?)
     }
 
@@ -69,6 +72,27 @@ impl KvService {
     ) -> Result<DeleteResponse, Failure> {
         let command = fenced(translate::encode_delete(request)?, fence);
         translate::delete_response(self.context.write(command, deadline).await?)
+    }
+
+    /// Deletes all keys with a prefix; an empty one deletes every key.
+    pub(crate) async fn delete_prefix(
+        &self,
+        prefix: Bytes,
+        fence: Option<Fence>,
+        deadline: Deadline,
+    ) -> Result<DeleteRangeResponse, Failure> {
+        let (key, range_end) = translate::prefix_range(prefix);
+        let request = DeleteRangeRequest {
+            key,
+            range_end,
+            prev_kv: false,
+        };
+        kv::check_delete_range(&request)?;
+        let command = fenced(machine::encode_delete_range(request), fence);
+        match self.context.write(command, deadline).await? {
+            Reply::DeleteRange(reply) => Ok(reply?),
+            _ => Err(Failure::Broken),
+        }
     }
 
     pub(crate) async fn got(
@@ -109,7 +133,7 @@ impl Service for KvService {
         let fence = fence::fence(request.metadata().as_ref());
         let (call, request) = Call::native(&self.context, Rpc::Set, request)?;
         let written = match fence {
-            Ok(fence) => self.written(request, fence, call.deadline()).await,
+            Ok(fence) => self.written(request, 0, fence, call.deadline()).await,
             Err(failure) => Err(failure),
         };
         call.finish_native(written)

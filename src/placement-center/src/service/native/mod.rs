@@ -4,4 +4,4 @@ pub mod kv;
 mod pipeline;
 mod translate;
 
-pub(crate) use translate::prefix_end;
+pub(crate) use translate::{item, prefix_end, prefix_range};

@@ -28,9 +28,15 @@ const PAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// Checks a write and encodes it as a command.
 pub(super) fn encode_set(request: SetRequest) -> Result<Bytes, Failure> {
+    encode_leased_set(request, 0)
+}
+
+/// The same for a key that is attached to a lease; 0 is none.
+pub(super) fn encode_leased_set(request: SetRequest, lease: i64) -> Result<Bytes, Failure> {
     let put = PutRequest {
         key: request.key,
         value: request.value,
+        lease,
         ..PutRequest::default()
     };
     kv::check_put(&put)?;
@@ -207,7 +213,16 @@ pub(crate) fn prefix_end(prefix: &[u8]) -> Bytes {
     Bytes::from(end)
 }
 
-pub(super) fn item(kv: KeyValue) -> Item {
+/// Key and range end of all keys that start with `prefix`.
+pub(crate) fn prefix_range(prefix: Bytes) -> (Bytes, Bytes) {
+    let end = prefix_end(&prefix);
+    match prefix.is_empty() {
+        true => (Bytes::from_static(b"\0"), end),
+        false => (prefix, end),
+    }
+}
+
+pub(crate) fn item(kv: KeyValue) -> Item {
     Item {
         key: kv.key,
         value: kv.value,
