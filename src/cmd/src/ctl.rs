@@ -3,6 +3,7 @@
 //! A file for each command; what they share is the center (where, who, how long), the rendering of bytes, and the
 //! errors with their exit codes.
 
+mod access;
 mod api;
 mod arguments;
 mod bench;
@@ -39,9 +40,10 @@ use std::io;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use tokio::runtime::{Builder, Runtime};
 
-use arguments::{Arguments, Command, ImportCommand, KvCommand, SnapshotCommand};
+use arguments::{Arguments, Command, ImportCommand, SnapshotCommand};
 use center::Center;
 pub use error::Error;
+use kv::arguments::KvCommand;
 use output::Output;
 use session::Session;
 
@@ -83,7 +85,21 @@ fn parse(words: &[OsString]) -> Result<(Arguments, String), Error> {
     let matches = root.try_get_matches_from_mut([&name].into_iter().chain(words));
     let parsed =
         matches.and_then(|matches| Ok((Arguments::from_arg_matches(&matches)?, last(&matches))));
-    parsed.map_err(|error| Error::Usage(Box::new(suggest::improve(error, &root, words))))
+    parsed.map_err(|error| {
+        let error = escaped_usage_error(words).unwrap_or(error);
+        Error::Usage(Box::new(suggest::improve(error, &root, words)))
+    })
+}
+
+/// clap quotes a wrong argument verbatim, so the error for one with control characters is made from its escaped form.
+fn escaped_usage_error(words: &[OsString]) -> Option<clap::Error> {
+    let escape = |word: &OsString| OsString::from(output::printable(&word.to_string_lossy()));
+    let escaped: Vec<OsString> = words.iter().map(escape).collect();
+    let command = (escaped != words).then(Arguments::command)?;
+    let name = OsString::from(command.get_name());
+    command
+        .try_get_matches_from([name].into_iter().chain(escaped))
+        .err()
 }
 
 fn last(matches: &ArgMatches) -> String {
@@ -111,7 +127,7 @@ async fn dispatch(center: &Center, output: &Output, command: &Command) -> Result
         Command::Leader { command } => leader::run(&center.client()?, output, command),
         Command::User { command } => user::users(&center.client()?, output, command),
         Command::Role { command } => user::roles(&center.client()?, output, command),
-        Command::Access { command } => user::access(&center.client()?, output, command),
+        Command::Access { command } => access::run(&center.client()?, output, command),
         Command::Placement(command) => placement::run(&center.client()?, output, command).await,
         Command::Lease { command } => lease::run(&center.client()?, output, command),
         Command::Api(api) => api::run(&center.client()?, output, api),

@@ -85,7 +85,7 @@ pub fn run(client: &Client, output: &Output, api: &Api) -> Result<(), Error> {
         // Not everything that can be read is JSON.
         Verb::Get if body.is_none() => {
             let (text, _) = client.text(&api.path)?;
-            return Ok(output.text(text.trim_end())?);
+            return Ok(output.body(text.trim_end())?);
         }
         Verb::Get => Method::GET,
         Verb::Post => Method::POST,
@@ -94,5 +94,5 @@ pub fn run(client: &Client, output: &Output, api: &Api) -> Result<(), Error> {
         Verb::Delete => Method::DELETE,
     };
     let answer: Value = client.ask(&method, &api.path, body.as_ref())?;
-    Ok(output.text(&format!("{answer:#}"))?)
+    Ok(output.body(&format!("{answer:#}"))?)
 }

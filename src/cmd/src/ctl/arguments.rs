@@ -21,6 +21,7 @@ use super::cert::CertCommand;
 use super::completion::{self, Completion};
 use super::doctor::{self, Doctor};
 use super::import::arguments::ImportEtcd;
+use super::kv::arguments::KvCommand;
 use super::lease::{self, LeaseCommand};
 use super::placement::arguments::PlacementCommand;
 use super::shell;
@@ -36,17 +37,6 @@ Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found
 
 Example:
   placement-ctl --endpoint 127.0.0.1:8871 status";
-
-const PUT_EXAMPLES: &str = "\
-Examples:
-  placement-ctl kv put color blue
-  placement-ctl kv put photo - < photo.jpg";
-
-const GET_EXAMPLES: &str = "\
-Examples:
-  placement-ctl kv get color
-  placement-ctl kv get photo > photo.jpg
-  placement-ctl kv get color --revision 7 --output json";
 
 const STATUS_EXAMPLES: &str = "\
 Examples:
@@ -74,11 +64,6 @@ Examples:
   placement-ctl cert issue client alice
   placement-ctl cert revoke certs/client-alice.crt";
 
-const LIST_EXAMPLES: &str = "\
-Examples:
-  placement-ctl kv list --prefix brokers/ --keys-only
-  placement-ctl kv list --limit 0 --output json";
-
 /// Talks to a placement center
 #[derive(Debug, Parser)]
 #[command(name = "placement-ctl", version = version::text(), after_help = EXIT_CODES)]
@@ -88,7 +73,7 @@ pub struct Arguments {
     #[command(flatten)]
     pub center: CenterArguments,
     /// How to print; `kv get` prints the bare value into a pipe unless this is given
-    #[arg(long, value_enum, value_name = "FORMAT", global = true, help_heading = GLOBAL)]
+    #[arg(short, long, value_enum, value_name = "FORMAT", global = true, help_heading = GLOBAL)]
     pub output: Option<Format>,
     /// What to do
     #[command(subcommand)]
@@ -178,7 +163,7 @@ pub enum Command {
         #[command(subcommand)]
         command: KvCommand,
     },
-    /// Shows and ends leases, the time limits of keys
+    /// Grants, renews, shows and revokes leases, the time limits of keys
     #[command(after_help = lease::EXAMPLES)]
     Lease {
         /// What to do with leases
@@ -362,94 +347,6 @@ pub enum LeaderCommand {
         #[arg(long, value_name = "MEMBER")]
         to: Option<MemberRef>,
     },
-}
-
-/// What to do with keys.
-#[derive(Debug, Subcommand)]
-pub enum KvCommand {
-    /// Writes one key
-    #[command(after_help = PUT_EXAMPLES)]
-    Put(Put),
-    /// Prints the value of one key; exit code 3 when it does not exist
-    #[command(after_help = GET_EXAMPLES)]
-    Get(Get),
-    /// Deletes one key; exit code 3 when it does not exist
-    #[command(after_help = "Example:\n  placement-ctl kv del color")]
-    Del(Del),
-    /// Lists keys in key order
-    #[command(after_help = LIST_EXAMPLES)]
-    List(List),
-    /// Prints changes of keys as they happen, until Ctrl-C
-    #[command(after_help = "Example:\n  placement-ctl kv watch --prefix brokers/")]
-    Watch(WatchKeys),
-}
-
-/// `kv put`
-#[derive(Debug, Args)]
-pub struct Put {
-    /// Any bytes, at least one
-    #[arg(value_parser = key())]
-    pub key: OsString,
-    /// Any bytes; - reads them from the standard input to its end
-    #[arg(allow_negative_numbers = true)]
-    pub value: OsString,
-}
-
-/// `kv get`
-#[derive(Debug, Args)]
-pub struct Get {
-    /// Any bytes, at least one
-    #[arg(value_parser = key())]
-    pub key: OsString,
-    /// Read the store as it was at this revision; 0 reads the newest
-    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
-    pub revision: i64,
-}
-
-/// `kv del`
-#[derive(Debug, Args)]
-pub struct Del {
-    /// Any bytes, at least one
-    #[arg(value_parser = key())]
-    pub key: OsString,
-}
-
-/// `kv list`
-#[derive(Debug, Args)]
-pub struct List {
-    /// Only keys that begin with this
-    #[arg(
-        long,
-        value_name = "PREFIX",
-        default_value = "",
-        hide_default_value = true
-    )]
-    pub prefix: OsString,
-    /// Keys at most; 0 lists all and holds them in memory
-    #[arg(long, value_name = "N", default_value_t = 1000)]
-    pub limit: u64,
-    /// List the store as it was at this revision; 0 lists the newest
-    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
-    pub revision: i64,
-    /// Leave out the values
-    #[arg(long)]
-    pub keys_only: bool,
-}
-
-/// `kv watch`
-#[derive(Debug, Args)]
-pub struct WatchKeys {
-    /// Only keys that begin with this
-    #[arg(
-        long,
-        value_name = "PREFIX",
-        default_value = "",
-        hide_default_value = true
-    )]
-    pub prefix: OsString,
-    /// First revision whose changes are told; 0: from now on
-    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
-    pub from: i64,
 }
 
 /// The bytes of an argument, which need not be text.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::endpoint::Endpoint;
 use super::local::LocalError;
+use super::output::{printable, printable_lines};
 use placement_center::backup::RestoreError;
 use placement_center::backup::file::FileError;
 use thiserror::Error;
@@ -137,6 +138,9 @@ pub enum Error {
         "nothing was changed: somebody has to agree to the loss, with --accept-loss where there is no terminal"
     )]
     LossNotAccepted,
+    /// The operator declined to restrict access.
+    #[error("access stays open")]
+    RestrictionDeclined,
     /// Something is wrong with the center.
     #[error("bad things found: {0}")]
     Unwell(usize),
@@ -322,6 +326,7 @@ impl Error {
             | Error::WhichCluster(_)
             | Error::Center(_)
             | Error::Quotes
+            | Error::RestrictionDeclined
             | Error::NoJson(_)
             | Error::NotWatched(_) => USAGE,
             _ => FAILED,
@@ -333,11 +338,21 @@ impl Error {
         matches!(self, Error::Output(_)) || self.exit_code() == USAGE
     }
 
+    /// The message, safe for a terminal. Only excerpts of local files and usage texts may span lines.
+    pub fn printable(&self) -> String {
+        match self {
+            Error::Center(_) | Error::Local(_) | Error::Usage(_) => {
+                printable_lines(&self.to_string())
+            }
+            _ => printable(&self.to_string()),
+        }
+    }
+
     /// Says it on the error output. A closed one leaves nobody to tell; the exit code still does.
     pub fn tell(&self) {
         let _ = match self {
             Error::Usage(error) => error.print(),
-            error => writeln!(io::stderr(), "placement-ctl: {error}"),
+            error => writeln!(io::stderr(), "placement-ctl: {}", error.printable()),
         };
     }
 }

@@ -12,8 +12,6 @@ mod leases;
 mod mark;
 mod revision;
 
-use std::io::{self, Write};
-
 use placement_center::backup::Bump;
 use protocol::etcdserverpb::{RangeRequest, ResponseHeader};
 use serde::Serialize;
@@ -256,8 +254,7 @@ fn explain_denial(error: Error) -> Error {
 
 /// For people; the result alone goes to the standard output.
 fn say(text: &str) {
-    // A closed error output leaves nobody to tell.
-    let _ = writeln!(io::stderr(), "{text}");
+    super::output::notify(&super::output::printable(text));
 }
 
 /// Where the source stands, after everything that was acknowledged before, and whether it holds the mark of an import

@@ -1,5 +1,6 @@
-//! The `kv` commands, on the native key-value service.
+//! The `kv` commands.
 
+pub mod arguments;
 pub mod del;
 pub mod get;
 pub mod list;

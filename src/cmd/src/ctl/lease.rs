@@ -1,7 +1,7 @@
 //! `placement-ctl lease`: time limits of keys.
 
 use clap::Subcommand;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::Error;
 use super::http::Client;
@@ -10,51 +10,97 @@ use super::placement::{facts, listed};
 
 pub const EXAMPLES: &str = "\
 Examples:
+  placement-ctl lease grant 60
   placement-ctl lease list
   placement-ctl lease revoke 37adc1257c12754d";
 
 /// What to do with leases.
 #[derive(Debug, Subcommand)]
 pub enum LeaseCommand {
+    /// Creates a lease; `kv put --lease` attaches keys to it
+    #[command(
+        after_help = "Example:\n  placement-ctl lease grant 5m",
+        visible_alias = "create"
+    )]
+    Grant {
+        /// How long it lasts unless it is renewed: seconds, or such as 90s or 5m
+        #[arg(value_parser = ttl)]
+        ttl: i64,
+    },
+    /// Restarts the TTL of a lease, once; fails when it has expired
+    #[command(after_help = "Example:\n  placement-ctl lease renew 37adc1257c12754d")]
+    Renew {
+        /// As `lease grant` prints it
+        #[arg(value_parser = id)]
+        id: i64,
+    },
     /// Lists the leases with the number of their keys
-    #[command(after_help = "Example:\n  placement-ctl lease list --limit 10")]
+    #[command(
+        after_help = "Example:\n  placement-ctl lease list --limit 10",
+        visible_alias = "ls"
+    )]
     List {
         /// Leases at most
         #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=10_000))]
         limit: u32,
     },
     /// Shows what is left of a lease, and its keys
-    #[command(after_help = "Example:\n  placement-ctl lease show 37adc1257c12754d")]
+    #[command(after_help = "Example:\n  placement-ctl lease show 37adc1257c12754d", aliases = ["get", "timetolive"])]
     Show {
         /// As `lease list` and etcdctl print it
         #[arg(value_parser = id)]
-        id: String,
+        id: i64,
     },
     /// Ends a lease and deletes its keys
-    #[command(after_help = "Example:\n  placement-ctl lease revoke 37adc1257c12754d")]
+    #[command(after_help = "Example:\n  placement-ctl lease revoke 37adc1257c12754d", visible_aliases = ["delete", "rm"], alias = "del")]
     Revoke {
         /// As `lease list` and etcdctl print it
         #[arg(value_parser = id)]
-        id: String,
+        id: i64,
     },
 }
 
-fn id(text: &str) -> Result<String, &'static str> {
+/// Parses the id of a lease.
+pub fn id(text: &str) -> Result<i64, &'static str> {
     let id = i64::from_str_radix(text, 16).ok().filter(|id| *id > 0);
-    id.map(|id| format!("{id:x}"))
-        .ok_or("expected a hexadecimal number, such as 37adc1257c12754d")
+    id.ok_or("expected a hexadecimal number, such as 37adc1257c12754d")
+}
+
+/// Parses a TTL into seconds.
+pub fn ttl(text: &str) -> Result<i64, &'static str> {
+    let with_unit = || {
+        let time = humantime::parse_duration(text).ok()?;
+        let whole = (time.subsec_nanos() == 0).then_some(time.as_secs())?;
+        i64::try_from(whole).ok()
+    };
+    let seconds = text.parse().ok().or_else(with_unit);
+    seconds
+        .filter(|seconds| *seconds > 0)
+        .ok_or("expected whole seconds, at least 1, such as 60, 90s or 5m")
+}
+
+fn granted(lease: &Value) -> String {
+    listed(&json!([lease]), &[("ID", "/id"), ("SECONDS", "/ttl")])
 }
 
 /// Performs one of the commands.
 pub fn run(client: &Client, output: &Output, command: &LeaseCommand) -> Result<(), Error> {
     match command {
+        LeaseCommand::Grant { ttl } => {
+            let lease = client.post("/v1/leases", Some(&json!({ "ttl": ttl })))?;
+            output.print(&lease, granted)?;
+        }
+        LeaseCommand::Renew { id } => {
+            let lease = client.post(&format!("/v1/leases/{id:x}/renew"), None)?;
+            output.print(&lease, granted)?;
+        }
         LeaseCommand::List { limit } => {
             let leases: Value = client.get(&format!("/v1/leases?limit={limit}"))?;
             let columns = [("ID", "/id"), ("SECONDS", "/ttl"), ("KEYS", "/keys")];
             output.print(&leases, |leases| listed(&leases["leases"], &columns))?;
         }
         LeaseCommand::Show { id } => {
-            let mut lease: Value = client.get(&format!("/v1/leases/{id}?keys"))?;
+            let mut lease: Value = client.get(&format!("/v1/leases/{id:x}?keys"))?;
             output.print(&lease.clone(), |_| {
                 let keys = lease["keys"].take();
                 let names = [("KEY", "/key"), ("BASE64", "/key_base64")];
@@ -62,8 +108,8 @@ pub fn run(client: &Client, output: &Output, command: &LeaseCommand) -> Result<(
             })?;
         }
         LeaseCommand::Revoke { id } => {
-            let revoked: Value = client.delete(&format!("/v1/leases/{id}"))?;
-            output.print(&revoked, |_| format!("lease {id} revoked"))?;
+            let revoked: Value = client.delete(&format!("/v1/leases/{id:x}"))?;
+            output.print(&revoked, |_| format!("lease {id:x} revoked"))?;
         }
     }
     Ok(())

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::Error;
 use super::arguments::{AddMember, MemberCommand};
 use super::http::Client;
-use super::output::{Output, table};
+use super::output::{Output, printable, table};
 
 /// Performs one of the commands.
 pub fn run(client: &Client, output: &Output, command: &MemberCommand) -> Result<(), Error> {
@@ -18,7 +18,7 @@ pub fn run(client: &Client, output: &Output, command: &MemberCommand) -> Result<
         MemberCommand::Add(member) => add(client, output, member),
         MemberCommand::Remove { member } => {
             let removed: Value = client.delete(&path(member, ""))?;
-            output.print(&removed, |_| format!("member {member} removed"))?;
+            output.message(&removed, &format!("member {member} removed"))?;
             Ok(())
         }
         MemberCommand::Promote { member } => changed(client, output, &path(member, "/promote")),
@@ -39,7 +39,7 @@ fn list(client: &Client, output: &Output) -> Result<(), Error> {
 
 /// What stands below the table of a member to whom the leader has no connection.
 fn unreachable(member: &MemberView) -> Option<String> {
-    let reason = member.unreachable.as_ref()?;
+    let reason = printable(member.unreachable.as_ref()?);
     Some(format!("member {}: no connection: {reason}", member.id))
 }
 
@@ -68,7 +68,7 @@ fn check(client: &Client, output: &Output, member: &MemberRef) -> Result<(), Err
     output.print(&check, |check| {
         let verdict = if check.may_restart { "yes" } else { "no" };
         let mut lines = vec![format!("may restart: {verdict}")];
-        lines.extend(check.reasons.iter().cloned());
+        lines.extend(check.reasons.iter().map(|reason| printable(reason)));
         lines.join("\n")
     })?;
     if check.may_restart {

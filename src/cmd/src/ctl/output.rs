@@ -1,4 +1,6 @@
 //! Printing: columns for people, JSON for programs, bare bytes for pipes.
+//!
+//! Everything except [`Output::bytes`] escapes the characters that a terminal would act on.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -8,6 +10,7 @@ use comfy_table::{ContentArrangement, Table, presets};
 use console::Term;
 use protocol::placement::v1::Item;
 use serde::Serialize;
+use serde::de::IgnoredAny;
 
 use super::arguments::Format;
 
@@ -50,7 +53,7 @@ impl Output {
     /// The same, with every result in the place of the last one.
     pub fn framed(self, title: String) -> Output {
         Output {
-            title: Some(title),
+            title: Some(printable(&title)),
             ..self
         }
     }
@@ -74,14 +77,32 @@ impl Output {
         match self.format {
             Some(Format::Json) => {
                 let text = serde_json::to_string_pretty(result).map_err(io::Error::other)?;
-                self.bytes(format!("{text}\n").as_bytes())
+                self.bytes(format!("{}\n", printable_json(&text)).as_bytes())
             }
             Some(Format::Table) | None => self.text(&table(result)),
         }
     }
 
-    /// Prints something for people.
+    /// Prints a result: as JSON, or as a message of one line, whatever the names in it contain.
+    pub fn message<T: Serialize>(&self, result: &T, message: &str) -> io::Result<()> {
+        self.print(result, |_| printable(message))
+    }
+
+    /// Prints a response body. JSON stays equivalent JSON; other text is escaped only on a terminal.
+    pub fn body(&self, body: &str) -> io::Result<()> {
+        let body = match serde_json::from_str::<IgnoredAny>(body) {
+            Ok(_) => printable_json(body),
+            Err(_) => body.to_owned(),
+        };
+        match self.terminal {
+            true => self.text(&body),
+            false => self.bytes(format!("{body}\n").as_bytes()),
+        }
+    }
+
+    /// Prints something for people. Line feeds are kept: pass user text through [`printable`] or [`table`] first.
     pub fn text(&self, text: &str) -> io::Result<()> {
+        let text = &printable_lines(text);
         match &self.title {
             Some(title) if self.terminal => {
                 let (rows, _) = Term::stdout().size();
@@ -141,8 +162,10 @@ fn fitted(
 ) -> String {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
-    table.set_header(header.to_vec());
-    table.add_rows(rows);
+    table.set_header(header.iter().map(|title| printable(title)));
+    for row in rows {
+        table.add_row(row.iter().map(|cell| printable(cell)));
+    }
     for column in table.column_iter_mut() {
         column.set_padding((0, GAP));
     }
@@ -188,17 +211,64 @@ fn text(bytes: &[u8]) -> Option<String> {
     std::str::from_utf8(bytes).ok().map(str::to_owned)
 }
 
+/// Whether a character moves the cursor, starts an escape sequence, reorders text or is invisible. Joiners and
+/// variation selectors are not among them: scripts and emoji need those.
+pub fn needs_escape(character: char) -> bool {
+    character.is_control()
+        || matches!(
+            character,
+            // Bidirectional marks, embeddings, overrides and isolates; line and paragraph separators.
+            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{206f}'
+            // Soft hyphen, zero-width spaces, invisible operators, annotations and tags.
+            | '\u{ad}' | '\u{180e}' | '\u{200b}' | '\u{2060}'..='\u{2064}' | '\u{feff}'
+            | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}'
+        )
+}
+
+/// Text on one line that is safe for a terminal. Idempotent: backslashes are left alone.
+pub fn printable(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        match needs_escape(character) {
+            true => shown.extend(character.escape_default()),
+            false => shown.push(character),
+        }
+    }
+    shown
+}
+
+/// Like [`printable`], but keeps line feeds.
+pub fn printable_lines(text: &str) -> String {
+    let lines: Vec<String> = text.split('\n').map(printable).collect();
+    lines.join("\n")
+}
+
+/// Equivalent JSON that is safe for a terminal. JSON itself only requires escapes below U+0020.
+pub fn printable_json(json: &str) -> String {
+    let mut shown = String::with_capacity(json.len());
+    for character in json.chars() {
+        if character < ' ' || !needs_escape(character) {
+            shown.push(character);
+            continue;
+        }
+        for unit in character.encode_utf16(&mut [0; 2]) {
+            shown.push_str(&format!("\\u{unit:04x}"));
+        }
+    }
+    shown
+}
+
+/// Prints a message on the error output; line feeds are kept.
+pub fn notify(text: &str) {
+    // A closed error output is no reason to fail the command.
+    let _ = writeln!(io::stderr(), "{}", printable_lines(text));
+}
+
 /// Bytes on one line: text as it is, everything else (and the backslash) as escapes.
 pub fn escaped(bytes: &[u8]) -> String {
     let mut shown = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            match character {
-                '\\' => shown.push_str("\\\\"),
-                control if control.is_control() => shown.extend(control.escape_default()),
-                plain => shown.push(plain),
-            }
-        }
+        shown.push_str(&printable(&chunk.valid().replace('\\', "\\\\")));
         for byte in chunk.invalid() {
             shown.push_str(&format!("\\x{byte:02x}"));
         }
@@ -219,7 +289,30 @@ pub fn shortened(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{fitted, frame};
+    use super::*;
+
+    #[test]
+    fn a_cell_stays_on_its_line_and_is_escaped_once() {
+        for (name, shown) in [
+            ("a\nFAKE\u{1b}[31m", r"a\nFAKE\u{1b}[31m"),
+            ("a\r\t\u{7}\u{7f}\u{9b}2J", r"a\r\t\u{7}\u{7f}\u{9b}2J"),
+            ("\u{202e}a\u{2066}\u{2028}", r"\u{202e}a\u{2066}\u{2028}"),
+            ("ro\u{200b}ot\u{e0041}", r"ro\u{200b}ot\u{e0041}"),
+            ("\u{4e2d}\u{5d0}\u{200d}", "\u{4e2d}\u{5d0}\u{200d}"),
+        ] {
+            for cell in [name.to_owned(), escaped(name.as_bytes())] {
+                assert_eq!(fitted(&["A"], [vec![cell]], None), format!("A\n{shown}"));
+            }
+        }
+    }
+
+    #[test]
+    fn escaped_json_has_the_same_value() {
+        let value = serde_json::json!({ "a\u{9b}": "\\\u{202e}\n\u{7f}\u{e0041}" });
+        let shown = printable_json(&format!("{value:#}"));
+        assert!(shown.is_ascii() && !shown.contains('\u{7f}'), "{shown}");
+        assert_eq!(serde_json::from_str(&shown).ok(), Some(value));
+    }
 
     #[test]
     fn a_table_fits_on_the_terminal_and_stays_whole_in_a_pipe() {

@@ -14,7 +14,7 @@ const EDITS_SHARE: usize = 3;
 const SUGGESTIONS_MAX: usize = 3;
 
 /// Words that mean the same to somebody who comes from another program.
-const SYNONYMS: [&[&str]; 7] = [
+const SYNONYMS: [&[&str]; 8] = [
     &["put", "set", "write"],
     &["get", "read", "cat"],
     &["del", "delete", "rm", "remove", "unregister"],
@@ -22,6 +22,7 @@ const SYNONYMS: [&[&str]; 7] = [
     &["show", "describe", "info"],
     &["add", "create", "make", "new", "register"],
     &["transfer", "move"],
+    &["renew", "keep-alive", "keepalive", "refresh"],
 ];
 
 /// The candidate that the word was probably meant to be.
@@ -112,7 +113,11 @@ mod tests {
         for (line, expected) in [
             ("placement-ctl put color blue", "'placement-ctl kv put'"),
             ("placement-ctl kv set color blue", "'placement-ctl kv put'"),
-            ("placement-ctl kv rm color", "'placement-ctl kv del'"),
+            ("placement-ctl user rm ann", "'placement-ctl user delete'"),
+            (
+                "placement-ctl lease keep-alive 1f",
+                "'placement-ctl lease renew'",
+            ),
             (
                 "placement-ctl --timeout 3 member ls",
                 "'placement-ctl member list'",

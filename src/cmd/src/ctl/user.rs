@@ -1,4 +1,4 @@
-//! `placement-ctl user`, `role` and `access`: who may come in, and what for.
+//! `placement-ctl user` and `role`: who may come in, and what for.
 
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use super::Error;
 use super::http::Client;
 use super::login::password;
 use super::output::{Output, table};
-use arguments::{AccessCommand, Keys, NewPassword, RoleCommand, UserCommand};
+use arguments::{Keys, NewPassword, RoleCommand, UserCommand};
 
 /// Performs one of the commands on users.
 pub fn users(client: &Client, output: &Output, command: &UserCommand) -> Result<(), Error> {
@@ -96,24 +96,8 @@ pub fn roles(client: &Client, output: &Output, command: &RoleCommand) -> Result<
     }
 }
 
-/// Performs one of the commands on access as a whole.
-pub fn access(client: &Client, output: &Output, command: &AccessCommand) -> Result<(), Error> {
-    let told: Value = match command {
-        AccessCommand::Show => client.get("/v1/access")?,
-        AccessCommand::Restrict => {
-            client.put("/v1/access", Some(&json!({ "restricted": true })))?
-        }
-        AccessCommand::Open => client.put("/v1/access", Some(&json!({ "restricted": false })))?,
-    };
-    output.print(&told, |told| match told["restricted"].as_bool() {
-        Some(true) => "access is restricted to users".to_owned(),
-        _ => "everybody may do everything".to_owned(),
-    })?;
-    Ok(())
-}
-
 fn done(output: &Output, answer: &Value, text: String) -> Result<(), Error> {
-    output.print(answer, |_| text)?;
+    output.message(answer, &text)?;
     Ok(())
 }
 
@@ -160,7 +144,8 @@ fn shown(key: &Value) -> String {
     super::output::escaped(text.unwrap_or_default().as_bytes())
 }
 
-fn list(value: &Value) -> &[Value] {
+/// The elements of a JSON array; none for anything else.
+pub fn list(value: &Value) -> &[Value] {
     value.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
@@ -168,7 +153,8 @@ fn text(value: &Value) -> String {
     value.as_str().unwrap_or("-").to_owned()
 }
 
-fn segment(name: &str) -> String {
+/// A name as one segment of a path.
+pub fn segment(name: &str) -> String {
     utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
 }
 

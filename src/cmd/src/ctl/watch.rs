@@ -61,7 +61,7 @@ pub async fn run(center: &Center, output: &Output, watch: &Watch) -> Result<(), 
     loop {
         match Box::pin(dispatch(center, &frame, &inner.command)).await {
             Err(error) if is_first || error.is_final() => return Err(error),
-            Err(error) => frame.text(&error.to_string())?,
+            Err(error) => frame.text(&error.printable())?,
             Ok(()) => {}
         }
         is_first = false;

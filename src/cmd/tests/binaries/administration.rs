@@ -50,6 +50,23 @@ impl Server {
         run(ctl(arguments).env("PLACEMENT_CTL_HTTP_ENDPOINT", endpoint))
     }
 
+    /// Runs a command on a pseudo-terminal, where `input` is typed. Both outputs arrive as the standard output.
+    pub fn ctl_on_terminal(&self, line: &str, input: &str) -> Output {
+        let program = env!("CARGO_BIN_EXE_placement-ctl");
+        let line = format!(
+            "'{program}' --endpoint {0} --http-endpoint {0} {line}",
+            self.address
+        );
+        let mut script = Command::new("script");
+        script.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
+        run_with_input(&mut script, input.as_bytes())
+    }
+
+    /// The requests since the last look.
+    pub fn requests(&self) -> Vec<String> {
+        self.requests.try_iter().collect()
+    }
+
     pub fn asked(&self) -> String {
         self.requests.recv_timeout(PATIENCE).expect("a request")
     }

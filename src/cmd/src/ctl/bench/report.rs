@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::Bench;
 use super::load::Record;
-use crate::ctl::output::table;
+use crate::ctl::output::{printable, table};
 
 /// Between two lines.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -130,7 +130,7 @@ pub fn tables(report: &Report) -> String {
         report.clients, report.seconds
     );
     for (reason, count) in &report.failures {
-        text.push_str(&format!("\n{count} failed: {reason}"));
+        text.push_str(&format!("\n{count} failed: {}", printable(reason)));
     }
     text
 }

@@ -1,10 +1,14 @@
 //! `placement-ctl kv del`
 
+use bytes::Bytes;
+use protocol::etcdserverpb::DeleteRangeRequest;
 use protocol::placement::v1::DeleteRequest;
 use serde::Serialize;
 
+use super::arguments::Del;
+use super::watch::prefix_range;
 use crate::ctl::Error;
-use crate::ctl::arguments::{Del, bytes};
+use crate::ctl::arguments::bytes;
 use crate::ctl::output::{Output, escaped, table};
 use crate::ctl::session::{Effect, Session};
 
@@ -13,9 +17,41 @@ struct Deleted {
     revision: i64,
 }
 
-/// Deletes one key.
+#[derive(Serialize)]
+struct DeletedRange {
+    revision: i64,
+    deleted: i64,
+}
+
+/// Deletes one key, a prefix or everything.
 pub async fn run(session: Session, output: &Output, del: &Del) -> Result<(), Error> {
-    let key = bytes(&del.key);
+    // Empty only with --all: the command line refuses an empty key.
+    let key = del.key.as_ref().map(bytes).unwrap_or_default();
+    match del.prefix || del.all {
+        true => delete_prefix(session, output, key).await,
+        false => delete_key(session, output, key).await,
+    }
+}
+
+async fn delete_prefix(session: Session, output: &Output, prefix: Bytes) -> Result<(), Error> {
+    let (key, range_end) = prefix_range(prefix);
+    let request = DeleteRangeRequest {
+        key,
+        range_end,
+        prev_kv: false,
+    };
+    let mut client = session.etcd();
+    let deleting = client.delete_range(session.request(request));
+    let response = session.answer(Effect::Write, deleting).await?;
+    let result = DeletedRange {
+        revision: response.header.map_or(0, |header| header.revision),
+        deleted: response.deleted,
+    };
+    let row = vec![result.revision.to_string(), result.deleted.to_string()];
+    Ok(output.print(&result, |_| table(&["REVISION", "DELETED"], [row]))?)
+}
+
+async fn delete_key(session: Session, output: &Output, key: Bytes) -> Result<(), Error> {
     let request = DeleteRequest {
         key: key.clone(),
         expected_mod_revision: None,

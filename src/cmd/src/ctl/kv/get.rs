@@ -2,8 +2,9 @@
 
 use protocol::placement::v1::{Consistency, GetRequest};
 
+use super::arguments::Get;
 use crate::ctl::Error;
-use crate::ctl::arguments::{Get, bytes};
+use crate::ctl::arguments::bytes;
 use crate::ctl::output::{ItemView, Output, escaped, table};
 use crate::ctl::session::{Effect, Session};
 

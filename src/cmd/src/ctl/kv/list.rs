@@ -5,8 +5,9 @@ use std::io::{self, Write};
 use protocol::placement::v1::{Consistency, Item, ListPrefixRequest, ListPrefixResponse};
 use serde::Serialize;
 
+use super::arguments::List;
 use crate::ctl::Error;
-use crate::ctl::arguments::{List, bytes};
+use crate::ctl::arguments::bytes;
 use crate::ctl::output::{ItemView, Output, escaped, shortened, table};
 use crate::ctl::session::{Effect, Session};
 

@@ -3,11 +3,13 @@
 use std::io::Read;
 
 use bytes::Bytes;
+use protocol::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use protocol::placement::v1::SetRequest;
 use serde::Serialize;
 
+use super::arguments::Put;
 use crate::ctl::Error;
-use crate::ctl::arguments::{Put, bytes};
+use crate::ctl::arguments::bytes;
 use crate::ctl::output::{Output, table};
 use crate::ctl::session::{Effect, Session};
 
@@ -17,6 +19,8 @@ const VALUE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 #[derive(Serialize)]
 struct Written {
     revision: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<String>,
 }
 
 /// Writes one key.
@@ -26,22 +30,74 @@ pub async fn run(session: Session, output: &Output, put: &Put) -> Result<(), Err
     } else {
         bytes(&put.value)
     };
-    let request = SetRequest {
-        key: bytes(&put.key),
-        value,
-        expected_mod_revision: None,
+    let lease = match put.ttl {
+        Some(ttl) => Some(grant(&session, ttl).await?),
+        None => put.lease,
     };
-    let mut client = session.kv();
-    let response = session
-        .answer(Effect::Write, client.set(session.request(request)))
-        .await?;
-    output.print(
-        &Written {
-            revision: response.revision,
-        },
-        |written| table(&["REVISION"], [vec![written.revision.to_string()]]),
-    )?;
-    Ok(())
+    let response = write(&session, bytes(&put.key), value, lease).await;
+    if let (
+        Err(Error::Refused {
+            outcome_unknown: false,
+            ..
+        }),
+        Some(id),
+        Some(_),
+    ) = (&response, lease, put.ttl)
+    {
+        revoke_unused(&session, id).await;
+    }
+    let written = Written {
+        revision: response?,
+        lease: lease.map(|id| format!("{id:x}")),
+    };
+    let revision = written.revision.to_string();
+    Ok(output.print(&written, |written| match &written.lease {
+        Some(lease) => table(&["REVISION", "LEASE"], [vec![revision, lease.clone()]]),
+        None => table(&["REVISION"], [vec![revision]]),
+    })?)
+}
+
+/// Returns the revision. The native service has no leases, so a put with one uses the etcd service.
+async fn write(
+    session: &Session,
+    key: Bytes,
+    value: Bytes,
+    lease: Option<i64>,
+) -> Result<i64, Error> {
+    let Some(lease) = lease else {
+        let request = SetRequest {
+            key,
+            value,
+            expected_mod_revision: None,
+        };
+        let mut client = session.kv();
+        let setting = client.set(session.request(request));
+        return Ok(session.answer(Effect::Write, setting).await?.revision);
+    };
+    let request = PutRequest {
+        key,
+        value,
+        lease,
+        ..PutRequest::default()
+    };
+    let mut client = session.etcd();
+    let putting = client.put(session.request(request));
+    let response = session.answer(Effect::Write, putting).await?;
+    Ok(response.header.map_or(0, |header| header.revision))
+}
+
+async fn grant(session: &Session, ttl: i64) -> Result<i64, Error> {
+    let mut client = session.leases();
+    let granting = client.lease_grant(session.request(LeaseGrantRequest { ttl, id: 0 }));
+    // Not a write as far as errors go: the key is untouched, and a stray lease expires.
+    Ok(session.answer(Effect::Read, granting).await?.id)
+}
+
+async fn revoke_unused(session: &Session, id: i64) {
+    let mut client = session.leases();
+    let revoking = client.lease_revoke(session.request(LeaseRevokeRequest { id }));
+    // If this fails too, the lease expires.
+    let _ = session.answer(Effect::Write, revoking).await;
 }
 
 /// Reads a value to its end.

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use bytes::Bytes;
 use prost::Message;
 use protocol::etcdserverpb::watch_request::RequestUnion;
 use protocol::etcdserverpb::{WatchCreateRequest, WatchRequest};
@@ -10,22 +11,21 @@ use protocol::mvccpb::event::EventType;
 use protocol::placement::v1::Item;
 use serde::Serialize;
 
+use super::arguments::WatchKeys;
 use crate::ctl::Error;
-use crate::ctl::arguments::{Format, WatchKeys, bytes};
-use crate::ctl::output::{ItemView, Output, escaped};
+use crate::ctl::arguments::{Format, bytes};
+use crate::ctl::output::{ItemView, Output, escaped, printable_json};
 use crate::ctl::session::{Effect, Session};
 
 /// Prints changes until somebody interrupts. A lost connection ends it, with the revision to go on from.
 pub async fn run(session: Session, output: &Output, watch: &WatchKeys) -> Result<(), Error> {
-    let prefix = bytes(&watch.prefix);
+    let (key, range_end) = match &watch.key {
+        Some(key) => (bytes(key), Bytes::new()),
+        None => prefix_range(bytes(&watch.prefix)),
+    };
     let create = WatchCreateRequest {
-        range_end: end_of(&prefix),
-        // An empty prefix is every key, which etcd begins at a zero byte.
-        key: if prefix.is_empty() {
-            vec![0].into()
-        } else {
-            prefix
-        },
+        key,
+        range_end,
         start_revision: watch.from,
         ..WatchCreateRequest::default()
     };
@@ -78,8 +78,18 @@ fn behind(next: i64, header: i64, told: Option<i64>) -> i64 {
     }
 }
 
+/// Key and range end of all keys with a prefix.
+pub fn prefix_range(prefix: Bytes) -> (Bytes, Bytes) {
+    let end = end_of(&prefix);
+    // An empty prefix is every key, which etcd begins at a zero byte.
+    match prefix.is_empty() {
+        true => (vec![0].into(), end),
+        false => (prefix, end),
+    }
+}
+
 /// The first key behind all that begin so; a zero byte is the end of everything.
-fn end_of(prefix: &[u8]) -> bytes::Bytes {
+fn end_of(prefix: &[u8]) -> Bytes {
     let kept = prefix.iter().rposition(|byte| *byte < u8::MAX);
     let Some(last) = kept else {
         return vec![0].into();
@@ -121,7 +131,7 @@ fn print(output: &Output, event: &Event) -> Result<(), Error> {
                 revision: kv.mod_revision,
                 item: ItemView::new(&item, true),
             };
-            serde_json::to_string(&change).map_err(io::Error::other)?
+            printable_json(&serde_json::to_string(&change).map_err(io::Error::other)?)
         }
         _ => {
             let (key, value) = (escaped(&kv.key), escaped(&kv.value));

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::ctl::arguments::Arguments;
 use crate::ctl::center::{Center, CenterArguments};
+use crate::ctl::output::needs_escape;
 use crate::ctl::{Error, placement};
 
 /// Longest wait for names at a key press.
@@ -113,7 +114,8 @@ impl Words {
                 words.extend(["use", "exit"].map(str::to_owned));
             }
         }
-        words.retain(|word| word.starts_with(begun));
+        // A name with control characters cannot be typed, and must not reach the terminal.
+        words.retain(|word| word.starts_with(begun) && !word.contains(needs_escape));
         words.sort();
         words.dedup();
         words

@@ -164,8 +164,14 @@ pub enum AccessCommand {
     #[command(after_help = "Example:\n  placement-ctl access show")]
     Show,
     /// From now on every request needs a user; there must be a user root with the role root
+    ///
+    /// Warns about running brokers that would be locked out, and then asks for confirmation if on a terminal.
     #[command(after_help = "Example:\n  placement-ctl access restrict")]
-    Restrict,
+    Restrict {
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
     /// From now on everybody may do everything
     #[command(after_help = "Example:\n  placement-ctl --user root access open")]
     Open,

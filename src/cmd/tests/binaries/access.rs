@@ -1,0 +1,86 @@
+//! `placement-ctl access restrict` as a process, against canned responses of the HTTP API.
+
+use serde_json::{Value, json};
+
+use super::administration::Server;
+use super::process::text;
+
+/// A center with open access and these brokers in the second of its clusters; `null` makes the node list fail.
+fn center(nodes: Value) -> Server {
+    Server::start(move |request| {
+        let body = match request {
+            "GET /v1/access" => json!({ "restricted": false }),
+            "PUT /v1/access" => json!({ "restricted": true }),
+            "GET /v1/users" => json!({ "users": [
+                { "name": "root", "roles": ["root"] },
+                { "name": "fleet", "roles": ["app", "broker"] },
+                { "name": "ann", "roles": ["app"] },
+            ] }),
+            "GET /v1/clusters" => {
+                json!({ "clusters": [{ "cluster": "a:a" }, { "cluster": "a:b" }] })
+            }
+            "GET /v1/clusters/a%3Ab/nodes" if nodes.is_null() => {
+                let failure = json!({ "code": "no_leader", "message": "no leader", "hint": "" });
+                return (503, "", failure.to_string());
+            }
+            "GET /v1/clusters/a%3Ab/nodes" => json!({ "nodes": nodes }),
+            _ => json!({ "nodes": [] }),
+        };
+        (200, "", body.to_string())
+    })
+}
+
+fn was_restricted(server: &Server) -> bool {
+    server
+        .requests()
+        .iter()
+        .any(|request| request.starts_with("PUT /v1/access"))
+}
+
+#[test]
+fn a_script_is_warned_about_each_broker_at_risk_and_continues() {
+    let server = center(json!([
+        { "id": 1, "state": "serving", "user": null, "alias": "one" },
+        { "id": 2, "state": "draining", "user": "ann" },
+        { "id": 3, "state": "registered", "user": "typo" },
+        { "id": 4, "state": "serving" },
+        { "id": 5, "state": "serving", "user": "fleet" },
+        { "id": 6, "state": "serving", "user": "root" },
+        { "id": 7, "state": "fenced", "user": null },
+    ]));
+    let output = server.ctl(&["access", "restrict"]);
+    let rows = text(&output.stderr)
+        .lines()
+        .filter(|line| line.starts_with("a:"));
+    assert_eq!(
+        rows.collect::<Vec<_>>(),
+        [
+            "a:b      1     one    it presents no login",
+            "a:b      2     -      its user ann lacks the role broker",
+            "a:b      3     -      its user typo does not exist",
+            "a:b      4     -      unknown: this server version does not report logins",
+        ]
+    );
+    assert_eq!(text(&output.stdout), "access is restricted to users\n");
+    assert!(output.status.success() && was_restricted(&server));
+}
+
+#[test]
+fn a_terminal_is_asked_only_when_brokers_are_at_risk() {
+    let broker = |user: Value| json!([{ "id": 1, "state": "serving", "user": user }]);
+    for (nodes, flag, reply, asks, restricts) in [
+        (broker(Value::Null), "", "\n", true, false),
+        (broker(Value::Null), "", "no\n", true, false),
+        (broker(Value::Null), "", "Y\n", true, true),
+        (broker(Value::Null), "--yes", "", false, true),
+        (broker(json!("fleet")), "", "", false, true),
+        (Value::Null, "", "n\n", true, false),
+    ] {
+        let server = center(nodes);
+        let output = server.ctl_on_terminal(&format!("access restrict {flag}"), reply);
+        let screen = text(&output.stdout);
+        assert_eq!(screen.contains("[y/N]"), asks, "{screen}");
+        assert_eq!(was_restricted(&server), restricts, "{screen}");
+        assert_eq!(output.status.code(), Some(if restricts { 0 } else { 2 }));
+    }
+}
