@@ -175,6 +175,27 @@ fn who_signs_in_again_finds_the_question_as_it_was() -> Result<()> {
 }
 
 #[test]
+fn a_refusal_from_before_the_sign_in_does_not_reopen_the_dialog() -> Result<()> {
+    before_one_member(|browser, place| {
+        make_root(place, "secret")?;
+        place.write("visible", "1")?;
+        place.put("/v1/access", r#"{"restricted":true}"#)?;
+        browser.sees(&["Sign in", "User"])?;
+        // The page sends its request without a token, and the response arrives after the sign-in.
+        browser.intercept("GET /v1/", "held", &Value::Null)?;
+        browser.go("keys")?;
+        browser.has("a[aria-current=page][href*=keys]")?;
+        browser.fill("name", "root")?;
+        browser.fill("password", "secret")?;
+        browser.click("Sign in")?;
+        browser.closed()?;
+        browser.let_go()?;
+        browser.sees(&["visible"])?;
+        browser.closed()
+    })
+}
+
+#[test]
 fn a_question_stays_until_it_is_known_what_came_of_it() -> Result<()> {
     before_one_member(|browser, _| {
         let question = "the user comes in by certificate alone";

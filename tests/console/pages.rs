@@ -34,7 +34,17 @@ const PAGES: &[(&str, &str, &[&str])] = &[
         "groups?group=orders",
         &["orders", "Copies of each shard", "racks"],
     ),
-    ("shards", "shards", &["orders/0", "orders/29", "Copies"]),
+    (
+        "shards",
+        "shards",
+        &[
+            "orders/0",
+            "orders/29",
+            "Copies",
+            "Copy on broker n",
+            "being made",
+        ],
+    ),
     (
         "shard",
         "shards?shard=orders%2F7",

@@ -50,7 +50,12 @@ export async function send(path, options = {}) {
     // A proxy would decode an escaped slash or dot and then normalize the path, and would refuse an escaped NUL.
     const target = path.replace(/^[^?]*%(2F|2E|00)[^?]*/i, (plain) => plain.replaceAll('%', '%25'));
     if (target !== path) headers.set('placement-path-encoding', 'double');
-    return unbroken(fetch(ROOT + target, { cache: 'no-store', ...options, headers }), options.method);
+    const response = await unbroken(fetch(ROOT + target, { cache: 'no-store', ...options, headers }), options.method);
+    if (response.status !== 401) return response;
+    // A sign-in may complete while the request is in flight. Its refusal is then stale, and would reopen the dialog.
+    await unbroken(response.clone().text(), options.method);
+    const newest = sessionStorage.getItem(TOKEN);
+    return newest && newest !== token ? send(path, options) : response;
 }
 
 /** Says what it means that the connection breaks: before the answer or within it. */

@@ -37,7 +37,7 @@ pub fn of_access(browser: &Browser, place: &Place) -> Result<()> {
     browser.is_content(None)?;
 
     browser.click("Restrict access")?;
-    browser.sees(&["From then on"])?;
+    browser.sees(&["From then on", "may be locked out", "Broker "])?;
     browser.click("Restrict access")?;
     browser.sees(&["Sign in", "User", "Password"])?;
     browser.picture("sign-in")?;

@@ -18,6 +18,14 @@ const AILMENTS = [
     ['crowded', 'with copies too close together'],
 ];
 
+const LEGEND = [
+    ['leads', 'leader'],
+    ['', 'in sync'],
+    ['eligible', 'not in sync, has every committed record'],
+    ['behind', 'not in sync'],
+    ['learner', 'being made'],
+];
+
 export default {
     title: 'Shards',
     ofBrokers: true,
@@ -43,6 +51,7 @@ export default {
                 field('With a copy on broker', node, (value) => visit.filter({ node: value }), number),
             ),
             chosen && explanation(chosen, visit),
+            shards.length > 0 && legend(),
             list(shards, visit),
             pager(visit, next),
         ];
@@ -56,6 +65,12 @@ function ofGroup({ groups, next }, visit) {
     if (next) return field('Group', group, choose, { placeholder: 'all' });
     const names = [['', 'all'], ...groups.map(({ name, shards: size }) => [name, `${name} (${count(size)})`])];
     return choice('Group', names, group, choose);
+}
+
+function legend() {
+    const sample = (kind) => h('span', { class: `copy ${kind}`, 'aria-hidden': 'true' }, 'n');
+    const entries = LEGEND.map(([kind, meaning]) => h('span', null, sample(kind), ` ${meaning}`));
+    return h('p', { class: 'legend' }, h('span', { class: 'dim' }, 'Copy on broker n:'), entries);
 }
 
 function list(shards, visit) {

@@ -17,14 +17,55 @@ const OPEN = {
 
 const NO_PASSWORD = 'No user with the role root has a password. Without a certificate of one, nobody can undo this.';
 
-function restricting(hasPassword) {
+const RUNNING = ['registered', 'serving', 'draining'];
+
+/** Brokers that the warning names; the rest are counted. */
+const NAMED_MAX = 10;
+
+/** Why a running broker may be locked out; null: it keeps its access. */
+function risk({ user: name }, users) {
+    if (name === undefined) return 'unknown: this server version does not report logins';
+    if (name === null) return 'it presents no login';
+    const user = users.find((known) => known.name === name);
+    if (!user) return `its user ${name} does not exist`;
+    return user.roles.includes('broker') || user.roles.includes(ROOT) ? null : `its user ${name} lacks the role broker`;
+}
+
+/** A line for each running broker that restricted access may lock out, and for each list that cannot be read. */
+async function lockouts(visit, users) {
+    const { clusters = [], error } = await visit.look('/v1/clusters');
+    if (error) return [`The brokers cannot be checked: ${error.message}`];
+    const ofCluster = async ({ cluster }) => {
+        const { nodes, error: failure } = await visit.look(path`/v1/clusters/${cluster}/nodes`);
+        if (failure) return [`The brokers of ${cluster} cannot be checked: ${failure.message}`];
+        const atRisk = nodes.filter((node) => RUNNING.includes(node.state) && risk(node, users));
+        return atRisk.map((node) => `Broker ${node.id} of ${cluster}: ${risk(node, users)}`);
+    };
+    return (await Promise.all(clusters.map(ofCluster))).flat();
+}
+
+function lockoutWarning(lines) {
+    const rest = lines.length - NAMED_MAX;
+    const text = [
+        'These running brokers may be locked out, and then stop serving when their lease expires:',
+        ...lines.slice(0, NAMED_MAX),
+        ...(rest > 0 ? [`and ${rest} more`] : []),
+        'Give them a user with the role broker and restart them one at a time first.',
+    ];
+    const paragraphs = text.map((line) => h('p', null, line));
+    return notice('bad', h('div', null, paragraphs));
+}
+
+function restricting(hasPassword, atRisk) {
     return {
         title: 'Restrict access?',
         text: [
             'From then on every request needs a user. You will be asked to sign in.',
             !hasPassword && notice('bad', NO_PASSWORD),
+            atRisk.length > 0 && lockoutWarning(atRisk),
         ],
         confirm: 'Restrict access',
+        danger: atRisk.length > 0,
         run: () => change('PUT', '/v1/access', { restricted: true }),
     };
 }
@@ -53,21 +94,21 @@ export default {
             visit.get('/v1/users'),
             visit.get('/v1/roles'),
         ]);
-        return { restricted, users, roles };
+        return { restricted, users, roles, atRisk: restricted ? [] : await lockouts(visit, users) };
     },
 
-    view({ restricted, users, roles }, visit) {
+    view({ restricted, users, roles, atRisk }, visit) {
         const act = acting(visit);
         const primary = { kind: 'primary' };
         return [
-            access(restricted, users, act),
+            access(restricted, users, atRisk, act),
             section('Users', act('Add a user', NEW_USER, 'The user was added.', primary), userTable(users, roles, act)),
             section('Roles', act('Add a role', newRole, 'The role was added.', primary), roleTable(roles, act)),
         ];
     },
 };
 
-function access(restricted, users, act) {
+function access(restricted, users, atRisk, act) {
     if (restricted) {
         const text = 'Access is restricted to users with a role that allows it.';
         return notice('good', text, act('Let everybody in', OPEN, 'Access is open to everybody.'));
@@ -76,7 +117,8 @@ function access(restricted, users, act) {
     const hasRoot = roots.length > 0;
     const first = hasRoot ? '' : ' Before that can be restricted, somebody needs the role root.';
     const text = `Everybody who reaches this center may read and change everything.${first}`;
-    const question = restricting(roots.some((user) => user.has_password));
+    const hasPassword = roots.some((user) => user.has_password);
+    const question = restricting(hasPassword, atRisk);
     return notice('warn', text, act('Restrict access', question, 'Access is restricted.', { disabled: !hasRoot }));
 }
 
