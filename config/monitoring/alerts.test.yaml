@@ -119,6 +119,8 @@ tests:
         values: "0x60"
       - series: 'placement_shards{job="placement-center", instance="a", state="unavailable"}'
         values: "3x60"
+      - series: 'placement_shards{job="placement-center", instance="a", state="under_min_isr"}'
+        values: "12x60"
       - series: 'placement_brokers_frozen{job="placement-center", instance="a", cluster="main"}'
         values: "2x60"
       - series: 'placement_alarm{job="placement-center", instance="a", alarm="CORRUPT"}'
@@ -152,6 +154,8 @@ tests:
           - labels: '{alertname="PlacementPanics"}'
             value: 1
           - labels: '{alertname="PlacementShardsUnavailable"}'
+            value: 1
+          - labels: '{alertname="PlacementShardsUnderMinIsr"}'
             value: 1
           - labels: '{alertname="PlacementSnapshotsFail"}'
             value: 1

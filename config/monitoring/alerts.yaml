@@ -138,8 +138,17 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $value }} shards have no leader"
+          summary: "{{ $value }} shards have no live leader"
           description: "`placement-ctl shard list --only unavailable` names them, `shard explain` says what is missing."
+
+      - alert: PlacementShardsUnderMinIsr
+        expr: max by (job) (placement_shards{state=~"under_min_isr|stalled"}) > 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $value }} shards refuse writes: too few live replicas are in sync"
+          description: "`placement-ctl cluster health` names the brokers that are down. Start them, or drain them."
 
       - alert: PlacementBrokersFrozen
         expr: max by (job) (placement_brokers_frozen) > 0

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use crate::journal::{Change, Journal};
 use crate::log::Log;
 use crate::replica::Replica;
+use crate::strays::Strays;
 use crate::wire::{
     ANSWER_BYTES_MAX, Consume, Consumed, Fetch, Fetched, News, Position, Produce, Produced,
 };
@@ -32,6 +33,8 @@ pub struct Broker {
     /// Its disk.
     pub journal: Journal,
     copies: Mutex<HashMap<ShardId, Replica>>,
+    /// Replicas on disk that the center does not assign to this broker. Locked after `copies`.
+    pub strays: Strays,
     /// Wakes followers that wait for records.
     appended: watch::Sender<()>,
     /// Wakes clients that wait for their records to be committed.
@@ -53,6 +56,7 @@ impl Broker {
             lease,
             journal,
             copies: Mutex::new(copies.collect()),
+            strays: Strays::default(),
             appended: watch::Sender::new(()),
             committed: watch::Sender::new(()),
         }
@@ -63,25 +67,22 @@ impl Broker {
         self.copies.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes note of what the center says: begins and ceases to lead, makes copies, gives up those that are
-    /// gone. Returns the new leaderships, for [`Broker::lead`].
+    /// Takes note of what the center says: begins and ceases to lead, makes copies, sets aside those that are
+    /// not listed. Returns the new leaderships, for [`Broker::lead`].
     pub fn told(&self, layout: &Layout) -> Vec<Position> {
         let now = Instant::now();
         let mut begun = Vec::new();
         let mut copies = self.copies();
-        copies.retain(|id, _| {
-            let kept = layout.shards.contains_key(id);
-            if !kept {
-                self.journal.append(*id, Change::Drop(true));
-            }
-            kept
-        });
+        for (id, copy) in copies.extract_if(|id, _| !layout.shards.contains_key(id)) {
+            self.strays.insert(id, copy);
+        }
         for (id, shard) in &layout.shards {
             let group = layout.groups.get(&id.group);
             let Some(policy) = group.and_then(|group| group.policy.as_ref()) else {
                 continue;
             };
-            let copy = copies.entry(*id).or_default();
+            let found = || Replica::new(self.strays.take(*id).unwrap_or_default());
+            let copy = copies.entry(*id).or_insert_with(found);
             if copy.told(shard, policy.min_isr, self.me, now) {
                 begun.extend(copy.position());
             }

@@ -70,7 +70,16 @@ impl Queue {
 
 impl Journal {
     /// Opens or makes the file, and returns the logs as it has them. One process at a time.
-    pub fn open(path: &Path) -> Result<(Journal, HashMap<ShardId, Log>)> {
+    ///
+    /// `incomplete` is called before anything is changed if synced entries may be missing: there is no file, or it is
+    /// corrupt before its end.
+    pub fn open(
+        path: &Path,
+        incomplete: impl Fn() -> Result<()>,
+    ) -> Result<(Journal, HashMap<ShardId, Log>)> {
+        if !path.try_exists()? {
+            incomplete()?;
+        }
         let mut file = OpenOptions::new()
             .read(true)
             .write(true)
@@ -80,7 +89,12 @@ impl Journal {
         file.try_lock().map_err(Error::from)?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
-        let (logs, whole) = replay(&Bytes::from(bytes));
+        let bytes = Bytes::from(bytes);
+        let (logs, whole) = replay(&bytes);
+        let is_entry = |at| entry(&bytes, at).is_some_and(|(entry, _)| entry.change.is_some());
+        if (whole as usize..bytes.len()).any(is_entry) {
+            incomplete()?;
+        }
         // A crash in the middle of a write leaves part of an entry, which nobody was told of.
         file.set_len(whole)?;
         file.seek(SeekFrom::Start(whole))?;
@@ -224,9 +238,12 @@ mod tests {
     async fn logs_are_found_again_but_for_a_torn_end() -> Result<()> {
         let folder = tempfile::tempdir()?;
         let path = folder.path().join("journal");
-        let (journal, logs) = Journal::open(&path)?;
+        let (journal, logs) = Journal::open(&path, || Ok(()))?;
         assert!(logs.is_empty());
-        assert!(Journal::open(&path).is_err(), "another process has it");
+        assert!(
+            Journal::open(&path, || Ok(())).is_err(),
+            "another process has it"
+        );
         for epoch in [3, 3, 5] {
             append(&journal, 1, epoch);
             append(&journal, 2, epoch);
@@ -243,10 +260,29 @@ mod tests {
         let expected = [(1, 3, 2), (3, 7, 1)];
         for lost in 0..=1 {
             std::fs::write(&path, &whole[..whole.len() - lost])?;
-            let (journal, logs) = Journal::open(&path)?;
+            let (journal, logs) = Journal::open(&path, || Ok(()))?;
             assert_eq!(ends(&logs), expected[..expected.len() - lost]);
             journal.close()?;
         }
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn a_missing_file_and_corruption_before_the_end_are_reported() -> Result<()> {
+        let folder = tempfile::tempdir()?;
+        let path = folder.path().join("journal");
+        let is_reported = || Journal::open(&path, || Err(Error::other("incomplete"))).is_err();
+        assert!(is_reported());
+        let (journal, _) = Journal::open(&path, || Ok(()))?;
+        (1..=3).for_each(|number| append(&journal, number, 1));
+        journal.close()?;
+        let mut bytes = std::fs::read(&path)?;
+        bytes[1] ^= 1;
+        std::fs::write(&path, &bytes)?;
+        assert!(is_reported());
+        bytes[1] ^= 1;
+        std::fs::write(&path, &bytes[..bytes.len() - 1])?;
+        assert!(!is_reported(), "a torn end was never acknowledged");
         Ok(())
     }
 }

@@ -5,47 +5,41 @@
 
 mod broker;
 mod client;
+mod connect;
 mod create;
+mod fleet;
 mod follow;
 mod journal;
+mod lifecycle;
 mod load;
 mod log;
 mod note;
+mod probe;
 mod replica;
 mod report;
 mod serve;
+mod signals;
+mod strays;
 mod wire;
 
-use std::net::SocketAddr;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use clap::{Args, Parser, Subcommand};
-use placement_client::broker::{Broker as Registered, Registration};
-use placement_client::cluster::{ClusterName, ClusterView, cluster};
-use placement_client::{Client, Options};
-use tokio::net::TcpListener;
-use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::task::JoinSet;
+use anyhow::{Context, Result};
+use clap::{Parser, Subcommand};
+use placement_client::cluster::cluster;
 use tokio::time::timeout;
 
-use crate::broker::Broker;
-use crate::journal::Journal;
-use crate::report::CALL_TIMEOUT;
+use crate::connect::Connect;
+use crate::lifecycle::{Exit, Serve};
+use crate::signals::Signals;
 
 /// An example broker, and a client for it.
 #[derive(Parser)]
 struct Arguments {
-    /// Members of the placement center, host:port,host:port,...
-    #[arg(
-        long,
-        global = true,
-        value_delimiter = ',',
-        default_value = "127.0.0.1:8871,127.0.0.1:8881,127.0.0.1:8891"
-    )]
-    center: Vec<String>,
+    #[command(flatten)]
+    connect: Connect,
     /// Name of the cluster that the broker belongs to. Its kind is `example`.
     #[arg(long, global = true, default_value = "demo")]
     cluster: String,
@@ -84,6 +78,12 @@ enum Command {
         #[arg(long)]
         acknowledged: PathBuf,
     },
+    /// Writes one record to every shard of a group, and lists those that acknowledge it.
+    Probe {
+        /// The group.
+        #[arg(long)]
+        group: String,
+    },
     /// Checks that every acknowledged record is still there.
     Check {
         /// The file that `load` has written.
@@ -92,34 +92,22 @@ enum Command {
     },
 }
 
-#[derive(Args)]
-struct Serve {
-    /// Number of the broker, always the same for the same data.
-    #[arg(long)]
-    node: u32,
-    /// What it fails together with.
-    #[arg(long, default_value = "")]
-    rack: String,
-    /// Where clients and other brokers reach it.
-    #[arg(long)]
-    listen: SocketAddr,
-    /// Folder of its records.
-    #[arg(long)]
-    data: PathBuf,
-    /// How long a follower may be behind, in milliseconds, before it no longer counts as in sync.
-    #[arg(long, default_value_t = 10_000)]
-    lag_ms: u64,
-}
-
 #[tokio::main]
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let cluster = cluster("example", arguments.cluster);
-    let center = Options::new(arguments.center)
-        .deadline(CALL_TIMEOUT)
-        .client()?;
+    let center = arguments.connect.client()?;
     match arguments.command {
-        Command::Serve(options) => serve(center, cluster, options).await,
+        Command::Serve(options) => match lifecycle::run(center, cluster, options).await? {
+            Exit::Stop => Ok(()),
+            Exit::Restart => {
+                // By the name it was started with, so that a replaced binary takes over.
+                let mut words = std::env::args_os();
+                let program = words.next().context("the name of this program")?;
+                let error = std::process::Command::new(program).args(words).exec();
+                Err(error).context("restart")
+            }
+        },
         Command::Create {
             group,
             shards,
@@ -139,116 +127,9 @@ async fn main() -> Result<()> {
             };
             load::run(&view, &group, clients, &acknowledged, end).await
         }
+        Command::Probe { group } => probe::run(&center.follow(cluster), &group).await,
         Command::Check { acknowledged } => {
             load::check(&center.follow(cluster), &acknowledged).await
-        }
-    }
-}
-
-/// The life of a broker.
-async fn serve(center: Client, cluster: ClusterName, options: Serve) -> Result<()> {
-    std::fs::create_dir_all(&options.data).context("make the folder of the broker")?;
-    let (journal, logs) =
-        Journal::open(&options.data.join("journal")).context("open the journal")?;
-    let clean_shutdown_of = note::take(&options.data)?;
-    let listener = TcpListener::bind(options.listen).await.context("listen")?;
-    let mut signals = Signals::listen()?;
-
-    let node = options.node;
-    let registration = Registration::new(cluster, node)?
-        .address(options.listen.to_string())
-        .rack(options.rack)
-        .clean_shutdown_of(clean_shutdown_of);
-    let registered = tokio::select! {
-        registered = center.register(&registration, |reason| println!("not registered yet: {reason}")) => {
-            Arc::new(registered?)
-        }
-        () = signals.next() => {
-            // Nothing was touched: the logs are as the last run closed them, if it did.
-            return note::leave(&options.data, clean_shutdown_of);
-        }
-    };
-    let me = registered.member();
-    println!(
-        "node {node}: registered, epoch {}, {} copies found",
-        me.epoch,
-        logs.len()
-    );
-
-    let broker = Arc::new(Broker::new((me, registered.lease()), journal, logs));
-    let view = registered.follow();
-    let mut tasks = JoinSet::new();
-    tasks.spawn(serve::serve(broker.clone(), listener));
-    tasks.spawn(follow::follow_all(broker.clone(), view.clone()));
-    let lag = Duration::from_millis(options.lag_ms);
-    tasks.spawn(report::tell_log_ends(broker.clone(), registered.clone()));
-    tasks.spawn(report::report(
-        broker.clone(),
-        registered.clone(),
-        view.clone(),
-        lag,
-    ));
-    tasks.spawn(act(broker.clone(), registered.clone(), view));
-
-    let stop = async {
-        signals.next().await;
-        println!("node {node}: stops once it leads nothing; a second signal ends it at once");
-        tokio::select! {
-            asked = registered.shut_down(|left| println!("stopping: {left:?}")) => Ok(asked?),
-            () = signals.next() => bail!("ended at once, as a second signal wants it"),
-        }
-    };
-    tokio::select! {
-        reason = registered.ended() => bail!("the center does not know this run any more: {reason}"),
-        () = broker.journal.ended() => {
-            // What the disk has is unknown now, and everything that this broker says builds on it.
-            broker.journal.close().context("write the journal")?;
-            bail!("the journal has ended");
-        }
-        Some(ended) = tasks.join_next() => bail!("a part of the broker has ended: {ended:?}"),
-        stopped = stop => stopped?,
-    }
-    tasks.shutdown().await;
-    broker.journal.close().context("close the journal")?;
-    note::leave(&options.data, me.epoch)?;
-    println!("node {node}: stopped cleanly");
-    Ok(())
-}
-
-/// Acts on every change of the cluster, and then says so.
-async fn act(broker: Arc<Broker>, registered: Arc<Registered>, mut view: ClusterView) {
-    loop {
-        let (begun, revision, config_version) = match view.changed().await {
-            Ok(layout) => (
-                broker.told(&layout),
-                layout.revision,
-                layout.config_version(),
-            ),
-            Err(_) => return,
-        };
-        if broker.lead(begun).await.is_err() {
-            return;
-        }
-        registered.acted_on(revision, config_version);
-    }
-}
-
-/// SIGTERM and Ctrl-C.
-struct Signals(Signal, Signal);
-
-impl Signals {
-    fn listen() -> Result<Signals> {
-        let listen = |kind| signal(kind).context("listen for signals");
-        Ok(Signals(
-            listen(SignalKind::terminate())?,
-            listen(SignalKind::interrupt())?,
-        ))
-    }
-
-    async fn next(&mut self) {
-        tokio::select! {
-            _ = self.0.recv() => {}
-            _ = self.1.recv() => {}
         }
     }
 }

@@ -186,6 +186,33 @@ pub enum Command {
         /// The revision.
         revision: u64,
     },
+    /// Gives a cluster its UUID, unless it has one. Version 0.1.0 cannot decode this command or those after it.
+    IdentifyCluster {
+        /// The cluster.
+        cluster: ClusterId,
+        /// Drawn at random by the member that proposes the command.
+        uuid: String,
+    },
+    /// [`Command::RegisterNode`] of a broker that presents its data directory or its user.
+    RegisterIdentified(Box<IdentityClaim>, Registration),
+    /// Deletes a cluster and everything in it.
+    DeleteCluster {
+        /// The cluster.
+        cluster: ClusterId,
+        /// Even if it has brokers or groups.
+        force: bool,
+    },
+    /// The state continues after changes were lost: every leader and in-sync set on record may be outdated.
+    MarkRestored,
+    /// Adds a broker's unassigned replicas to shards that wait for their logs after a restore.
+    ClaimReplicas {
+        /// The broker.
+        session: Session,
+        /// The shards.
+        shards: Vec<ShardId>,
+    },
+    /// Recreates a group, or its later shards, that a restored center does not know, under the id that brokers store.
+    RecoverGroup(GroupId, NewGroup),
 }
 
 /// A change of what brokers are told.

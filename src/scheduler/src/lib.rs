@@ -8,10 +8,12 @@ pub mod invariants;
 pub mod planner;
 
 mod apply;
+mod availability;
 mod calm;
 mod checkers;
 mod command;
 mod explain;
+mod intents;
 mod mutation;
 mod owners;
 mod placement;
@@ -24,10 +26,12 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+pub use availability::{Availability, DownNodes, ShardCounts};
 pub use calm::Standing;
 pub use checkers::{Soft, checkers};
 pub use command::*;
 pub use explain::{Explanation, Reason};
+pub use intents::{Intent, IntentKind, IntentState};
 #[cfg(any(test, feature = "mutants"))]
 pub use mutation::{Mutation, plant};
 pub use placement::{Spread, place};
@@ -35,4 +39,4 @@ pub use proposal::{Outline, left_out};
 pub use record::{Counters, Key, Record};
 pub use reply::{Missing, Obstacle, Outcome, Refusal, Reply};
 pub use simulate::WhatIf;
-pub use state::{RestoreError, State, Tally};
+pub use state::{RestoreError, State, StrayVerdict, Tally};

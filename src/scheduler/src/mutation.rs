@@ -48,11 +48,13 @@ mod plant {
         WatermarkSkipsSilent,
         /// Whoever takes over from a live leader does not wait until that one has heard of it.
         LeadsUnheard,
+        /// A durable broker stays eligible whatever data directory it returns with.
+        DirectoryUnchecked,
     }
 
     impl Mutation {
         /// All of them.
-        pub const ALL: [Mutation; 20] = [
+        pub const ALL: [Mutation; 21] = [
             Mutation::SuccessorUnchecked,
             Mutation::LongestLogWins,
             Mutation::NodeEpochUnchecked,
@@ -73,6 +75,7 @@ mod plant {
             Mutation::LeadersAskedUnheard,
             Mutation::WatermarkSkipsSilent,
             Mutation::LeadsUnheard,
+            Mutation::DirectoryUnchecked,
         ];
     }
 

@@ -25,6 +25,12 @@ pub enum Key {
     Plan(PlanId),
     /// Who evens out the load of a cluster.
     Balance(ClusterId),
+    /// The identity of a cluster.
+    ClusterIdentity(ClusterId),
+    /// The identity of a node.
+    NodeIdentity(NodeKey),
+    /// The tombstone of a group.
+    DeletedGroup(ClusterId, GroupId),
 }
 
 /// A record: what the state holds under a [`Key`].
@@ -48,6 +54,12 @@ pub enum Record {
     Plan(Plan),
     /// Who evens out the load of a cluster, if that was ever said.
     Balance(ClusterId, Balance),
+    /// The identity of a cluster.
+    ClusterIdentity(ClusterId, ClusterIdentity),
+    /// The identity of a node.
+    NodeIdentity(NodeKey, NodeIdentity),
+    /// The tombstone of a group: evidence for brokers that its replicas may be deleted.
+    DeletedGroup(ClusterId, GroupId),
 }
 
 /// What makes ids and epochs unique for ever.
@@ -83,6 +95,9 @@ impl Record {
             Record::Operator(operator) => Key::Operator(operator.id),
             Record::Plan(plan) => Key::Plan(plan.id),
             Record::Balance(cluster, _) => Key::Balance(*cluster),
+            Record::ClusterIdentity(cluster, _) => Key::ClusterIdentity(*cluster),
+            Record::NodeIdentity(node, _) => Key::NodeIdentity(*node),
+            Record::DeletedGroup(cluster, group) => Key::DeletedGroup(*cluster, *group),
         }
     }
 }

@@ -89,7 +89,7 @@ pub enum Refusal {
         current: NodeEpoch,
     },
     /// The broker may not serve.
-    #[error("node {node} does not serve: {liveness:?}")]
+    #[error("node {node} does not serve: {}", word(liveness))]
     NotServing {
         /// The broker.
         node: NodeId,
@@ -153,7 +153,8 @@ pub enum Refusal {
     },
     /// The policy is strict, and the racks, zones or hosts are too few or too small.
     #[error(
-        "{wanted} copies cannot be spread evenly over {domains} of {domain:?}: {possible} have a place"
+        "{wanted} copies cannot be spread evenly over {domains} of {}: {possible} have a place",
+        word(domain)
     )]
     TooFewDomains {
         /// Copies of a shard.
@@ -203,7 +204,7 @@ pub enum Refusal {
     #[error("no record has to be given up")]
     NotLost,
     /// The policy forbids it, or wants an administrator to agree.
-    #[error("the policy for incomplete copies is {0:?}")]
+    #[error("the policy for incomplete copies is {}", word(.0))]
     UncleanForbidden(Unclean),
     /// A copy that may know more has not answered.
     #[error("node {0} was in sync last and has not answered")]
@@ -225,6 +226,20 @@ pub enum Refusal {
     /// The broker registered to look alone.
     #[error("node {0} is hidden: it may look and watch, and owns nothing")]
     Hidden(NodeId),
+    /// The broker's data belongs to another cluster or broker.
+    #[error(
+        "{0}; check the cluster name, the node id and the data directories of broker and center, or adopt the broker \
+         on purpose (docs/operations.md, Broker identity)"
+    )]
+    IdentityMismatch(String),
+    /// The cluster is still in use; the text says what it has.
+    #[error("the cluster is not empty: it has {0}")]
+    ClusterNotEmpty(String),
+}
+
+/// A variant without fields, as the HTTP API and the CLI spell it.
+fn word(variant: &impl std::fmt::Debug) -> String {
+    format!("{variant:?}").to_lowercase()
 }
 
 /// What was not found.

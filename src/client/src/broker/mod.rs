@@ -5,10 +5,11 @@
 //!
 //! ```no_run
 //! # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {
-//! use placement_client::broker::Registration;
+//! use placement_client::broker::{DataDirectory, Registration};
 //! use placement_client::cluster::cluster;
 //!
 //! let registration = Registration::new(cluster("mqtt", "eu"), 7)?
+//!     .directory(&DataDirectory::open("/var/lib/broker")?, true)
 //!     .address("10.0.0.7:1883")
 //!     .rack("b");
 //! let broker = client.register(&registration, |reason| println!("not yet: {reason}")).await?;
@@ -27,35 +28,45 @@
 //! # }
 //! ```
 
+mod directory;
 mod lease;
 mod pulse;
 mod registration;
 mod reports;
+mod shutdown;
 
+pub use directory::DataDirectory;
 pub use lease::LeadershipLease;
 pub use registration::Registration;
-pub use reports::Shutdown;
+pub use shutdown::{Shutdown, ShutdownEnd};
 
 use crate::client::{Ask, Client};
 use crate::cluster::{ClusterName, ClusterView, IsrMember, Load, NodeState, placement};
 use crate::patience::Patience;
 use crate::{Code, Error};
-use protocol::placement::v1::Session;
+use protocol::placement::v1::{RegisterNodeResponse, Session};
 use pulse::{Pulse, Said};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
+
+/// The first and the longest pause before a broker asks again for the UUID of its cluster.
+const UUID_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
 /// A registered broker, whose heartbeats go on in the background until this is dropped.
 #[derive(Debug)]
 pub struct Broker {
     client: Client,
     session: Session,
+    /// Empty if the cluster had none at the registration.
+    cluster_uuid: String,
     lease: LeadershipLease,
     said: watch::Sender<Said>,
     state: watch::Receiver<NodeState>,
     end: watch::Receiver<Option<Error>>,
     _held: oneshot::Sender<()>,
+    /// Keeps the directory locked.
+    _directory: Option<DataDirectory>,
 }
 
 impl Client {
@@ -63,26 +74,23 @@ impl Client {
     /// asked; `waiting` is told each new reason.
     ///
     /// # Errors
-    /// [`Error::Refused`], when waiting does not help.
+    /// [`Error::Refused`], when waiting does not help, as when the broker's [`DataDirectory`] belongs elsewhere.
+    /// [`Error::Invalid`], when its identity file cannot be written.
     pub async fn register(
         &self,
         registration: &Registration,
         mut waiting: impl FnMut(&Error),
     ) -> Result<Broker, Error> {
+        if registration.lacks_directory() {
+            let message = "`durable` and `adopt` need the broker's `directory`";
+            return Err(Error::Invalid(message.to_owned()));
+        }
         let mut patience = Patience::new(1);
         let mut last = None;
         loop {
-            // The same incarnation gets the same epoch, however often it asks.
-            let question = registration.request();
-            let asked = self.ask(Ask::READ, question, |channel, request| async move {
-                placement(channel).register_node(request).await
-            });
-            let error = match asked.await {
-                Ok(answer) => {
-                    let interval = Duration::from_millis(answer.heartbeat_ms.into());
-                    let session = registration.session(answer.epoch);
-                    return Ok(self.begin(session, interval, answer.state()));
-                }
+            let error = match self.register_once(registration).await {
+                Ok(response) => return Ok(self.begin(registration, &response)),
+                Err(error @ Error::Invalid(_)) => return Err(error),
                 Err(error) => error,
             };
             let may_change = error
@@ -99,7 +107,56 @@ impl Client {
         }
     }
 
-    fn begin(&self, session: Session, interval: Duration, state: NodeState) -> Broker {
+    /// Idempotent: the same incarnation gets the same epoch. The result is on disk before this returns.
+    async fn register_once(&self, run: &Registration) -> Result<RegisterNodeResponse, Error> {
+        let request = run.request();
+        let presented = request.directory.clone().unwrap_or_default().cluster_uuid;
+        let asked = self.ask(Ask::READ, request, |channel, request| async move {
+            placement(channel).register_node(request).await
+        });
+        let response = asked.await?;
+        if !presented.is_empty() && presented != response.cluster_uuid {
+            return Err(Error::Refused {
+                code: Code::InvalidArgument,
+                message: format!(
+                    "the broker's data belongs to cluster {presented}, but this center is of a version without \
+                     cluster UUIDs"
+                ),
+            });
+        }
+        if let Some(directory) = &run.directory {
+            let uuid = response.cluster_uuid.clone();
+            directory.registered(uuid, response.epoch).await?;
+        }
+        Ok(response)
+    }
+
+    /// Repeats the registration until the cluster has a UUID, which it gets once all members of the center are
+    /// upgraded. Never returns.
+    async fn await_uuid(self, run: Registration, has_uuid: bool) {
+        if let Some(directory) = run.directory.clone().filter(|_| !has_uuid) {
+            // With replicas, so that only a center that knows this broker accepts it.
+            let run = run.directory(&directory, true);
+            let (mut pause, longest) = UUID_BACKOFF;
+            loop {
+                sleep(pause).await;
+                pause = longest.min(pause * 2);
+                let response = self.register_once(&run).await;
+                if response.is_ok_and(|it| !it.cluster_uuid.is_empty()) {
+                    break;
+                }
+            }
+        }
+        std::future::pending().await
+    }
+
+    fn begin(&self, run: &Registration, response: &RegisterNodeResponse) -> Broker {
+        let (session, state) = (run.session(response.epoch), response.state());
+        let interval = Duration::from_millis(response.heartbeat_ms.into());
+        let cluster_uuid = response.cluster_uuid.clone();
+        let uuid = self
+            .clone()
+            .await_uuid(run.clone(), !cluster_uuid.is_empty());
         let lease = LeadershipLease::default();
         let (said, heard) = watch::channel(Said::default());
         let (told, state) = watch::channel(state);
@@ -118,16 +175,19 @@ impl Client {
             tokio::select! {
                 error = pulse.beat() => drop(ended.send_replace(Some(error))),
                 _ = dropped => lease.end(),
+                () = uuid => {}
             }
         });
         Broker {
             client: self.clone(),
             session,
+            cluster_uuid,
             lease,
             said,
             state,
             end,
             _held: held,
+            _directory: run.directory.clone(),
         }
     }
 }

@@ -144,7 +144,7 @@ impl Pulse {
         match answer.lease_ms {
             0 => self.lease.end(),
             length => {
-                let length = Duration::from_millis(length.into());
+                let length = Duration::from_millis(length.saturating_sub(answer.drift_ms).into());
                 self.lease.renew(sent.into_std(), length);
             }
         }

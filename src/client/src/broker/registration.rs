@@ -1,5 +1,6 @@
 //! What a broker says of itself when it starts.
 
+use super::DataDirectory;
 use crate::cluster::{Caps, ClusterName, Labels};
 use crate::identity::identity;
 use crate::{Error, chance};
@@ -8,7 +9,10 @@ use protocol::placement::v1::{RegisterNodeRequest, Session};
 /// One run of a broker. Make one when the process starts, and keep it: it tells this run from all others.
 #[derive(Clone, Debug)]
 #[must_use]
-pub struct Registration(RegisterNodeRequest);
+pub struct Registration {
+    request: RegisterNodeRequest,
+    pub(super) directory: Option<DataDirectory>,
+}
 
 impl Registration {
     /// The broker with this number, which is chosen by an administrator and stays with the data.
@@ -22,73 +26,106 @@ impl Registration {
         let mut incarnation = [0; 16];
         chance::fill(&mut incarnation)?;
         let process = identity();
-        Ok(Registration(RegisterNodeRequest {
+        let request = RegisterNodeRequest {
             cluster: Some(cluster),
             node,
             incarnation: incarnation.to_vec().into(),
             process_id: process.process_id,
             started_ms: process.started_ms,
             ..RegisterNodeRequest::default()
-        }))
+        };
+        let directory = None;
+        Ok(Registration { request, directory })
+    }
+
+    /// Ties the broker to its data. `has_replicas`: the broker found replicas there. Without this, the center cannot
+    /// tell when a broker reaches the wrong cluster or an empty center.
+    pub fn directory(mut self, directory: &DataDirectory, has_replicas: bool) -> Registration {
+        self.request.directory.get_or_insert_default().has_replicas = has_replicas;
+        self.directory = Some(directory.clone());
+        self
+    }
+
+    /// Declares that this run syncs every record before it acknowledges it to a client or to a leader. After a crash
+    /// its replicas stay eligible to lead, if it returns with the same [`directory`](Registration::directory).
+    pub fn durable(mut self) -> Registration {
+        self.request.directory.get_or_insert_default().durable = true;
+        self
+    }
+
+    /// Joins the cluster with this UUID, whatever cluster or broker the [`directory`](Registration::directory) belonged
+    /// to. Its replicas count as that cluster's shards of the same ids, and may be truncated or deleted.
+    pub fn adopt(mut self, cluster_uuid: impl Into<String>) -> Registration {
+        let flags = self.request.directory.get_or_insert_default();
+        (flags.adopt, flags.cluster_uuid) = (true, cluster_uuid.into());
+        self
     }
 
     /// Where clients and other brokers reach it, `host:port`. At most 8 of them.
     pub fn address(mut self, address: impl Into<String>) -> Registration {
-        self.0.addresses.push(address.into());
+        self.request.addresses.push(address.into());
         self
     }
 
     /// A name for people.
     pub fn alias(mut self, alias: impl Into<String>) -> Registration {
-        self.0.alias = alias.into();
+        self.request.alias = alias.into();
         self
     }
 
     /// What it fails together with.
     pub fn rack(mut self, rack: impl Into<String>) -> Registration {
-        self.0.labels.get_or_insert_default().rack = rack.into();
+        self.request.labels.get_or_insert_default().rack = rack.into();
         self
     }
 
     /// Where it stands, in full.
     pub fn labels(mut self, labels: Labels) -> Registration {
-        self.0.labels = Some(labels);
+        self.request.labels = Some(labels);
         self
     }
 
     /// Its share of the load against that of the others, 100 by default. Counts at its first registration.
     pub fn weight(mut self, weight: u32) -> Registration {
-        self.0.weight = weight;
+        self.request.weight = weight;
         self
     }
 
     /// What it carries at most.
     pub fn caps(mut self, caps: Caps) -> Registration {
-        self.0.caps = Some(caps);
+        self.request.caps = Some(caps);
         self
     }
 
     /// It looks and watches, and nothing else: it gets no shards, never serves, and can own nothing in the registry.
     pub fn hidden(mut self) -> Registration {
-        self.0.hidden = true;
+        self.request.hidden = true;
         self
     }
 
     /// The epoch of the run that closed its logs in order, as the broker wrote it down when it stopped. Without it, the
     /// copies on this broker count as perhaps incomplete.
     pub fn clean_shutdown_of(mut self, epoch: u64) -> Registration {
-        self.0.clean_shutdown_of = epoch;
+        self.request.clean_shutdown_of = epoch;
         self
     }
 
     pub(super) fn request(&self) -> RegisterNodeRequest {
-        self.0.clone()
+        let mut request = self.request.clone();
+        let flags = request.directory.take().zip(self.directory.as_ref());
+        request.directory = flags.map(|(flags, directory)| directory.present(flags));
+        request
+    }
+
+    /// Whether `durable` or `adopt` was given without a directory.
+    pub(super) fn lacks_directory(&self) -> bool {
+        self.request.directory.is_some() && self.directory.is_none()
     }
 
     pub(super) fn session(&self, epoch: u64) -> Session {
         Session {
-            cluster: self.0.cluster.clone(),
-            node: self.0.node,
+            cluster: self.request.cluster.clone(),
+            node: self.request.node,
             epoch,
         }
     }

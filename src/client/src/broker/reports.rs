@@ -1,31 +1,19 @@
-//! What a broker reports of its shards, and how it takes its leave.
+//! What a broker reports of its shards.
 
 use super::Broker;
 use crate::Error;
 use crate::client::Ask;
 use crate::cluster::{IsrMember, ShardId, ShardLogEnd, placement};
-use crate::patience::Patience;
 use bytes::Bytes;
 use protocol::placement::v1::kv_service_client::KvServiceClient;
 use protocol::placement::v1::{
     ReportIsrRequest, ReportLogEndsRequest, ReportRecoveredRequest, ReportReplicaRequest,
-    RequestShutdownRequest, SetRequest,
+    ReportStrayReplicasRequest, SetRequest,
 };
-use tokio::time::sleep;
 use tonic::metadata::{Ascii, MetadataValue};
 
 /// Most logs that one request tells of.
 const LOGS_PER_REQUEST_MAX: usize = 1_000;
-
-/// How far a broker is with moving away what it has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Shutdown {
-    /// Shards that it still leads.
-    pub leaders_left: u32,
-    /// Shards in which others still count on its copy.
-    pub in_sync_left: u32,
-}
 
 impl Broker {
     /// Proposes another in-sync set for a shard that this broker leads, the leader included, and returns the new shard
@@ -124,40 +112,31 @@ impl Broker {
         asked.await.map(drop)
     }
 
-    /// Has everything that this broker leads moved away, and returns once nobody counts on it: then it may close its
-    /// logs and end. Until then it goes on as before. `progress` is told what is left whenever that changes.
+    /// Reports replicas that this broker stores and that its view does not list, and returns those that the center has
+    /// removed. **Delete no others**: a center that was restored from an older backup does not know every shard. Repeat
+    /// the call every few seconds while any are left.
+    ///
+    /// `leader_epoch` of a log is the last one in which the view listed the shard, or 0. Before deleting, check that
+    /// the view does not list the shard again.
     ///
     /// # Errors
-    /// [`Error::Refused`].
-    pub async fn shut_down(&self, mut progress: impl FnMut(Shutdown)) -> Result<(), Error> {
-        let mut patience = Patience::new(1);
-        let mut last = None;
-        loop {
-            let question = RequestShutdownRequest {
-                session: Some(self.session.clone()),
+    /// As for any request; a center of version 0.1.0 refuses it. May be repeated.
+    pub async fn removed_replicas(&self, strays: &[ShardLogEnd]) -> Result<Vec<ShardId>, Error> {
+        let mut removed = Vec::new();
+        for logs in strays.chunks(LOGS_PER_REQUEST_MAX) {
+            let request = ReportStrayReplicasRequest {
+                node: Some(self.session.clone()),
+                cluster_uuid: self.cluster_uuid.clone(),
+                logs: logs.to_vec(),
             };
             let asked = self
                 .client
-                .ask(Ask::READ, question, |channel, request| async move {
-                    placement(channel).request_shutdown(request).await
+                .ask(Ask::READ, request, |channel, request| async move {
+                    placement(channel).report_stray_replicas(request).await
                 });
-            match asked.await {
-                Ok(answer) if answer.may_stop => return Ok(()),
-                Ok(answer) => {
-                    let left = Shutdown {
-                        leaders_left: answer.leaders_left,
-                        in_sync_left: answer.in_sync_left,
-                    };
-                    if last.replace(left) != Some(left) {
-                        patience.renew();
-                        progress(left);
-                    }
-                }
-                Err(error) if error.may_retry() => {}
-                Err(error) => return Err(error),
-            }
-            sleep(patience.pause()).await;
+            removed.extend(asked.await?.removed);
         }
+        Ok(removed)
     }
 
     /// Writes a key of the center's store, unless this registration was given up: a broker that was fenced, and does

@@ -280,7 +280,12 @@ impl Cluster {
             revision: self.published.kv.revision(),
             figures: Some(self.figures().await),
             integrity: Some(self.published.integrity.report(self.node_id)),
-            features: vec![crate::machine::SKIP_FEATURE.to_owned()],
+            features: [
+                crate::machine::SKIP_FEATURE,
+                crate::placement::IDENTITY_FEATURE,
+            ]
+            .map(str::to_owned)
+            .into(),
         }
     }
 

@@ -98,6 +98,11 @@ impl Store {
         });
     }
 
+    /// A cluster was deleted.
+    pub fn remove_cluster(&mut self, turn: &Turn<'_>, id: ClusterId, batch: &mut ApplyBatch<'_>) {
+        self.change(batch, |state| ((), state.remove_cluster(turn, id)));
+    }
+
     /// Whether a user may end a lease, as far as this registry is concerned. `None` may end all.
     pub fn may_end(&self, lease: i64, user: Option<&str>) -> bool {
         let owner = Owner::Lease(lease);

@@ -45,6 +45,8 @@ const TABLE: &[(&str, Rule, Rule)] = &[
     ("/v1/clusters", User, Root),
     ("/v1/clusters/{cluster}", User, Root),
     ("/v1/clusters/{cluster}/health", User, Root),
+    ("/v1/clusters/{cluster}/intents", User, Root),
+    ("/v1/clusters/{cluster}/recovery", User, Root),
     ("/v1/clusters/{cluster}/nodes", User, Root),
     ("/v1/clusters/{cluster}/nodes/{node}", User, Root),
     ("/v1/clusters/{cluster}/groups", User, Root),

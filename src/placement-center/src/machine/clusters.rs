@@ -32,6 +32,9 @@ impl Machine {
             self.coordination
                 .see_node(&turn, (node, presence, user), batch);
         }
+        if let Some(cluster) = self.placement.take_deleted() {
+            self.coordination.remove_cluster(&turn, cluster, batch);
+        }
         Ok(placed)
     }
 

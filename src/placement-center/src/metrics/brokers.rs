@@ -2,8 +2,8 @@
 
 use super::count;
 use super::text::{Kind, Page};
-use crate::placement::Published;
-use crate::service::Brokers;
+use crate::placement::{Published, Scan, count_shards};
+use crate::service::{Brokers, Lapses};
 use scheduler::entity::{Cluster, NodeState};
 
 const STATES: [(NodeState, &str); 5] = [
@@ -45,17 +45,41 @@ pub fn brokers(page: &mut Page, published: &Published, brokers: &Brokers) {
         let count = frozen.get(&cluster.id).copied().unwrap_or_default();
         page.sample(name, &labels(cluster), count);
     }
+    let clusters: Vec<_> = clusters.into_iter().map(|(cluster, _)| cluster).collect();
+    availability(page, published, brokers, &clusters);
     counters(page, published, brokers);
 }
 
-fn counters(page: &mut Page, published: &Published, brokers: &Brokers) {
-    let (ailing, unavailable) =
-        published.read(|state| (state.ailing().len(), state.leaderless().len()));
-    let help = "Shards that are not as their policy wants, and among them those without a leader.";
+/// Only the leader counts leases that have expired and are not fenced.
+fn availability(page: &mut Page, published: &Published, brokers: &Brokers, clusters: &[Cluster]) {
+    let name = "placement_brokers_unresponsive";
+    let help = "Brokers whose lease has expired and that are not fenced yet; known to the leader.";
+    page.family(Kind::Gauge, name, help);
+    let (mut unavailable, mut under_min_isr, mut stalled, mut under_replicated) = (0, 0, 0, 0);
+    for cluster in clusters {
+        let expired = brokers.lapses(cluster.id).unwrap_or_default();
+        page.sample(name, &labels(cluster), expired.len());
+        let down = published.read(|state| Lapses::new(cluster.id, expired).down(state));
+        let counts = count_shards(published, Scan::new(cluster.id, None, None), &down);
+        unavailable += counts.unavailable;
+        under_min_isr += counts.under_min_isr;
+        stalled += counts.stalled;
+        under_replicated += counts.under_replicated;
+    }
+    let ailing = published.read(|state| state.ailing().len()) as u64;
+    let help = "Shards that differ from their policy (ailing), and among them those that accept no writes, by cause.";
     page.family(Kind::Gauge, "placement_shards", help);
-    for (state, count) in [("ailing", ailing), ("unavailable", unavailable)] {
+    for (state, count) in [
+        ("ailing", ailing.max(under_replicated)),
+        ("unavailable", unavailable),
+        ("under_min_isr", under_min_isr),
+        ("stalled", stalled),
+    ] {
         page.sample("placement_shards", &[("state", state)], count);
     }
+}
+
+fn counters(page: &mut Page, published: &Published, brokers: &Brokers) {
     page.value(
         Kind::Gauge,
         "placement_revision",

@@ -124,6 +124,9 @@ pub(super) fn encode_key(key: Key) -> Vec<u8> {
             bytes.extend(id.0.to_be_bytes());
         }
         Key::Balance(id) => table(8, &[id.0]),
+        Key::ClusterIdentity(id) => table(9, &[id.0]),
+        Key::NodeIdentity(key) => table(10, &[key.cluster.0, key.node.0]),
+        Key::DeletedGroup(cluster, group) => table(11, &[cluster.0, group.0]),
     }
     bytes
 }

@@ -5,10 +5,12 @@
 //! arrived, and the center adds what clocks may be wrong. So a broker has stopped leading before another begins.
 
 mod census;
+mod expiry;
 mod handovers;
 
 use census::Facts;
 pub use census::{Census, config_version};
+pub use expiry::Lapse;
 use handovers::Handovers;
 use scheduler::entity::{ClusterId, Liveness, Millis, NodeKey, NodeState};
 use scheduler::{Session, State};
@@ -135,6 +137,10 @@ struct Broker {
     probe: Probe,
     /// Its end is under way: no heartbeat renews its lease until the model says that it was fenced.
     condemned: bool,
+    /// A new process has tried to register since this one was last heard.
+    restarted: bool,
+    /// It is due to be fenced, and `fence_percent` forbids that.
+    frozen: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -252,6 +258,7 @@ impl Sessions {
         if renews {
             broker.heard = now;
             broker.probe = Probe::Unasked;
+            (broker.restarted, broker.frozen) = (false, false);
         }
         let Facts {
             liveness,
@@ -335,9 +342,11 @@ impl Sessions {
                 continue;
             }
             // A broker that leads nothing yet, or gave everything away, leaves nobody without a leader.
-            if broker.facts.counts() {
+            // A new process that reaches the center shows that the center's network is not at fault.
+            if broker.facts.counts() && !broker.restarted {
                 let left = allowance.entry(key.cluster).or_default();
-                if *left == 0 {
+                broker.frozen = *left == 0;
+                if broker.frozen {
                     *verdict.frozen.entry(key.cluster).or_default() += 1;
                     continue;
                 }
@@ -423,6 +432,8 @@ impl Broker {
             earlier_until: leased_until,
             probe: Probe::Unasked,
             condemned: false,
+            restarted: false,
+            frozen: false,
         }
     }
 
@@ -447,6 +458,8 @@ impl Broker {
     fn patience(&self, patience: &Patience) -> u64 {
         let lease = patience.lease_ms + patience.drift_ms;
         match self.probe {
+            // It is the new process that accepts connections.
+            _ if self.restarted => lease,
             Probe::Told(true) | Probe::Asked => lease + patience.probe_ms,
             Probe::Told(false) | Probe::Unasked => lease,
         }

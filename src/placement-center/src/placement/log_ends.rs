@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 const LOOK_INTERVAL_MS: u64 = 1_000;
 /// Shards to decide of in one look: each takes a command, and others wait meanwhile.
 const DECISIONS_MAX: usize = 256;
+/// How long a shard waits after a restore for brokers that received its replicas after the backup.
+const CLAIM_WAIT_MS: u64 = 5_000;
 
 /// How far the copy of a broker goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,7 +91,14 @@ impl LogEnds {
         self.shards
             .retain(|shard, heard| is_lost(state, *shard, heard.leader_epoch));
         let due = self.shards.iter().filter_map(|(shard, heard)| {
-            let waited = now.saturating_sub(heard.since) >= wait;
+            let elapsed = now.saturating_sub(heard.since);
+            let waited = elapsed >= wait;
+            // Empty logs may mean that all replicas have moved, so they get the whole wait.
+            let has_records = heard.reports.iter().any(|report| report.end > 0);
+            let is_settled = waited || has_records && elapsed >= CLAIM_WAIT_MS;
+            if !is_settled && state.shard(*shard)?.is_unverified() {
+                return None;
+            }
             state.recovery(*shard, &heard.reports, waited)
         });
         let due: Vec<Recovery> = due.take(DECISIONS_MAX).collect();

@@ -16,13 +16,14 @@ mod store;
 pub use codec::{decode_placed, decode_told, encode_command, encode_placed, encode_told};
 pub use journal::{Entry, Page};
 pub use liveness::{
-    Beat, Census, Contact, Load, Patience, Pulse, STALL_MS, Sessions, Verdict, config_version,
+    Beat, Census, Contact, Lapse, Load, Patience, Pulse, STALL_MS, Sessions, Verdict,
+    config_version,
 };
 pub use log_ends::{LogEnd, LogEnds};
 pub use published::Published;
 pub use raise::{raise_revision, skip_ids};
 pub use recent::{Delta, Interest, Subject};
-pub use scan::Scan;
+pub use scan::{Scan, count_shards};
 pub use store::{Standing, Store};
 
 use scheduler::Reply;
@@ -30,6 +31,9 @@ use storage::Family;
 
 /// The records of the model, in the order in which it is rebuilt from them; see `rows`.
 const PLACEMENT: Family = Family("placement");
+
+/// The name under which a member reports that it can apply `Command::IdentifyCluster` and the commands after it.
+pub const IDENTITY_FEATURE: &str = "broker-identity";
 
 /// The families this sub state machine owns.
 pub const FAMILIES: &[Family] = &[PLACEMENT];

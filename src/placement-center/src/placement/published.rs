@@ -3,8 +3,10 @@
 
 use super::journal::{Draft, Journal, Page};
 use super::recent::{Changed, Delta, Interest, Recent};
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
-use scheduler::{Command, Outcome, State};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use scheduler::entity::NodeKey;
+use scheduler::{Command, Outcome, Refusal, Reply, State};
+use std::collections::BTreeSet;
 use tokio::sync::watch;
 
 /// The model as of the newest applied command.
@@ -13,6 +15,8 @@ pub struct Published {
     model: RwLock<Model>,
     /// Revision of the newest change that is committed to the state store.
     revision: watch::Sender<u64>,
+    /// See [`Published::take_restarted`].
+    restarted: Mutex<BTreeSet<NodeKey>>,
 }
 
 #[derive(Debug)]
@@ -37,6 +41,7 @@ impl Published {
         Published {
             revision: watch::Sender::new(state.revision()),
             model: RwLock::new(Model::new(state)),
+            restarted: Mutex::default(),
         }
     }
 
@@ -59,6 +64,11 @@ impl Published {
         let model = self.model.read();
         let newest = model.state.revision();
         model.journal.after(after, newest, wanted)
+    }
+
+    /// The brokers of which a new process was refused since the last call, because the previous one is not fenced.
+    pub fn take_restarted(&self) -> BTreeSet<NodeKey> {
+        std::mem::take(&mut self.restarted.lock())
     }
 
     /// Revision of the newest committed change.
@@ -89,10 +99,18 @@ impl Published {
         let mut model = self.model.write();
         let gone = match &command {
             Command::DeleteGroup { group } => model.state.group(*group).map(|group| group.cluster),
+            Command::DeleteCluster { cluster, .. } => Some(*cluster),
+            _ => None,
+        };
+        let registers = match &command {
+            Command::RegisterNode(it) | Command::RegisterIdentified(_, it) => Some(it.node),
             _ => None,
         };
         let draft = Draft::of(&model.state, &command);
         let outcome = model.state.apply(index, time, command);
+        if matches!(outcome.reply, Reply::Refused(Refusal::AlreadyAlive(_))) {
+            self.restarted.lock().extend(registers);
+        }
         let Model {
             state,
             recent,

@@ -2,12 +2,12 @@
 
 use super::PLACEMENT;
 use super::codec::{decode_record, encode_key};
-use super::rows::{Records, store_alone};
-use scheduler::{Counters, Key, Record};
+use super::rows::{self, Records, store_alone};
+use scheduler::{Command, Counters, Key, Record};
 use storage::{ApplyBatch, Read, Result};
 
 /// Raises the revision to what `raised` makes of it, and to the same every epoch of a shard and every version of
-/// settings: whoever names an older one is refused, or begins anew.
+/// settings: whoever names an older one is refused, or begins anew. Then applies [`Command::MarkRestored`].
 ///
 /// # Errors
 /// When the records cannot be read.
@@ -23,6 +23,9 @@ pub fn raise_revision(batch: &mut ApplyBatch<'_>, raised: impl FnOnce(u64) -> u6
     for record in &records {
         store_alone(record, batch);
     }
+    let mut state = rows::load(batch)?;
+    let changes = state.apply(0, 0, Command::MarkRestored).changes;
+    rows::store(&state, &changes, batch);
     Ok(())
 }
 

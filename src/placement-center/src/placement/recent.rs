@@ -119,7 +119,10 @@ impl Recent {
                 | Key::Cluster(_)
                 | Key::Operator(_)
                 | Key::Plan(_)
-                | Key::Balance(_) => continue,
+                | Key::Balance(_)
+                | Key::ClusterIdentity(_)
+                | Key::NodeIdentity(_)
+                | Key::DeletedGroup(..) => continue,
             };
             let Some(cluster) = cluster else { continue };
             let change = Change {

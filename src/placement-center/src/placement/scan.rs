@@ -1,7 +1,8 @@
 //! A walk over the shards of a cluster in parts, so that nobody who changes the model waits for the whole of it.
 
-use scheduler::State;
+use super::Published;
 use scheduler::entity::{ClusterId, GroupId, Shard, ShardId};
+use scheduler::{DownNodes, ShardCounts, State};
 
 /// Shards that one part looks at: less than a millisecond's worth.
 const LOOKED_MAX: usize = 20_000;
@@ -69,4 +70,18 @@ impl Scan {
         }
         false
     }
+}
+
+/// Counts the shards of a walk by their condition. Commands are applied between its parts.
+pub fn count_shards(published: &Published, mut scan: Scan, down: &DownNodes) -> ShardCounts {
+    let mut counts = ShardCounts::default();
+    while published.read(|state| {
+        scan.step(state, usize::MAX, |id, shard| {
+            if let Some(group) = state.group(id.group) {
+                counts.add(down, shard, &group.policy);
+            }
+            false
+        })
+    }) {}
+    counts
 }

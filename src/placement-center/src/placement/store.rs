@@ -6,7 +6,7 @@ use super::{Placed, Published};
 use consensus::{ApplyContext, MachineError};
 use protocol::placement::internal::v1::Fence;
 use scheduler::Key;
-use scheduler::entity::{Liveness, Node, NodeEpoch, NodeId, NodeKey};
+use scheduler::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, NodeKey};
 use std::sync::Arc;
 use storage::{ApplyBatch, Read, Result};
 
@@ -18,6 +18,8 @@ pub struct Store {
     changed: bool,
     /// Brokers of which something changed, and how they stand, until somebody asks.
     nodes: Vec<(NodeKey, Option<Standing>)>,
+    /// The cluster that the last command deleted, until it is taken.
+    deleted: Option<ClusterId>,
 }
 
 /// Whether a broker serves, and under which registration.
@@ -41,6 +43,7 @@ impl Store {
             published: Arc::new(Published::new(load(reader)?)),
             changed: false,
             nodes: Vec::new(),
+            deleted: None,
         })
     }
 
@@ -72,6 +75,10 @@ impl Store {
                     hidden: node.run.hidden,
                 });
                 self.nodes.push((*key, standing));
+            } else if let Key::Cluster(id) = key
+                && state.cluster(*id).is_none()
+            {
+                self.deleted = Some(*id);
             }
         }
         rows::store(&state, &outcome.changes, batch);
@@ -85,6 +92,11 @@ impl Store {
     /// Brokers of which something changed since the last call, and how they stand; `None`: they are gone.
     pub fn take_nodes(&mut self) -> Vec<(NodeKey, Option<Standing>)> {
         std::mem::take(&mut self.nodes)
+    }
+
+    /// The cluster that was deleted since the last call.
+    pub fn take_deleted(&mut self) -> Option<ClusterId> {
+        self.deleted.take()
     }
 
     /// Whether a broker serves, and under this very registration.

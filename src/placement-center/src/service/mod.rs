@@ -14,6 +14,7 @@ mod dispatch;
 pub mod errors;
 pub mod etcd;
 mod execute;
+mod features;
 mod feed;
 pub mod fence;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -45,7 +46,7 @@ pub(crate) use fuzzing::{fuzz_answers, fuzz_headers};
 pub(crate) use gateway::fuzz_gateway;
 pub use lease::LeaseView;
 pub use leases::Leases;
-pub(crate) use placement::accepted_loss;
+pub(crate) use placement::{Lapses, accepted_loss};
 pub use skip::SKIP_METADATA;
 pub use write::{Alone, Forward, Forwarded};
 

@@ -22,7 +22,7 @@ impl Context {
     }
 
     /// Milliseconds of a broker's lease, and between its heartbeats.
-    pub(super) fn heartbeat_times(&self) -> (u32, u32) {
+    pub(crate) fn heartbeat_times(&self) -> (u32, u32) {
         let ms = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
         (ms(self.broker_times.0), ms(self.broker_times.1))
     }

@@ -2,7 +2,6 @@
 //! with the target revision in its metadata.
 
 use super::{Context, Deadline, Failure};
-use crate::admin::AdminError;
 use crate::auth::Asked;
 use crate::machine::{self, Reply};
 use protocol::etcdserverpb::CompactionResponse;
@@ -25,19 +24,8 @@ impl Context {
                 "placement-skip-to must be a revision from 1 to 2^62",
             ))?;
         self.allow(Asked::Everything)?;
-        // The member list must be current.
-        self.read_barrier(deadline).await?;
-        for (member, status) in self.admin.status_all().await.map_err(Failure::Admin)? {
-            let obstacle = match status {
-                Ok(status) if status.features.iter().any(|it| it == machine::SKIP_FEATURE) => {
-                    continue;
-                }
-                Ok(_) => "runs an older version".to_owned(),
-                Err(reason) => format!("does not report its version: {reason}"),
-            };
-            let text = format!("member {} {obstacle}", member.id);
-            return Err(Failure::Admin(AdminError::Refused(text)));
-        }
+        self.require_feature(machine::SKIP_FEATURE, deadline)
+            .await?;
         match self.write(machine::encode_skip(target), deadline).await? {
             Reply::Compact(reply) => Ok(reply?),
             _ => Err(Failure::Broken),

@@ -75,6 +75,14 @@ impl State {
         self.edit(turn, |edit| edit.end_owners(None, owners)).1
     }
 
+    /// A cluster was deleted: all of its entries go. To be called in the same turn.
+    pub fn remove_cluster(&mut self, turn: &Turn<'_>, cluster: ClusterId) -> Vec<Event> {
+        let entries = self.entries_from(cluster, std::ops::Bound::Unbounded);
+        let places: Vec<Place> = entries.map(|(place, _)| place.clone()).collect();
+        self.edit(turn, |edit| places.iter().for_each(|it| edit.remove(it)))
+            .1
+    }
+
     fn edit<T>(
         &mut self,
         turn: &Turn<'_>,

@@ -53,6 +53,47 @@ impl Edit<'_> {
         Ok(Reply::Cluster(id))
     }
 
+    pub(super) fn delete_cluster(&mut self, id: ClusterId, force: bool) -> Answer {
+        self.cluster(id)?;
+        let groups: Vec<_> = self.state.groups_by_name(id, "").map(|it| it.id).collect();
+        let nodes: Vec<_> = self.state.nodes(id).map(|it| it.id).collect();
+        if !force && groups.len() + nodes.len() > 0 {
+            let content = format!("{} brokers and {} groups", nodes.len(), groups.len());
+            return Err(Refusal::ClusterNotEmpty(content));
+        }
+        // First, so that the groups leave no tombstones.
+        self.state.identities.clusters.remove(&id);
+        let deleted = self.state.identities.deleted.remove(&id);
+        let deleted = deleted.into_iter().flatten();
+        self.touched
+            .extend(deleted.map(|group| Key::DeletedGroup(id, group)));
+        for group in groups {
+            self.delete_group(group)?;
+        }
+        for node in nodes {
+            self.drop_node(NodeKey { cluster: id, node });
+        }
+        let plans = self
+            .state
+            .plans
+            .extract_if(.., |_, plan| plan.cluster == id);
+        self.touched.extend(plans.map(|(plan, _)| Key::Plan(plan)));
+        let scope = ConfigScope {
+            cluster: id,
+            node: None,
+        };
+        self.state.configs.remove(&scope);
+        self.state.balances.remove(&id);
+        self.state.clusters.remove(&id);
+        self.touched.extend([
+            Key::Cluster(id),
+            Key::ClusterIdentity(id),
+            Key::Config(scope),
+            Key::Balance(id),
+        ]);
+        Ok(Reply::Done)
+    }
+
     pub(super) fn set_limits(&mut self, id: ClusterId, limits: Limits) -> Answer {
         let old = self.cluster(id)?;
         let counts = [

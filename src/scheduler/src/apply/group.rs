@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 const REPLICAS_MAX: u8 = 32;
 
 impl Edit<'_> {
-    pub(super) fn create_group(&mut self, wanted: NewGroup) -> Answer {
+    /// Creates a group under `id`, or else under the next unused one.
+    pub(super) fn create_group(&mut self, wanted: NewGroup, id: Option<GroupId>) -> Answer {
         let NewGroup {
             cluster,
             name,
@@ -43,12 +44,13 @@ impl Edit<'_> {
             }
             None => placement::place(self.state, cluster, &group.policy, 0, shards)?,
         };
-        let Some(number) = self.state.counters.groups.checked_add(1) else {
-            return Err(Refusal::Limit("groups ever made".to_owned()));
-        };
-        self.state.counters.groups = number;
-        group.id = GroupId(number);
-        let id = group.id;
+        if id.is_none() {
+            let next = self.state.counters.groups.checked_add(1);
+            let next = next.ok_or_else(|| Refusal::Limit("groups ever made".to_owned()))?;
+            self.state.counters.groups = next;
+        }
+        let id = id.unwrap_or(GroupId(self.state.counters.groups));
+        group.id = id;
         self.state.insert_group(group);
         self.touched.push(Key::Group(id));
         self.relaid.insert(cluster);
@@ -152,6 +154,7 @@ impl Edit<'_> {
         self.touched
             .extend((0..shards).map(|number| Key::Shard(ShardId { group: id, number })));
         self.touched.push(Key::Group(id));
+        self.record_deletion(cluster, id);
         self.relaid.insert(cluster);
         Ok(Reply::Done)
     }

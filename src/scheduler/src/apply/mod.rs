@@ -5,11 +5,13 @@ mod advance;
 mod cluster;
 pub(crate) mod election;
 mod group;
+mod identity;
 mod node;
 mod operator;
 mod plan;
 mod recovery;
 mod replica;
+mod restored;
 
 use crate::command::{Command, Session};
 use crate::entity::*;
@@ -66,7 +68,7 @@ impl Edit<'_> {
             Command::CreateCluster { name, kind } => self.create_cluster(name, kind),
             Command::SetLimits { cluster, limits } => self.set_limits(cluster, limits),
             Command::SetConfig(change) => self.set_config(change),
-            Command::RegisterNode(registration) => self.register(registration),
+            Command::RegisterNode(registration) => self.register(registration, None),
             Command::ServeNode(session) => self.serve(session),
             Command::FenceNode(session) => self.fence(session),
             Command::RequestShutdown(session) => self.request_shutdown(session),
@@ -77,7 +79,7 @@ impl Edit<'_> {
             Command::Maintenance { node, until } => self.maintain(node, until),
             Command::ExpireMaintenance { node } => self.expire_maintenance(node),
             Command::DescribeNode(description) => self.describe(description),
-            Command::CreateGroup(group) => self.create_group(group),
+            Command::CreateGroup(group) => self.create_group(group, None),
             Command::UpdateGroup {
                 group,
                 policy,
@@ -117,6 +119,12 @@ impl Edit<'_> {
             Command::FinishHandovers { from, revision } => {
                 Ok(self.finish_handovers(from, revision))
             }
+            Command::IdentifyCluster { cluster, uuid } => self.identify_cluster(cluster, uuid),
+            Command::RegisterIdentified(claim, node) => self.register(node, Some(*claim)),
+            Command::DeleteCluster { cluster, force } => self.delete_cluster(cluster, force),
+            Command::MarkRestored => Ok(self.mark_restored()),
+            Command::ClaimReplicas { session, shards } => self.claim_replicas(session, &shards),
+            Command::RecoverGroup(id, group) => self.recover_group(id, group),
         }
     }
 

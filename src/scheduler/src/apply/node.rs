@@ -17,10 +17,17 @@ const ADDRESS_BYTES_MAX: usize = 256;
 const LABELS_MAX: usize = 32;
 
 impl Edit<'_> {
-    pub(super) fn register(&mut self, registration: Registration) -> Answer {
+    pub(super) fn register(
+        &mut self,
+        registration: Registration,
+        claim: Option<IdentityClaim>,
+    ) -> Answer {
         let key = registration.node;
-        self.cluster(key.cluster)?;
+        let Cluster { kind, name, .. } = self.cluster(key.cluster)?;
         check_registration(&registration)?;
+        if let Some(claim) = &claim {
+            self.state.check_claim((kind, name), key.node, claim)?;
+        }
         let tally = self.state.tally(key);
         let known = self.state.node(key).cloned();
         let node = match known {
@@ -51,7 +58,7 @@ impl Edit<'_> {
                 if !gone && !stopped && !planted!(SecondProcessAccepted) {
                     return Err(Refusal::AlreadyAlive(node.id));
                 }
-                let intact = registration.clean_shutdown_of == Some(node.epoch);
+                let intact = self.is_intact(&node, &registration, claim.as_ref());
                 let newcomer = self.newcomer(registration);
                 Node {
                     weight: node.weight,
@@ -75,6 +82,7 @@ impl Edit<'_> {
             self.touched.push(Key::Node(key));
             self.manned.insert(key.cluster);
         }
+        self.record_claim(key, claim);
         Ok(Reply::Registered { epoch, liveness })
     }
 
@@ -124,6 +132,7 @@ impl Edit<'_> {
         }
         self.turn(session.node, Liveness::Serving);
         self.edit_node(session.node, |node| node.unclean = false);
+        self.record_serving(session.node, session.epoch);
         Ok(Reply::Done)
     }
 
@@ -178,7 +187,8 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    fn drop_node(&mut self, key: NodeKey) {
+    pub(super) fn drop_node(&mut self, key: NodeKey) {
+        self.set_identity(key, None);
         let scope = ConfigScope {
             cluster: key.cluster,
             node: Some(key.node),

@@ -44,6 +44,23 @@ impl State {
         is_due.then_some(recovery)
     }
 
+    /// The replica that would lead if an administrator approved a recovery with these reports.
+    ///
+    /// # Errors
+    /// Why the recovery would be refused.
+    pub fn recovery_leader(&self, id: ShardId, reports: &[LogReport]) -> Result<NodeId, Refusal> {
+        let found = self.group(id.group).zip(self.shard(id));
+        let (group, shard) = found.ok_or(Refusal::Unknown(Missing::Shard(id)))?;
+        let recovery = Recovery {
+            shard: id,
+            expected: shard.shard_epoch,
+            reports: reports.to_vec(),
+            waited: true,
+            approved: true,
+        };
+        Ok(self.chosen(group, shard, &recovery)?.node)
+    }
+
     /// The reports of copies that could lead now.
     pub fn that_count(&self, id: ShardId, reports: &[LogReport]) -> Vec<LogReport> {
         let Some((group, shard)) = self.group(id.group).zip(self.shard(id)) else {
@@ -80,7 +97,11 @@ impl State {
         if shard.leader.is_some() || self.revived(recovery.shard, shard).is_some() {
             return Err(Refusal::NotLost);
         }
+        let has_answered =
+            |node: &NodeId| recovery.reports.iter().any(|report| report.node == *node);
         let allowed = match group.policy.unclean {
+            // No replica can have more than the best of all.
+            _ if shard.is_unverified() && shard.replicas().all(|it| has_answered(&it)) => true,
             Unclean::Never => false,
             Unclean::Ask => recovery.approved,
             Unclean::Allow => true,
@@ -91,8 +112,6 @@ impl State {
         for report in &recovery.reports {
             self.check_log(group.cluster, shard, report)?;
         }
-        let has_answered =
-            |node: &NodeId| recovery.reports.iter().any(|report| report.node == *node);
         if let Some(missing) = shard
             .last_known_isr()
             .find(|node| !has_answered(node) && !recovery.waited)

@@ -106,6 +106,8 @@ impl Moves<'_> {
         let waited = away >= self.cluster.limits.replace_after;
         match node.liveness {
             Liveness::Removed => true,
+            // A drain does not wait for a broker that is down.
+            Liveness::Fenced if node.draining => true,
             Liveness::Registered | Liveness::Fenced => waited && node.maintenance.is_none(),
             Liveness::Serving => false,
         }

@@ -6,6 +6,7 @@
 
 mod cluster;
 mod group;
+mod identity;
 mod late;
 mod node;
 mod operator;
@@ -14,6 +15,7 @@ mod shard;
 
 pub use cluster::{Balance, Cluster, Config, ConfigScope, Limits};
 pub use group::{Domain, Group, Policy, Strictness, Unclean};
+pub use identity::{ClusterIdentity, IdentityClaim, NodeIdentity};
 pub use late::{is_unsaid, late};
 pub use node::{Caps, Labels, Liveness, Node, NodeState, Run};
 pub use operator::{Kind, Operator, Progress, Step};

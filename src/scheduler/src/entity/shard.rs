@@ -84,6 +84,9 @@ pub enum InSync {
     /// Was in sync or eligible when the shard lost its leader, and may have lost records since. Asked
     /// first when a leader has to be chosen among incomplete copies.
     Formerly,
+    /// The center was restored from a backup and does not know how complete the replica is. The shard has no leader
+    /// until every replica has reported its log.
+    Unverified,
 }
 
 impl Shard {
@@ -130,7 +133,13 @@ impl Shard {
     /// Who was in sync or eligible when the shard lost its leader. Empty while it has one.
     pub fn last_known_isr(&self) -> impl Iterator<Item = NodeId> + '_ {
         let lost = self.leader.is_none();
-        self.having(move |slot| lost && matches!(slot.sync, InSync::Eligible | InSync::Formerly))
+        self.having(move |slot| lost && !matches!(slot.sync, InSync::No | InSync::Yes))
+    }
+
+    /// Whether it waits for the logs of its replicas after a restore.
+    pub fn is_unverified(&self) -> bool {
+        let mut slots = self.slots.iter();
+        self.leader.is_none() && slots.any(|slot| slot.sync == InSync::Unverified)
     }
 
     /// Who may lead now: none while whoever comes next waits for a handover.

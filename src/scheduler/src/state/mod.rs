@@ -4,6 +4,7 @@
 mod ailments;
 mod debt;
 mod handovers;
+mod identities;
 mod index;
 mod nodes;
 mod restore;
@@ -14,6 +15,8 @@ mod walk;
 use ailments::Ailments;
 pub(crate) use debt::{Debt, Debtor};
 use handovers::Handovers;
+use identities::Identities;
+pub use identities::StrayVerdict;
 pub use index::Tally;
 use nodes::Nodes;
 pub use restore::RestoreError;
@@ -36,6 +39,7 @@ pub struct State {
     pub(crate) operators: BTreeMap<OperatorId, Operator>,
     pub(crate) plans: BTreeMap<PlanId, Plan>,
     pub(crate) balances: BTreeMap<ClusterId, Balance>,
+    pub(crate) identities: Identities,
     /// Derived: groups by name.
     names: BTreeMap<(ClusterId, String), GroupId>,
     /// Derived: groups of a cluster, the greatest priority first.
@@ -228,6 +232,13 @@ impl State {
             Key::Operator(id) => Record::Operator(self.operator(id)?.clone()),
             Key::Plan(id) => Record::Plan(self.plan(id)?.clone()),
             Key::Balance(id) => Record::Balance(id, *self.balances.get(&id)?),
+            Key::ClusterIdentity(id) => {
+                Record::ClusterIdentity(id, self.cluster_identity(id)?.clone())
+            }
+            Key::NodeIdentity(key) => Record::NodeIdentity(key, self.node_identity(key)?.clone()),
+            Key::DeletedGroup(cluster, group) => self
+                .was_deleted(cluster, group)
+                .then_some(Record::DeletedGroup(cluster, group))?,
         })
     }
 
@@ -266,6 +277,7 @@ impl State {
                     .iter()
                     .map(|(cluster, balance)| Record::Balance(*cluster, *balance)),
             )
+            .chain(self.identities.records())
     }
 
     pub(crate) fn carriers(&self, cluster: ClusterId) -> impl Iterator<Item = &Carrier> {

@@ -82,6 +82,19 @@ impl State {
                 self.cluster(cluster)?;
                 self.balances.insert(cluster, balance);
             }
+            Record::ClusterIdentity(cluster, identity) => {
+                self.cluster(cluster)?;
+                self.identities.clusters.insert(cluster, identity);
+            }
+            Record::NodeIdentity(key, identity) => {
+                self.node(key)?;
+                self.identities.nodes.insert(key, identity);
+            }
+            Record::DeletedGroup(cluster, group) => {
+                self.cluster(cluster)?;
+                let deleted = self.identities.deleted.entry(cluster).or_default();
+                deleted.insert(group);
+            }
         }
         Some(())
     }

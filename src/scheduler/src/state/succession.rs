@@ -131,7 +131,7 @@ impl State {
                 .is_none_or(|at| at.node.unclean);
             slot.sync = match slot.sync {
                 InSync::No => InSync::No,
-                InSync::Formerly => InSync::Formerly,
+                InSync::Formerly | InSync::Unverified => slot.sync,
                 InSync::Yes | InSync::Eligible if planted!(LastCopiesForgotten) => InSync::No,
                 InSync::Yes | InSync::Eligible if lost => InSync::Formerly,
                 InSync::Yes | InSync::Eligible => InSync::Eligible,
@@ -147,7 +147,7 @@ impl Shard {
         for slot in &mut self.slots {
             if slot.node == leader.node {
                 slot.sync = InSync::Yes;
-            } else if slot.sync == InSync::Formerly {
+            } else if matches!(slot.sync, InSync::Formerly | InSync::Unverified) {
                 slot.sync = InSync::No;
             }
         }

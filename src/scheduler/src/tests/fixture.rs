@@ -6,6 +6,9 @@ use crate::*;
 /// The cluster that every test has.
 pub const CLUSTER: ClusterId = ClusterId(1);
 
+/// Its UUID, where a test gives it one.
+pub const UUID: &str = "c1";
+
 /// A state, its log index and its clock.
 pub struct Fixture {
     pub state: State,

@@ -234,7 +234,7 @@ fn a_strict_group_needs_a_place_in_enough_racks() {
             domain: Domain::Rack
         }
     );
-    let text = "3 copies cannot be spread evenly over 3 of Rack: 2 have a place";
+    let text = "3 copies cannot be spread evenly over 3 of rack: 2 have a place";
     assert_eq!(refusal.to_string(), text);
     cluster.done(new_group(1, Policy::default()));
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
-use super::arguments::{Cluster, Spread};
+use super::arguments::Spread;
 use super::groups::word;
 use super::plans::obstacles;
 use super::{Place, cell, listed};
@@ -16,8 +16,6 @@ use super::{Place, cell, listed};
 /// `simulate`
 #[derive(Debug, Args)]
 pub struct Simulate {
-    #[command(flatten)]
-    pub place: Cluster,
     /// What is lost for good: a broker by its number, or all of a rack, zone or host
     #[arg(long = "fail", value_name = "node=N|rack=NAME|zone=NAME|host=NAME")]
     pub fail: Vec<Whereabouts>,
@@ -65,7 +63,7 @@ fn added(text: &str) -> Result<Whereabouts, &'static str> {
 /// Asks what would happen, and prints what would be done about it.
 pub fn run(client: &Client, output: &Output, question: &Simulate) -> Result<(), Error> {
     let body = asked(question)?;
-    let place = Place::of(client, output, &question.place)?;
+    let place = Place::find(client, output, None)?;
     let path = format!("{}/simulate", place.path);
     let foreseen = client.post(&path, Some(&body))?;
     Ok(output.print(&foreseen, told)?)

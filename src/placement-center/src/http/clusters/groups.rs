@@ -9,14 +9,14 @@ use crate::http::decode::{AFTER, LIMIT, Query};
 use crate::http::json_body;
 use crate::http::reference::{Api, about};
 use crate::http::shared::Changed;
-use crate::placement::Placed;
+use crate::placement::{Placed, Scan, count_shards};
 use crate::service::Failure;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
 use http::{StatusCode, Uri};
 use scheduler::entity::{Domain, Group, GroupId, NodeId, Policy, Strictness, Unclean};
-use scheduler::{Command, GroupChange, NewGroup, Refusal, Reply};
+use scheduler::{Command, GroupChange, NewGroup, Refusal, Reply, ShardCounts};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use xxhash_rust::xxh3::xxh3_64;
@@ -79,6 +79,9 @@ struct GroupView {
     /// How many it has.
     shards: usize,
     policy: Policy,
+    /// Its shards by condition; only in the list of groups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    health: Option<ShardCounts>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -95,6 +98,7 @@ impl GroupView {
             id: group.id,
             shards: state.shards(group.id).len(),
             policy: group.policy.clone(),
+            health: None,
         }
     }
 }
@@ -107,16 +111,18 @@ async fn list(
     let query = Query::parse(&uri, &[LIMIT, AFTER])?;
     let limit = query.limit()?;
     let after = query.text(AFTER).unwrap_or_default();
-    let cluster = named(name)?;
-    let look = |state: &scheduler::State| {
-        let groups = state.groups_by_name(find_cluster(state, &cluster)?.id, &after);
-        let views = groups.take(limit + 1);
-        Ok(views
-            .map(|group| GroupView::of(state, group))
-            .collect::<Vec<_>>())
-    };
-    let groups = shared.model(look).await?;
-    let (groups, next) = page(groups, limit, |last| next_page(&uri, &last.name));
+    let (cluster, lapses) = shared.lapses(&named(name)?).await?;
+    let placement = shared.parts.context.placement();
+    let (groups, down) = placement.read(|state| {
+        let groups = state.groups_by_name(cluster, &after).take(limit + 1);
+        let views = groups.map(|group| GroupView::of(state, group));
+        (views.collect(), lapses.down(state))
+    });
+    let (mut groups, next) = page(groups, limit, |last| next_page(&uri, &last.name));
+    for group in &mut groups {
+        let scan = Scan::new(cluster, Some(group.id), None);
+        group.health = Some(count_shards(placement, scan, &down));
+    }
     Ok(Json(Groups { groups, next }))
 }
 
@@ -188,6 +194,9 @@ struct Creation {
     policy: Option<Wish>,
     /// The nodes of each shard, the preferred leader first.
     assignment: Option<Vec<Vec<NodeId>>>,
+    /// After a restore: the id under which brokers still store the group. Its shards, or those that an existing group
+    /// of this id lacks, are led once the brokers have reported their logs.
+    recover_id: Option<GroupId>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -211,13 +220,24 @@ async fn create(
         "create group {:?} of {} shards in cluster {cluster:?}",
         wanted.name, wanted.shards
     );
-    let command = Command::CreateGroup(NewGroup {
+    let group = NewGroup {
         cluster: shared.cluster(&cluster).await?,
         name: wanted.name.clone(),
         policy: wanted.policy.unwrap_or_default().new_policy(),
         shards: wanted.shards,
         assignment: wanted.assignment,
-    });
+    };
+    let command = match wanted.recover_id {
+        Some(id) => {
+            shared
+                .parts
+                .context
+                .require_identities(shared.deadline())
+                .await?;
+            Command::RecoverGroup(id, group)
+        }
+        None => Command::CreateGroup(group),
+    };
     let placed = shared.change(&what, command).await?;
     let Reply::Group(id) = placed.reply else {
         return Err(Failure::Broken.into());

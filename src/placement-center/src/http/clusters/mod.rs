@@ -2,8 +2,11 @@
 //! of answers; what a request means is decided by the model. Brokers have gRPC.
 
 mod ailments;
+mod bulk_recovery;
 mod explain;
 mod groups;
+mod health;
+mod intents;
 mod moving;
 mod names;
 mod nodes;
@@ -24,7 +27,7 @@ use super::reference::{Api, Parameter, Values, about};
 use super::shared::Changed;
 use crate::admin::noted;
 use crate::placement::Placed;
-use crate::service::Failure;
+use crate::service::{Failure, Lapses};
 use axum::Json;
 use axum::extract::{Request, State};
 use http::{StatusCode, Uri};
@@ -40,6 +43,12 @@ const HINT_CREATE: &str = "send {\"kind\": \"mqtt\", \"name\": \"main\"}";
 const HINT_BALANCE: &str = "send {\"balance\": \"automatic\"} or {\"balance\": \"manual\"}";
 const HINT_LIMITS: &str = "send all limits, such as {\"node_in\": 4, \"node_out\": 8, \"rack_in\": 32, \"cluster\": 128, \
      \"replace_after_ms\": 600000, \"operator_timeout_ms\": 3600000}";
+
+const FORCE: Parameter = Parameter::new(
+    "force",
+    Values::Flag,
+    "Also delete its brokers, groups and registry entries.",
+);
 
 /// The routes.
 pub(super) fn routes() -> Api<Shared> {
@@ -68,6 +77,13 @@ pub(super) fn routes() -> Api<Shared> {
             )
             .answers::<Summary>(200),
         )
+        .delete(
+            "/v1/clusters/{cluster}",
+            delete,
+            about("delete_cluster", "Deletes an empty cluster.")
+                .query(&[FORCE])
+                .answers::<Changed>(200),
+        )
         .put(
             "/v1/clusters/{cluster}/limits",
             set_limits,
@@ -85,13 +101,15 @@ pub(super) fn routes() -> Api<Shared> {
             .takes::<Balancing>(HINT_BALANCE)
             .answers::<Changed>(200),
         )
-        .merge(ailments::routes())
+        .merge(health::routes())
+        .merge(intents::routes())
         .merge(settings::routes())
         .merge(nodes::routes())
         .merge(owners::routes())
         .merge(groups::routes())
         .merge(shards::routes())
         .merge(recovery::routes())
+        .merge(bulk_recovery::routes())
         .merge(moving::routes())
         .merge(operators::routes())
         .merge(plans::routes())
@@ -111,6 +129,13 @@ impl Shared {
     /// The cluster that a path names.
     async fn cluster(&self, name: &str) -> Result<ClusterId, ApiError> {
         self.model(|state| Ok(find_cluster(state, name)?.id)).await
+    }
+
+    /// The cluster that a path names, and its expired leases.
+    async fn lapses(&self, name: &str) -> Result<(ClusterId, Lapses), ApiError> {
+        let cluster = self.cluster(name).await?;
+        let lapses = self.parts.context.lapses(cluster, self.deadline());
+        Ok((cluster, lapses.await?))
     }
 
     /// How far the copies of a shard without leader go, by their own account.
@@ -181,6 +206,8 @@ struct Summary {
     /// Kind and name.
     cluster: String,
     id: ClusterId,
+    /// Random, and kept through backup and restore. Brokers store it with their data.
+    uuid: Option<String>,
     nodes: usize,
     groups: usize,
     shards: usize,
@@ -194,6 +221,7 @@ impl Summary {
         Summary {
             cluster: full_name(cluster),
             id: cluster.id,
+            uuid: state.cluster_identity(cluster.id).map(|it| it.uuid.clone()),
             nodes: state.nodes(cluster.id).count(),
             groups: groups().count(),
             shards: groups().map(|group| state.shards(group.id).len()).sum(),
@@ -267,6 +295,25 @@ async fn create(
         revision: created.revision,
     };
     Ok((StatusCode::CREATED, Json(told)))
+}
+
+async fn delete(
+    State(shared): State<Shared>,
+    name: Named<String>,
+    uri: Uri,
+) -> Result<Json<Changed>, ApiError> {
+    let force = Query::parse(&uri, &[FORCE])?.flag(FORCE)?;
+    let name = named(name)?;
+    let cluster = shared.cluster(&name).await?;
+    let what = format!(
+        "delete cluster {name:?}{}",
+        if force { " by force" } else { "" }
+    );
+    let deleting = shared
+        .parts
+        .context
+        .delete_cluster(cluster, force, shared.deadline());
+    Ok(revision(&audited(&what, deleting).await?))
 }
 
 async fn set_limits(

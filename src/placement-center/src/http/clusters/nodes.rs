@@ -1,5 +1,9 @@
 //! Brokers: how they stand, and what they are spared. They register by themselves.
 
+mod view;
+
+pub(super) use view::NodeStatus;
+
 use super::names::{Named, find_node, missing, named};
 use super::{Shared, revision};
 use crate::http::ApiError;
@@ -7,14 +11,14 @@ use crate::http::decode::Query;
 use crate::http::json_body;
 use crate::http::reference::{Api, Parameter, Values, about};
 use crate::http::shared::Changed;
-use crate::placement::{Contact, Load};
 use axum::Json;
 use axum::extract::{Request, State};
 use http::Uri;
-use scheduler::entity::{Caps, Labels, Millis, Node, NodeEpoch, NodeId, NodeKey, NodeState};
+use scheduler::entity::{Caps, Labels, NodeId, NodeKey};
 use scheduler::{Command, Description};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+use view::NodeView;
 
 const HINT_CHANGE: &str = "send any of {\"weight\": 200, \"labels\": {\"rack\": \"a\"}, \"caps\": {\"replicas\": 5000}}; \
                            labels and caps are replaced as a whole";
@@ -94,69 +98,9 @@ pub(super) fn routes() -> Api<Shared> {
         )
 }
 
-/// A broker, what it carries, and what the leader of the center heard of it last.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Node)]
-struct NodeView {
-    id: NodeId,
-    alias: String,
-    state: NodeState,
-    /// Looks and watches, and never serves.
-    hidden: bool,
-    addresses: Vec<String>,
-    labels: Labels,
-    weight: u32,
-    caps: Caps,
-    /// Gets no new copies.
-    cordoned: bool,
-    /// Is being emptied for good.
-    draining: bool,
-    /// Has asked to shut down.
-    stopping: bool,
-    /// Milliseconds since 1970.
-    maintenance_until_ms: Option<Millis>,
-    /// Copies that it has.
-    replicas: u32,
-    /// Shards that it leads.
-    leaders: u32,
-    /// Copies of it that are in sync.
-    in_sync: u32,
-    /// Its registration.
-    epoch: NodeEpoch,
-    /// Since its last heartbeat.
-    last_contact_ms: Option<u64>,
-    load: Option<Load>,
-}
-
 #[derive(Debug, Serialize, ToSchema)]
 struct Nodes {
     nodes: Vec<NodeView>,
-}
-
-impl NodeView {
-    fn of(state: &scheduler::State, key: NodeKey, node: &Node, contact: Option<&Contact>) -> Self {
-        let tally = state.tally(key);
-        NodeView {
-            id: node.id,
-            alias: node.alias.clone(),
-            state: node.state(),
-            hidden: node.run.hidden,
-            addresses: node.addresses.clone(),
-            labels: node.labels.clone(),
-            weight: node.weight,
-            caps: node.caps,
-            cordoned: node.cordoned,
-            draining: node.draining,
-            stopping: node.stopping,
-            maintenance_until_ms: node.maintenance,
-            replicas: tally.replicas,
-            leaders: tally.leaders,
-            in_sync: tally.in_sync,
-            epoch: node.epoch,
-            last_contact_ms: contact.map(|contact| contact.silent_ms),
-            load: contact.map(|contact| contact.pulse.load),
-        }
-    }
 }
 
 /// The nodes of a cluster that `wanted` names, or all.
@@ -166,7 +110,8 @@ async fn views(
     wanted: Option<u32>,
 ) -> Result<Vec<NodeView>, ApiError> {
     let context = &shared.parts.context;
-    let id = shared.cluster(cluster).await?;
+    let (id, lapses) = shared.lapses(cluster).await?;
+    let intents = shared.intents(id, &lapses);
     let contacts = context.contacts(id, shared.deadline()).await?;
     let look = |state: &scheduler::State| {
         if let Some(node) = wanted {
@@ -179,7 +124,8 @@ async fn views(
                 cluster: id,
                 node: node.id,
             };
-            NodeView::of(state, key, node, contacts.get(&(key, node.epoch)))
+            let contact = contacts.get(&(key, node.epoch));
+            NodeView::of(state, (key, node), contact, &lapses, &intents)
         });
         Ok(views.collect())
     };

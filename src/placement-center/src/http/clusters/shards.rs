@@ -2,7 +2,7 @@
 
 use super::ailments::{Ailment, Doctor, WORDS};
 use super::explain::{ExplanationView, explain};
-use super::names::{Named, find_cluster, find_group, find_shard, named, shard_name, shard_parts};
+use super::names::{Named, find_group, find_shard, named, shard_name, shard_parts};
 use super::{Shared, audited, next_page, page};
 use crate::http::ApiError;
 use crate::http::condition::{IF_TAG, agreed, etag, version_number};
@@ -22,7 +22,8 @@ use utoipa::ToSchema;
 
 const HINT_TRANSFER: &str = "send {\"to\": 3}, or no body to have the preferred copy lead; \"expected_shard_epoch\" guards it";
 
-const GROUP: Parameter = Parameter::new("group", Values::Text, "Only shards of this group.");
+pub(super) const GROUP: Parameter =
+    Parameter::new("group", Values::Text, "Only shards of this group.");
 const NODE: Parameter = Parameter::new(
     "node",
     Values::Number(0, u32::MAX as u64),
@@ -139,14 +140,24 @@ impl Filter {
     /// Where to look for them.
     fn scan(&self, state: &scheduler::State, cluster: ClusterId) -> Result<Scan, ApiError> {
         let group_id = |name: &str| Ok::<GroupId, ApiError>(find_group(state, cluster, name)?.id);
-        let after = self.after.as_deref().map(|after| {
-            let (group, number) = shard_parts(after)?;
-            let group = group_id(group)?;
-            Ok::<_, ApiError>(ShardId { group, number })
-        });
+        let after = scan_from(state, cluster, self.after.as_deref())?;
         let group = self.group.as_deref().map(group_id).transpose()?;
-        Ok(Scan::new(cluster, group, after.transpose()?))
+        Ok(Scan::new(cluster, group, after))
     }
+}
+
+/// The shard that the parameter `after` names.
+pub(super) fn scan_from(
+    state: &scheduler::State,
+    cluster: ClusterId,
+    after: Option<&str>,
+) -> Result<Option<ShardId>, ApiError> {
+    let shard = after.map(|after| {
+        let (group, number) = shard_parts(after)?;
+        let group = find_group(state, cluster, group)?.id;
+        Ok(ShardId { group, number })
+    });
+    shard.transpose()
 }
 
 async fn list(
@@ -157,13 +168,15 @@ async fn list(
     let query = Query::parse(&uri, LIST)?;
     let (limit, filter) = (query.limit()?, Filter::parse(&query)?);
     let name = named(name)?;
-    let look = |state: &scheduler::State| filter.scan(state, find_cluster(state, &name)?.id);
-    let mut scan = shared.model(look).await?;
+    let (cluster, lapses) = shared.lapses(&name).await?;
+    let placement = shared.parts.context.placement();
+    let (scan, down) = placement.read(|state| (filter.scan(state, cluster), lapses.down(state)));
+    let mut scan = scan?;
     let mut shards = Vec::new();
     loop {
         let wanted = limit + 1 - shards.len();
-        let has_more = shared.parts.context.placement().read(|state| {
-            let mut doctor = Doctor::new(state);
+        let has_more = placement.read(|state| {
+            let mut doctor = Doctor::new(state, &down);
             scan.step(state, wanted, |id, shard| {
                 let is_wanted = filter.node.is_none_or(|node| shard.slot(node).is_some())
                     && filter

@@ -39,12 +39,16 @@ impl Draft {
             Some(draft(node.cluster, kind, text))
         };
         match command {
-            RegisterNode(asked) => broker(&asked.node, "registered", "registered")
-                .map(|draft| draft.ending(End::Epoch)),
+            RegisterNode(asked) | RegisterIdentified(_, asked) => {
+                broker(&asked.node, "registered", "registered")
+                    .map(|draft| draft.ending(End::Epoch))
+            }
             ServeNode(session) => broker(&session.node, "serving", "serves"),
             FenceNode(session) => {
                 let Tally { leaders, .. } = state.tally(session.node);
+                let is_stopping = state.node(session.node).is_some_and(|node| node.stopping);
                 let text = match leaders {
+                    0 if is_stopping => return broker(&session.node, "stopped", "has shut down"),
                     0 => "is fenced".to_owned(),
                     leaders => format!("is fenced; it led {}", shards(leaders)),
                 };
@@ -100,6 +104,10 @@ impl Draft {
                     group.name,
                     shards(group.shards)
                 );
+                Some(draft(group.cluster, "group", text))
+            }
+            RecoverGroup(_, group) => {
+                let text = format!("group {} is recovered from the brokers' logs", group.name);
                 Some(draft(group.cluster, "group", text))
             }
             UpdateGroup { group, .. } | ReviseGroup(GroupChange { group, .. }) => {

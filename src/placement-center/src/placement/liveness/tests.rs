@@ -192,6 +192,22 @@ fn no_more_than_a_share_of_a_cluster_is_fenced_in_a_window() {
 }
 
 #[test]
+fn an_expired_lease_is_reported_and_a_restarted_broker_is_fenced_despite_the_freeze() {
+    let mut rig = Rig::new(5);
+    assert_eq!(rig.sessions.lapses(ClusterId(1), 2_999), []);
+    assert_eq!(rig.sessions.lapses(ClusterId(1), 3_000).len(), 5);
+    assert_eq!(rig.lapsed(10_000), [1, 2]);
+    rig.sessions.restarted(key(4));
+    // A heartbeat shows that the old process is alive after all.
+    rig.sessions.restarted(key(5));
+    rig.hear(5, 0, 10_000);
+    assert_eq!(rig.lapsed(20_000), [1, 2, 4]);
+    let lapses = rig.sessions.lapses(ClusterId(1), 20_000);
+    let frozen = lapses.iter().filter(|it| it.frozen);
+    assert!(frozen.map(|it| it.session.node).eq([key(3), key(5)]));
+}
+
+#[test]
 fn who_was_fenced_long_before_this_member_led_counts_no_more() {
     let mut rig = Rig::new(6);
     for session in rig.judge(10_000).lapsed {

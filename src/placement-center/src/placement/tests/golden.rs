@@ -33,6 +33,7 @@ fn commands() -> Vec<(Command, &'static str)> {
     let caps = Caps { replicas: Some(5), leaders: None };
     let log = LogReport { node: NodeId(1), node_epoch: 300, last_epoch: 4, end: 5 };
     let (operator, plan) = (OperatorId(8), PlanId(9));
+    let claim = IdentityClaim { directory: "d".to_owned(), cluster_uuid: "u".to_owned(), last_epoch: 7, has_replicas: true, durable: false, adopt: true, user: "a".to_owned() };
     vec![
         (Command::CreateCluster { name: "a".to_owned(), kind: "b".to_owned() }, "010001610162"),
         (Command::SetLimits { cluster, limits: Limits::default() }, "0101010408208001c0cf2480dddb01"),
@@ -71,6 +72,12 @@ fn commands() -> Vec<(Command, &'static str)> {
         (Command::Rebalance(NewPlan { cluster, base: 6, moves: vec![Move::Leader { shard: SHARD, to: NodeId(2) }], lower_bound: 1 }), "01220106010102030201"),
         (Command::ReviseGroup(GroupChange { group: GroupId(2), expected: Policy::default(), policy: None, shards: Some(4), expected_shards: None }), "012302030201010100000104"),
         (Command::FinishHandovers { from: session(), revision: 7 }, "01240101ac0207"),
+        (Command::IdentifyCluster { cluster, uuid: "u".to_owned() }, "0125010175"),
+        (Command::RegisterIdentified(Box::new(claim), registration(1)), "012601640175070100010161010101066e6f64652d31010d31302e302e302e313a393039320000000064000000"),
+        (Command::DeleteCluster { cluster, force: true }, "01270101"),
+        (Command::MarkRestored, "0128"),
+        (Command::ClaimReplicas { session: session(), shards: vec![SHARD] }, "01290101ac02010203"),
+        (Command::RecoverGroup(GroupId(2), NewGroup { cluster, name: "g".to_owned(), policy: Policy::default(), shards: 1, assignment: None }), "012a020101670302010101000100"),
     ]
 }
 
@@ -114,6 +121,12 @@ fn place(command: &Command) -> usize {
         Command::Rebalance(_) => 34,
         Command::ReviseGroup(_) => 35,
         Command::FinishHandovers { .. } => 36,
+        Command::IdentifyCluster { .. } => 37,
+        Command::RegisterIdentified(..) => 38,
+        Command::DeleteCluster { .. } => 39,
+        Command::MarkRestored => 40,
+        Command::ClaimReplicas { .. } => 41,
+        Command::RecoverGroup(..) => 42,
     }
 }
 
@@ -133,7 +146,7 @@ fn the_bytes_of_commands_keep_their_meaning() {
         assert_eq!(decode_command(&bytes).as_ref(), Ok(&command));
         count = at + 1;
     }
-    assert_eq!(count, 37);
+    assert_eq!(count, 43);
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
@@ -265,5 +278,34 @@ fn the_bytes_of_records_keep_their_meaning() {
         let bytes = encode_record(&record);
         let read = decode_record(&bytes).expect("written by this version");
         assert_eq!(read, record);
+    }
+}
+
+#[test]
+fn the_bytes_of_identity_records_keep_their_meaning() {
+    let cluster = ClusterIdentity {
+        uuid: "u".to_owned(),
+        restored_at: 7,
+    };
+    let node = NodeIdentity {
+        directory: "d".to_owned(),
+        durable: true,
+        served_epoch: 7,
+        user: "a".to_owned(),
+    };
+    for (record, golden) in [
+        (
+            Record::ClusterIdentity(ClusterId(1), cluster),
+            "010901017507",
+        ),
+        (
+            Record::NodeIdentity(node_key(2), node),
+            "010a0102016401070161",
+        ),
+        (Record::DeletedGroup(ClusterId(1), GroupId(2)), "010b0102"),
+    ] {
+        let bytes = encode_record(&record);
+        assert_eq!(hex(&bytes), golden);
+        assert_eq!(decode_record(&bytes).ok(), Some(record));
     }
 }

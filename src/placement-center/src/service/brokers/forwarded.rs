@@ -1,7 +1,7 @@
 //! What a member asks the leader of the center about brokers, for those that are connected to it.
 
 use super::Brokers;
-use crate::placement::{Beat, Contact, LogEnd, Pulse, decode_told, encode_told};
+use crate::placement::{Beat, Contact, Lapse, LogEnd, Pulse, decode_told, encode_told};
 use bytes::Bytes;
 use scheduler::entity::{ClusterId, ShardId};
 use scheduler::{LogReport, Session};
@@ -25,6 +25,8 @@ pub(in crate::service) enum Question {
     HearOfLogs(Session, Vec<LogEnd>),
     /// See [`Brokers::log_ends`].
     LogEnds(ShardId),
+    /// See [`Brokers::lapses`]. A leader of version 0.1.0 gives no answer.
+    Lapses(ClusterId),
 }
 
 /// The answer to a question.
@@ -38,6 +40,8 @@ pub(in crate::service) enum Told {
     Heard,
     /// To [`Question::LogEnds`].
     LogEnds(Vec<LogReport>),
+    /// To [`Question::Lapses`].
+    Lapses(Vec<Lapse>),
 }
 
 impl Question {
@@ -65,6 +69,7 @@ impl Brokers {
                     self.hear_of_logs(*session, logs).map(|()| Told::Heard)
                 }
                 Question::LogEnds(shard) => self.log_ends(*shard).map(Told::LogEnds),
+                Question::Lapses(cluster) => self.lapses(*cluster).map(Told::Lapses),
             }
         };
         let told = timeout(ANSWER_TIME, told).await.ok()?;

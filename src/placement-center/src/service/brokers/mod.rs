@@ -19,7 +19,9 @@ pub use steering::steer;
 
 use crate::config::PlacementConfig;
 use crate::machine::Reply;
-use crate::placement::{Beat, Contact, LogEnd, LogEnds, Patience, Published, Pulse, Sessions};
+use crate::placement::{
+    Beat, Contact, Lapse, LogEnd, LogEnds, Patience, Published, Pulse, Sessions,
+};
 use consensus::{Handle, ReadError, Role};
 use parking_lot::Mutex;
 use proof::Proof;
@@ -58,6 +60,9 @@ pub struct Brokers {
     log_ends: Mutex<LogEnds>,
     proof: Mutex<Option<Proof>>,
     lease: Duration,
+    /// What brokers subtract from their lease: [`PlacementConfig::drift`], but no more than leaves time for the next
+    /// heartbeat. The center itself always waits for the whole drift.
+    pub(super) drift_ms: u32,
     /// See [`PlacementConfig::unclean_wait`].
     unclean_wait: Duration,
     /// A relieved leader has said that it leads no more.
@@ -90,6 +95,8 @@ impl Brokers {
             log_ends: Mutex::default(),
             proof: Mutex::default(),
             lease: config.lease,
+            drift_ms: u32::try_from(config.drift.min(config.lease / 4).as_millis())
+                .unwrap_or(u32::MAX),
             unclean_wait: config.unclean_wait,
             ceased: Notify::new(),
             started: Instant::now(),
@@ -144,6 +151,16 @@ impl Brokers {
         let sessions = self.sessions.lock();
         sessions.term().ok_or(ReadError::LeaderChanged)?;
         Ok(sessions.contacts(cluster, self.now_ms()))
+    }
+
+    /// The expired leases of a cluster.
+    ///
+    /// # Errors
+    /// When this member does not lead.
+    pub fn lapses(&self, cluster: ClusterId) -> Result<Vec<Lapse>, ReadError> {
+        let sessions = self.sessions.lock();
+        sessions.term().ok_or(ReadError::LeaderChanged)?;
+        Ok(sessions.lapses(cluster, self.now_ms()))
     }
 
     /// Takes note of how far the copies of a broker go whose shards have no leader.

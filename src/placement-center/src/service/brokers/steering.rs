@@ -130,6 +130,8 @@ impl Brokers {
         if !matches!(caught_up, Ok(Ok(()))) || !self.leads_in(status.term) {
             return None;
         }
+        // Refusals from before this term say nothing about the processes that run now.
+        self.published.take_restarted();
         let count = self.published.read(|state| {
             let mut sessions = self.sessions.lock();
             let stamp = self.handle.time_ms();
@@ -195,6 +197,9 @@ impl Brokers {
         if let Some(census) = census {
             sessions.learn(census, now);
         }
+        for key in self.published.take_restarted() {
+            sessions.restarted(key);
+        }
         Some(sessions.judge(now))
     }
 
@@ -259,10 +264,14 @@ impl Brokers {
             }
             (Command::FenceNode(session), _) => {
                 self.counters.fenced.fetch_add(1, Relaxed);
-                log::warn!("broker {} is silent and was fenced", named(*session));
+                let stops = |state: &State| state.node(session.node).is_some_and(|it| it.stopping);
+                match self.published.read(stops) {
+                    true => log::info!("broker {} has shut down", named(*session)),
+                    false => log::warn!("broker {} is silent and was fenced", named(*session)),
+                }
             }
             (Command::ApproveUnclean(Recovery { shard, .. }), _) => log::warn!(
-                "shard {}/{} goes on with a copy that may lack records, as its group allows",
+                "shard {}/{} is led by the replica with the longest log, which may lack records",
                 shard.group.0,
                 shard.number
             ),

@@ -18,6 +18,16 @@ pub(super) fn refused(refusal: &Refusal) -> Row {
             "invalid_argument",
             HINT_FIX,
         ),
+        // Not FAILED_PRECONDITION, on which brokers retry their registration.
+        Refusal::IdentityMismatch(_) => (
+            Code::InvalidArgument,
+            StatusCode::BAD_REQUEST,
+            "identity_mismatch",
+            HINT_FIX,
+        ),
+        Refusal::ClusterNotEmpty(_) => {
+            blocked("delete its groups and remove its brokers, or force it")
+        }
         Refusal::NameTaken(_) => (
             Code::AlreadyExists,
             StatusCode::CONFLICT,
@@ -28,7 +38,7 @@ pub(super) fn refused(refusal: &Refusal) -> Row {
             Code::Aborted,
             StatusCode::CONFLICT,
             "stale_epoch",
-            "stop leading, and register again",
+            "stop leading and end the process: another one has this broker's id",
         ),
         Refusal::StaleLeaderEpoch { .. }
         | Refusal::StaleShardEpoch { .. }

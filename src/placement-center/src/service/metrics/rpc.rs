@@ -171,6 +171,10 @@ pub enum Rpc {
     WatchCluster,
     /// Placement: change who evens out the load.
     SetBalance,
+    /// Placement: delete a cluster.
+    DeleteCluster,
+    /// Placement: which unassigned replicas may be deleted.
+    ReportStrayReplicas,
     /// Placement: why a shard is where it is.
     ExplainShard,
     /// Placement: what would happen if.
@@ -218,7 +222,7 @@ pub enum Rpc {
 }
 
 /// How many there are.
-pub(super) const RPC_COUNT: usize = 106;
+pub(super) const RPC_COUNT: usize = 108;
 
 impl Rpc {
     /// Every RPC, in the order of the enum.
@@ -307,6 +311,8 @@ impl Rpc {
         Rpc::Heartbeat,
         Rpc::WatchCluster,
         Rpc::SetBalance,
+        Rpc::DeleteCluster,
+        Rpc::ReportStrayReplicas,
         Rpc::ExplainShard,
         Rpc::Simulate,
         Rpc::MakePlan,

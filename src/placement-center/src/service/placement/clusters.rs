@@ -3,10 +3,11 @@
 use super::heartbeats::Contacts;
 use super::names::{any_node, named};
 use super::translate;
+use crate::placement::{Placed, Scan, count_shards};
 use crate::service::{Context, Deadline, Failure};
 use protocol::placement::v1::*;
 use scheduler::entity::{self, ClusterId, ConfigScope, GroupId, NodeKey};
-use scheduler::{Command, Reply, State};
+use scheduler::{Command, Refusal, Reply, State};
 use std::collections::BTreeMap;
 
 impl Context {
@@ -18,13 +19,55 @@ impl Context {
         let ClusterName { kind, name } = named(request.cluster)?;
         let command = Command::CreateCluster { name, kind };
         let placed = self.place(&command, deadline).await?;
-        match placed.reply {
-            Reply::Cluster(id) => Ok(CreateClusterResponse {
-                id: id.0,
-                revision: placed.revision,
-            }),
-            _ => Err(Failure::Broken),
+        let Reply::Cluster(id) = placed.reply else {
+            return Err(Failure::Broken);
+        };
+        // The cluster exists either way. Without a UUID it gets one when a broker registers.
+        if let Err(failure) = self.ensure_uuid(id, deadline).await {
+            log::warn!(
+                "cluster {} has no UUID yet: {}",
+                id.0,
+                failure.row().message
+            );
         }
+        Ok(CreateClusterResponse {
+            id: id.0,
+            revision: placed.revision,
+        })
+    }
+
+    pub(super) async fn delete_named_cluster(
+        &self,
+        request: DeleteClusterRequest,
+        deadline: Deadline,
+    ) -> Result<DeleteClusterResponse, Failure> {
+        self.read_barrier(deadline).await?;
+        let cluster = self.cluster(request.cluster, deadline).await?;
+        let placed = self
+            .delete_cluster(cluster, request.force, deadline)
+            .await?;
+        Ok(DeleteClusterResponse {
+            revision: placed.revision,
+        })
+    }
+
+    pub(crate) async fn delete_cluster(
+        &self,
+        cluster: ClusterId,
+        force: bool,
+        deadline: Deadline,
+    ) -> Result<Placed, Failure> {
+        self.require_identities(deadline).await?;
+        let has_nodes = self
+            .placement()
+            .read(|it| it.nodes(cluster).next().is_some());
+        // With brokers the model refuses, and names them.
+        if !force && !has_nodes && self.coordination().read(|it| it.size(cluster)) > 0 {
+            let content = "names, locks, services or other registry entries".to_owned();
+            return Err(Refusal::ClusterNotEmpty(content).into());
+        }
+        let command = Command::DeleteCluster { cluster, force };
+        self.place(&command, deadline).await
     }
 
     pub(super) async fn list_clusters(
@@ -32,11 +75,19 @@ impl Context {
         _: ListClustersRequest,
         deadline: Deadline,
     ) -> Result<ListClustersResponse, Failure> {
-        self.consult(deadline, |state| ListClustersResponse {
-            clusters: clusters(state),
-            revision: state.revision(),
-        })
-        .await
+        let list = |state: &State| (clusters(state), state.revision());
+        let (mut clusters, revision) = self.consult(deadline, list).await?;
+        for cluster in &mut clusters {
+            let id = ClusterId(cluster.id);
+            let lapses = self.lapses(id, deadline).await?;
+            let down = self.placement().read(|state| lapses.down(state));
+            let counts = count_shards(self.placement(), Scan::new(id, None, None), &down);
+            let narrow = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
+            cluster.shards_unavailable = narrow(counts.unavailable);
+            cluster.shards_under_min_isr = narrow(counts.under_min_isr);
+            cluster.shards_ailing = cluster.shards_ailing.max(narrow(counts.under_replicated));
+        }
+        Ok(ListClustersResponse { clusters, revision })
     }
 
     pub(super) async fn set_limits(
@@ -151,6 +202,7 @@ fn rollout(
     (in_force, pending)
 }
 
+/// The clusters, without the counts that depend on leases.
 fn clusters(state: &State) -> Vec<Cluster> {
     let mut groups: BTreeMap<ClusterId, u32> = BTreeMap::new();
     let mut homes: BTreeMap<GroupId, ClusterId> = BTreeMap::new();
@@ -158,18 +210,11 @@ fn clusters(state: &State) -> Vec<Cluster> {
         *groups.entry(group.cluster).or_default() += 1;
         homes.insert(group.id, group.cluster);
     }
-    let mut ailing: BTreeMap<ClusterId, (u32, u32)> = BTreeMap::new();
-    for id in state.ailing() {
-        if let Some(cluster) = homes.get(&id.group) {
-            let (unavailable, all) = ailing.entry(*cluster).or_default();
-            let leaderless = state.shard(id).is_some_and(|shard| shard.leader.is_none());
-            *unavailable += u32::from(leaderless);
-            *all += 1;
-        }
+    let mut ailing: BTreeMap<ClusterId, u32> = BTreeMap::new();
+    for cluster in state.ailing().filter_map(|id| homes.get(&id.group)) {
+        *ailing.entry(*cluster).or_default() += 1;
     }
     let clusters = state.clusters().map(|cluster| {
-        let (shards_unavailable, shards_ailing) =
-            ailing.get(&cluster.id).copied().unwrap_or_default();
         let nodes = state.nodes(cluster.id).count();
         Cluster {
             name: Some(translate::cluster_name(cluster)),
@@ -177,9 +222,10 @@ fn clusters(state: &State) -> Vec<Cluster> {
             limits: Some(translate::limits(&cluster.limits)),
             nodes: u32::try_from(nodes).unwrap_or(u32::MAX),
             groups: groups.get(&cluster.id).copied().unwrap_or_default(),
-            shards_unavailable,
-            shards_ailing,
+            shards_ailing: ailing.get(&cluster.id).copied().unwrap_or_default(),
+            uuid: state.cluster_uuid(cluster.id).to_owned(),
             balance: translate::balance(state.balance(cluster.id)).into(),
+            ..Cluster::default()
         }
     });
     clusters.collect()

@@ -109,6 +109,7 @@ impl Beating {
             state: super::translate::node_state(beat.state).into(),
             leaders: beat.leaders,
             config_version: beat.config_version,
+            drift_ms: self.context.brokers.drift_ms,
         })
     }
 }
@@ -117,7 +118,7 @@ impl Context {
     /// Renews the lease of a broker, here or on the member that leads.
     ///
     /// # Errors
-    /// [`Refusal::StaleNodeEpoch`] or that it is unknown: the broker has to register again. Else as for reads.
+    /// [`Refusal::StaleNodeEpoch`] or that it is unknown: the registration is over. Else as for reads.
     async fn beat(&self, pulse: Pulse, deadline: Deadline) -> Result<Beat, Failure> {
         let question = Question::Hear(vec![pulse]);
         let Told::Beats(beats) = self.ask_leader_of_brokers(&question, deadline).await? else {
@@ -130,7 +131,7 @@ impl Context {
                 .placement()
                 .read(|state| state.node(key).map(|node| node.epoch));
             match known {
-                // This member may not know yet what the leader does; the broker is told to register again.
+                // This member may not know yet what the leader does.
                 Some(current) => Refusal::StaleNodeEpoch {
                     node: key.node,
                     current,
@@ -159,6 +160,16 @@ impl Context {
         Ok(contacts.collect())
     }
 
+    /// One attempt; `None` if there is no leader or it gives no answer.
+    pub(super) async fn ask_leader_once(&self, question: &Question) -> Option<Told> {
+        let leader = self.handle.status().leader?;
+        if leader == self.identity.node_id {
+            return self.brokers.tell(question).await;
+        }
+        let answer = self.forward.ask_brokers(leader, question.encode()).await;
+        Told::decode(&answer.ok()?.ok()?)
+    }
+
     /// Asks whoever leads, and whoever leads next if nobody does.
     pub(super) async fn ask_leader_of_brokers(
         &self,
@@ -167,15 +178,10 @@ impl Context {
     ) -> Result<Told, Failure> {
         let leader_deadline = deadline.no_later_than(self.leader_wait);
         loop {
-            let asking = async {
-                let leader = self.handle.status().leader?;
-                if leader == self.identity.node_id {
-                    return self.brokers.tell(question).await;
-                }
-                let answer = self.forward.ask_brokers(leader, question.encode()).await;
-                Told::decode(&answer.ok()?.ok()?)
-            };
-            match deadline.within(&self.cut, asking).await {
+            match deadline
+                .within(&self.cut, self.ask_leader_once(question))
+                .await
+            {
                 Ok(Some(told)) => return Ok(told),
                 Ok(None) => {}
                 Err(Cut::TimedOut) => return Err(Failure::TimedOut(Outcome::NotApplied)),

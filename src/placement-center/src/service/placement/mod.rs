@@ -3,6 +3,8 @@
 mod clusters;
 mod groups;
 mod heartbeats;
+mod identity;
+mod lapses;
 mod moves;
 pub(super) mod names;
 mod nodes;
@@ -23,6 +25,7 @@ use super::metrics::Rpc;
 use super::{Context, Deadline, Failure};
 use crate::admin::noted;
 use heartbeats::Heartbeats;
+pub(crate) use lapses::Lapses;
 use names::cluster;
 use protocol::Encoded;
 use protocol::placement::v1::placement_service_server::PlacementService as Service;
@@ -58,9 +61,7 @@ impl PlacementService {
         let worked = work(request, call.deadline()).await;
         call.finish_native(worked)
     }
-}
 
-impl PlacementService {
     /// The same for a change that the audit log tells of.
     async fn noted<Q, A, F>(
         &self,
@@ -122,6 +123,15 @@ impl Service for PlacementService {
         self.noted(Rpc::CreateCluster, (request, what), work).await
     }
 
+    async fn delete_cluster(
+        &self,
+        request: Request<DeleteClusterRequest>,
+    ) -> Result<Response<DeleteClusterResponse>, Status> {
+        let what = format!("delete cluster {:?}", cluster(&request.get_ref().cluster));
+        let work = |request, deadline| self.context.delete_named_cluster(request, deadline);
+        self.noted(Rpc::DeleteCluster, (request, what), work).await
+    }
+
     async fn list_clusters(
         &self,
         request: Request<ListClustersRequest>,
@@ -145,8 +155,8 @@ impl Service for PlacementService {
         &self,
         request: Request<RegisterNodeRequest>,
     ) -> Result<Response<RegisterNodeResponse>, Status> {
-        let context = &self.context;
-        let work = |request, deadline| context.register_node(request, deadline);
+        let user = self.context.presented_user(request.metadata());
+        let work = |request, deadline| self.context.register_node(request, user, deadline);
         self.answer(Rpc::RegisterNode, request, work).await
     }
 
@@ -316,6 +326,14 @@ impl Service for PlacementService {
         let context = &self.context;
         let work = |request, deadline| context.report_log_ends(request, deadline);
         self.answer(Rpc::ReportLogEnds, request, work).await
+    }
+
+    async fn report_stray_replicas(
+        &self,
+        request: Request<ReportStrayReplicasRequest>,
+    ) -> Result<Response<ReportStrayReplicasResponse>, Status> {
+        let work = |request, deadline| self.context.report_strays(request, deadline);
+        self.answer(Rpc::ReportStrayReplicas, request, work).await
     }
 
     async fn recover_shard(

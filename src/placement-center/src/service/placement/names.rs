@@ -53,7 +53,7 @@ pub(in crate::service) fn find_group<'a>(
 }
 
 impl Context {
-    /// The id of a cluster by its kind and name. Ids are for ever, so a member that lags is asked for others' word
+    /// The id of a cluster by its kind and name. Ids are never reused, so a member that lags is asked for others' word
     /// only when it does not know the cluster.
     ///
     /// # Errors

@@ -1,11 +1,11 @@
 //! Brokers: how they come, what they are spared, how they go.
 
 use super::names::{named, node_id};
-use super::translate;
+use super::{identity, translate};
 use crate::service::{Context, Deadline, Failure, Outcome};
 use protocol::placement::v1::*;
 use scheduler::entity::{ClusterId, Liveness, NodeKey, Run};
-use scheduler::{Command, Description, Refusal, Registration, Reply, Session};
+use scheduler::{Command, Description, Refusal, Registration, Reply, Session, State};
 use std::time::Duration;
 
 /// Weight of a broker that says nothing of it.
@@ -19,14 +19,26 @@ impl Context {
     pub(super) async fn register_node(
         &self,
         request: RegisterNodeRequest,
+        user: Option<String>,
         deadline: Deadline,
     ) -> Result<RegisterNodeResponse, Failure> {
         let node = node_id(request.node)?;
         let incarnation: [u8; 16] = request.incarnation[..]
             .try_into()
             .map_err(|_| Failure::Invalid("an incarnation has 16 bytes"))?;
-        let cluster = self.cluster_for_all(request.cluster, deadline).await?;
-        let command = Command::RegisterNode(Registration {
+        let name = named(request.cluster)?;
+        let claim = identity::claim(request.directory, user.unwrap_or_default());
+        if let Some(claim) = &claim {
+            self.check_claim((&name, node), claim, deadline).await?;
+        }
+        let (cluster, is_new) = self.cluster_for_all(name, deadline).await?;
+        let cluster_uuid = match is_new || claim.is_some() {
+            true => self.ensure_uuid(cluster, deadline).await?,
+            false => self
+                .placement()
+                .read(|it| it.cluster_uuid(cluster).to_owned()),
+        };
+        let registration = Registration {
             node: NodeKey { cluster, node },
             incarnation: u128::from_be_bytes(incarnation),
             alias: request.alias,
@@ -45,37 +57,36 @@ impl Context {
                 hidden: request.hidden,
                 labels: None,
             },
-        });
+        };
+        let command = match claim.filter(|_| !cluster_uuid.is_empty()) {
+            Some(claim) => Command::RegisterIdentified(claim.into(), registration),
+            None => Command::RegisterNode(registration),
+        };
         let placed = self.place(&command, deadline).await?;
         let Reply::Registered { epoch, liveness } = placed.reply else {
             return Err(Failure::Broken);
         };
-        let state = match liveness {
-            Liveness::Registered => NodeState::Registered,
-            Liveness::Serving => NodeState::Serving,
-            Liveness::Fenced => NodeState::Fenced,
-            Liveness::Removed => NodeState::Removed,
-        };
         let (lease, heartbeat) = self.heartbeat_times();
         Ok(RegisterNodeResponse {
             epoch,
-            state: state.into(),
+            state: translate::liveness(liveness).into(),
             revision: epoch,
             lease_ms: lease,
             heartbeat_ms: heartbeat,
+            drift_ms: self.brokers.drift_ms,
+            cluster_uuid,
         })
     }
 
-    /// The cluster of a broker; the first one makes it.
+    /// The cluster of a broker, and whether it was created for it.
     async fn cluster_for_all(
         &self,
-        cluster: Option<ClusterName>,
+        ClusterName { kind, name }: ClusterName,
         deadline: Deadline,
-    ) -> Result<ClusterId, Failure> {
-        let ClusterName { kind, name } = named(cluster)?;
+    ) -> Result<(ClusterId, bool), Failure> {
         match self.cluster_id(&kind, &name, deadline).await {
             Err(Failure::NotFound(_)) => {}
-            found => return found,
+            found => return Ok((found?, false)),
         }
         let command = Command::CreateCluster {
             name: name.clone(),
@@ -83,12 +94,12 @@ impl Context {
         };
         match self.place(&command, deadline).await {
             Ok(placed) => match placed.reply {
-                Reply::Cluster(id) => Ok(id),
+                Reply::Cluster(id) => Ok((id, true)),
                 _ => Err(Failure::Broken),
             },
             // Another broker was faster.
             Err(Failure::Placement(Refusal::NameTaken(_))) => {
-                self.cluster_id(&kind, &name, deadline).await
+                Ok((self.cluster_id(&kind, &name, deadline).await?, false))
             }
             Err(failure) => Err(failure),
         }
@@ -108,8 +119,11 @@ impl Context {
         let is_free = leaders == 0 && in_sync == 0;
         // What was asked for is done. If nobody can say now what the others know, the broker asks again.
         let known = self.others_know(session, placed.revision, deadline);
+        let may_stop = is_free && known.await.unwrap_or(false);
+        self.caught_up_with(placed.revision, deadline).await?;
         Ok(RequestShutdownResponse {
-            may_stop: is_free && known.await.unwrap_or(false),
+            may_stop,
+            offline_shards: self.placement().read(|it| offline_shards(it, session.node)),
             leaders_left: leaders,
             in_sync_left: in_sync,
         })
@@ -126,9 +140,11 @@ impl Context {
         let patience = deadline.no_later_than(HEARSAY_TIME);
         loop {
             let contacts = self.contacts(cluster, deadline).await?;
+            let lapses = self.lapses(cluster, deadline).await?;
             let all_know = self.placement().read(|state| {
                 let mut others = state.nodes(cluster).filter(|node| {
-                    node.id != session.node.node && node.liveness == Liveness::Serving
+                    let serves = node.liveness == Liveness::Serving && !lapses.is_expired(node);
+                    node.id != session.node.node && serves
                 });
                 others.all(|node| {
                     let key = NodeKey {
@@ -173,6 +189,7 @@ impl Context {
     ) -> Result<ListNodesResponse, Failure> {
         let cluster = self.cluster(request.cluster, deadline).await?;
         let contacts = self.contacts(cluster, deadline).await?;
+        let lapses = self.lapses(cluster, deadline).await?;
         self.consult(deadline, |state| {
             let nodes = state.nodes(cluster).map(|node| {
                 let key = NodeKey {
@@ -183,6 +200,8 @@ impl Context {
                 let mut told = Node {
                     replicas: tally.replicas,
                     leaders: tally.leaders,
+                    lease_expired: lapses.is_expired(node),
+                    fencing_frozen: lapses.is_frozen(node),
                     ..translate::node(node)
                 };
                 if let Some(contact) = contacts.get(&(key, node.epoch)) {
@@ -240,6 +259,20 @@ impl Context {
         let revision = revision.ok_or(Failure::Invalid("nothing is to be changed"))?;
         Ok(UpdateNodeResponse { revision })
     }
+}
+
+/// The shards with a replica on a broker that have no leader.
+fn offline_shards(state: &State, key: NodeKey) -> u32 {
+    let offline = state.leaderless().filter(|id| {
+        let is_own = state
+            .group(id.group)
+            .is_some_and(|it| it.cluster == key.cluster);
+        is_own
+            && state
+                .shard(*id)
+                .is_some_and(|it| it.slot(key.node).is_some())
+    });
+    u32::try_from(offline.count()).unwrap_or(u32::MAX)
 }
 
 /// What is told of a failure after a part of what was asked for is done: nobody may believe that nothing was changed.

@@ -10,7 +10,7 @@ use scheduler::entity::ShardId;
 use scheduler::{Command, LogReport, Recovery, Refusal};
 
 /// Logs that one request may tell of.
-const LOGS_MAX: usize = 1_000;
+pub(super) const LOGS_MAX: usize = 1_000;
 
 impl Context {
     pub(super) async fn report_log_ends(

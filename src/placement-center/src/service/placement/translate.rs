@@ -63,6 +63,15 @@ pub(super) fn node_state(state: NodeState) -> wire::NodeState {
     }
 }
 
+pub(super) fn liveness(liveness: Liveness) -> wire::NodeState {
+    match liveness {
+        Liveness::Registered => wire::NodeState::Registered,
+        Liveness::Serving => wire::NodeState::Serving,
+        Liveness::Fenced => wire::NodeState::Fenced,
+        Liveness::Removed => wire::NodeState::Removed,
+    }
+}
+
 /// A node as the model has it; what it carries and what it says are added where they are known.
 pub(super) fn node(node: &Node) -> wire::Node {
     let Labels {

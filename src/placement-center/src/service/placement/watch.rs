@@ -107,7 +107,7 @@ impl Source for Watcher {
 }
 
 impl Watcher {
-    /// Waits until there is something to tell; `None` when the node stops.
+    /// Waits until there is something to tell; `None` when the node stops or the cluster was deleted.
     async fn parcel(&mut self) -> Option<Parcel> {
         loop {
             if matches!(self.stage, Stage::Telling { .. }) {
@@ -134,10 +134,18 @@ impl Watcher {
                     tokio::time::sleep(PROGRESS_PAUSE).await;
                     return Some(self.news().unwrap_or(parcel));
                 }
+                // The watcher has been sent the removals. It reconnects, and gets NOT_FOUND.
+                Some(_) if self.is_deleted() => return None,
                 Some(_) => self.revisions.changed().await.ok()?,
                 None => self.begin(),
             }
         }
+    }
+
+    fn is_deleted(&self) -> bool {
+        let placement = self.context.placement();
+        placement
+            .read(|it| it.revision() == self.wish.after && it.cluster(self.wish.cluster).is_none())
     }
 
     /// Begins with the whole state.

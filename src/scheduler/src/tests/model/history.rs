@@ -15,7 +15,7 @@ pub type Operation = (u8, u8, u8);
 const ALONE: u8 = 0b1111;
 
 pub fn operations() -> impl Strategy<Value = Vec<Operation>> {
-    prop::collection::vec((0..106_u8, any::<u8>(), any::<u8>()), 50..300)
+    prop::collection::vec((0..109_u8, any::<u8>(), any::<u8>()), 50..300)
 }
 
 /// Runs a history from the start; returns how many commands it applied.
@@ -29,7 +29,7 @@ pub fn run(operations: &[Operation]) -> u64 {
 }
 
 impl World {
-    fn perform(&mut self, (kind, a, b): Operation) {
+    pub fn perform(&mut self, (kind, a, b): Operation) {
         let node = NodeId(u32::from(a) % NODES + 1);
         let shards = self.shard_ids();
         let shard = shards.get(usize::from(b) % shards.len().max(1)).copied();
@@ -69,6 +69,8 @@ impl World {
             102 | 103 => self.bounce(node, usize::from(b >> 5)),
             104 => self.even_out(),
             105 => shard.into_iter().for_each(|id| self.ask_for_more(id)),
+            106 | 107 => self.lose_disk(node, kind == 106),
+            108 => self.power_loss(b),
             _ => self.administer(kind, node, shard, b),
         }
     }
@@ -78,7 +80,7 @@ impl World {
     }
 
     /// Every broker that is down is started, and let in as far as it may be.
-    fn come_back(&mut self) {
+    pub(super) fn come_back(&mut self) {
         for node in (1..=NODES).map(NodeId) {
             self.start(node);
             self.register(node);
@@ -162,7 +164,7 @@ impl World {
         self.tick_backwards();
     }
 
-    fn reach(&mut self, node: NodeId, reachable: bool) {
+    pub(super) fn reach(&mut self, node: NodeId, reachable: bool) {
         self.brokers.entry(node).or_default().reachable = reachable;
     }
 

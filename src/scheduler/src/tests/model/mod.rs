@@ -2,6 +2,7 @@
 //! doubles and reorders commands, and a center whose leader crashes and whose clock jumps.
 
 mod data;
+mod disasters;
 mod history;
 mod world;
 

@@ -3,7 +3,7 @@
 use super::data::{Data, View};
 use crate::entity::*;
 use crate::invariants::{Previous, check};
-use crate::tests::fixture::{CLUSTER, key, registration};
+use crate::tests::fixture::{CLUSTER, UUID, key, registration};
 use crate::*;
 use std::collections::BTreeMap;
 
@@ -24,6 +24,14 @@ pub struct Broker {
     pub changed: u64,
     pub clean_shutdown_of: Option<NodeEpoch>,
     pub views: BTreeMap<ShardId, View>,
+    /// Its identity file; none: it was built before there were any.
+    pub claim: Option<IdentityClaim>,
+}
+
+impl Broker {
+    pub fn is_durable(&self) -> bool {
+        self.claim.as_ref().is_some_and(|claim| claim.durable)
+    }
 }
 
 #[derive(Default)]
@@ -71,11 +79,20 @@ impl World {
             cluster: CLUSTER,
             limits,
         });
+        let (cluster, uuid) = (CLUSTER, UUID.to_owned());
+        world.apply(Command::IdentifyCluster { cluster, uuid });
         for node in 1..=NODES {
+            // Half of them sync before they acknowledge, and one presents no directory.
+            let claim = (node < NODES).then(|| IdentityClaim {
+                directory: format!("disk-{node}"),
+                durable: node <= NODES / 2,
+                ..IdentityClaim::default()
+            });
             world.brokers.insert(
                 NodeId(node),
                 Broker {
                     reachable: true,
+                    claim,
                     ..Broker::default()
                 },
             );
@@ -236,8 +253,15 @@ impl World {
             clean_shutdown_of,
             ..registration(node.0, broker.incarnation, rack)
         };
-        if let Reply::Registered { epoch, .. } = self.apply(Command::RegisterNode(registration)) {
+        let command = match broker.claim.clone() {
+            Some(claim) => Command::RegisterIdentified(claim.into(), registration),
+            None => Command::RegisterNode(registration),
+        };
+        if let Reply::Registered { epoch, .. } = self.apply(command) {
             let broker = self.brokers.entry(node).or_default();
+            if let Some(claim) = &mut broker.claim {
+                (claim.cluster_uuid, claim.last_epoch) = (UUID.to_owned(), epoch);
+            }
             (broker.epoch, broker.clean_shutdown_of) = (epoch, None);
         }
     }
@@ -254,7 +278,7 @@ impl World {
             // A run that never registered has written nothing.
             broker.clean_shutdown_of.filter(|_| broker.epoch == 0),
         );
-        if !clean && wrote {
+        if !clean && wrote && !broker.is_durable() {
             for data in self.data.values_mut() {
                 if let Some(log) = data.logs.get_mut(&node) {
                     log.truncate(log.len().saturating_sub(lost));

@@ -1,0 +1,60 @@
+//! The flags that say how to reach the placement center.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use clap::Args;
+use placement_client::{Client, Options, Tls};
+
+use crate::report::CALL_TIMEOUT;
+
+/// Addresses, TLS and login.
+#[derive(Args)]
+pub struct Connect {
+    /// Members of the placement center, host:port,host:port,...
+    #[arg(
+        long,
+        global = true,
+        value_delimiter = ',',
+        default_value = "127.0.0.1:8871,127.0.0.1:8881,127.0.0.1:8891"
+    )]
+    center: Vec<String>,
+    /// Log in as this user, which needs the role `broker`.
+    #[arg(long, global = true, requires = "password_file")]
+    user: Option<String>,
+    /// File whose first line is the user's password.
+    #[arg(long, global = true, requires = "user")]
+    password_file: Option<PathBuf>,
+    /// Use TLS, and trust the certificate authorities in this PEM file.
+    #[arg(long, global = true)]
+    cacert: Option<PathBuf>,
+    /// Client certificate, PEM.
+    #[arg(long, global = true, requires_all = ["cacert", "key"])]
+    cert: Option<PathBuf>,
+    /// Private key of the client certificate, PEM.
+    #[arg(long, global = true, requires = "cert")]
+    key: Option<PathBuf>,
+}
+
+impl Connect {
+    /// A client of the center.
+    pub fn client(self) -> Result<Client> {
+        let mut options = Options::new(self.center).deadline(CALL_TIMEOUT);
+        if let Some((user, file)) = self.user.zip(self.password_file) {
+            options = options.user(user, read(&file)?.lines().next().unwrap_or_default());
+        }
+        if let Some(authorities) = self.cacert {
+            let mut tls = Tls::new(read(&authorities)?);
+            if let Some((certificate, key)) = self.cert.zip(self.key) {
+                tls = tls.identity(read(&certificate)?, read(&key)?);
+            }
+            options = options.tls(tls);
+        }
+        Ok(options.client()?)
+    }
+}
+
+fn read(path: &Path) -> Result<String> {
+    fs::read_to_string(path).with_context(|| format!("read {}", path.display()))
+}

@@ -1,0 +1,178 @@
+//! The health of a cluster: which shards accept writes, which brokers are down, and what to do about it.
+
+mod problems;
+
+use super::Shared;
+use super::ailments::{Ailment, Doctor};
+use super::names::{Named, named};
+use super::nodes::NodeStatus;
+use super::planning::Strain;
+use crate::http::ApiError;
+use crate::http::decode::Query;
+use crate::http::reference::{Api, about};
+use crate::placement::Scan;
+use crate::service::Lapses;
+use axum::Json;
+use axum::extract::State;
+use http::Uri;
+use problems::Problem;
+use scheduler::entity::{ClusterId, Node, NodeId, NodeKey, Shard};
+use scheduler::planner::Losses;
+use scheduler::{Intent, IntentState, ShardCounts};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+/// Shards that are looked at before others get a turn: a millisecond's worth or two.
+const LOOK: usize = 5_000;
+
+pub(super) fn routes() -> Api<Shared> {
+    let text = "Counts what is wrong in a cluster, and tells what one more loss would bring.";
+    let about = about("get_cluster_health", text);
+    let path = "/v1/clusters/{cluster}/health";
+    Api::section("clusters").get(path, health, about.answers::<Health>(200))
+}
+
+/// What is wrong in a cluster.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = ClusterHealth)]
+struct Health {
+    /// There are no problems.
+    healthy: bool,
+    /// The worst first.
+    problems: Vec<Problem>,
+    /// All of them: `writable`, `unavailable`, `under_min_isr` and `stalled` together.
+    shards: u64,
+    /// Shards that accept writes.
+    writable: u64,
+    /// Shards without a leader whose lease is valid, or whose leader is still recovering.
+    unavailable: u64,
+    /// Shards that have a leader and refuse writes, because fewer than `min_isr` live replicas are in sync.
+    under_min_isr: u64,
+    /// Shards whose writes wait until the leader removes a dead replica from the in-sync set.
+    stalled: u64,
+    /// Shards with fewer live replicas in sync than there should be.
+    under_replicated: u64,
+    /// Shards with more copies than necessary in one rack, zone or host.
+    crowded: u64,
+    /// The ids of the brokers without a valid lease.
+    nodes_not_serving: Vec<NodeId>,
+    /// Among them, those that shut down on purpose.
+    nodes_stopped: Vec<NodeId>,
+    /// Among them, those that `fence_percent` keeps from being fenced.
+    nodes_frozen: Vec<NodeId>,
+    /// Work that is progressing or blocked.
+    intents: Vec<Intent>,
+    /// Before anything is moved.
+    one_more_lost: Strain,
+}
+
+/// Brokers by what is wrong with them.
+#[derive(Debug, Default)]
+struct Outages {
+    not_serving: Vec<NodeId>,
+    stopped: Vec<NodeId>,
+    frozen: Vec<NodeId>,
+    /// Fenced or unresponsive without having asked to shut down.
+    failed: Vec<NodeId>,
+}
+
+impl Outages {
+    fn of<'a>(nodes: impl Iterator<Item = &'a Node>, lapses: &Lapses) -> Outages {
+        let mut outages = Outages::default();
+        // Hidden ones never serve.
+        for node in nodes.filter(|node| !node.run.hidden) {
+            match NodeStatus::of(node, lapses) {
+                NodeStatus::Serving | NodeStatus::Draining | NodeStatus::Stopping => continue,
+                NodeStatus::Stopped => outages.stopped.push(node.id),
+                NodeStatus::Fenced | NodeStatus::Unresponsive => outages.failed.push(node.id),
+                NodeStatus::Registered | NodeStatus::Removed => {}
+            }
+            outages.not_serving.push(node.id);
+            outages
+                .frozen
+                .extend(lapses.is_frozen(node).then_some(node.id));
+        }
+        outages
+    }
+}
+
+/// What the loss of any one broker would mean, found out while all shards are looked at anyway.
+struct Outlook {
+    nodes: Vec<NodeId>,
+    losses: Losses,
+}
+
+impl Outlook {
+    fn new(state: &scheduler::State, cluster: ClusterId) -> Outlook {
+        let weighed = state.nodes(cluster).map(|node| {
+            let node_key = NodeKey {
+                cluster,
+                node: node.id,
+            };
+            let weight = if node.may_lead() { node.weight } else { 0 };
+            (weight, state.tally(node_key).leaders)
+        });
+        Outlook {
+            losses: Losses::new(weighed),
+            nodes: state.nodes(cluster).map(|node| node.id).collect(),
+        }
+    }
+
+    fn count(&mut self, shard: &Shard) {
+        let nodes = &self.nodes;
+        // Whoever came since the look began is left out.
+        let position = |node: NodeId| u32::try_from(nodes.binary_search(&node).ok()?).ok();
+        let leader = shard.leader.and_then(|leader| position(leader.node));
+        self.losses.count(leader, shard.isr().filter_map(position));
+    }
+}
+
+async fn health(
+    State(shared): State<Shared>,
+    name: Named<String>,
+    uri: Uri,
+) -> Result<Json<Health>, ApiError> {
+    Query::parse(&uri, &[])?;
+    let (cluster, lapses) = shared.lapses(&named(name)?).await?;
+    let mut scan = Scan::new(cluster, None, None);
+    let (mut counts, mut crowded) = (ShardCounts::default(), 0);
+    let placement = shared.parts.context.placement();
+    let (mut outlook, down, outages) = placement.read(|state| {
+        let outages = Outages::of(state.nodes(cluster), &lapses);
+        (Outlook::new(state, cluster), lapses.down(state), outages)
+    });
+    let mut look = |state: &scheduler::State| {
+        let mut doctor = Doctor::new(state, &down);
+        scan.step(state, LOOK, |id, shard| {
+            outlook.count(shard);
+            crowded += u64::from(doctor.has(id, shard, Ailment::Crowded));
+            if let Some(group) = state.group(id.group) {
+                counts.add(&down, shard, &group.policy);
+            }
+            true
+        })
+    };
+    while placement.read(&mut look) {
+        // Others get a turn, and a client that has gone away ends this.
+        tokio::task::yield_now().await;
+    }
+    let mut intents = shared.intents(cluster, &lapses);
+    intents.retain(|it| matches!(it.state, IntentState::Progressing | IntentState::Blocked));
+    let problems = problems::find(&counts, &outages, &intents);
+    Ok(Json(Health {
+        healthy: problems.is_empty(),
+        problems,
+        shards: counts.total(),
+        writable: counts.writable,
+        unavailable: counts.unavailable,
+        under_min_isr: counts.under_min_isr,
+        stalled: counts.stalled,
+        under_replicated: counts.under_replicated,
+        crowded,
+        nodes_not_serving: outages.not_serving,
+        nodes_stopped: outages.stopped,
+        nodes_frozen: outages.frozen,
+        intents,
+        one_more_lost: Strain::told(&outlook.losses.worst(), &outlook.nodes),
+    }))
+}

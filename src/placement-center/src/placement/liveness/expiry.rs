@@ -1,0 +1,40 @@
+//! Brokers whose lease has expired and that are not fenced yet.
+
+use super::Sessions;
+use scheduler::Session;
+use scheduler::entity::{ClusterId, Liveness, NodeKey};
+use serde::{Deserialize, Serialize};
+
+/// A broker that serves according to the replicated state, and has stopped leading because its lease has expired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lapse {
+    /// The broker.
+    pub session: Session,
+    /// `fence_percent` keeps it from being fenced.
+    pub frozen: bool,
+}
+
+impl Sessions {
+    /// The expired leases of a cluster.
+    pub fn lapses(&self, cluster: ClusterId, now: u64) -> Vec<Lapse> {
+        let expired = self.brokers.iter().filter(|(key, broker)| {
+            let is_over = broker.condemned || now + self.patience.drift_ms >= broker.leased_until;
+            key.cluster == cluster && broker.facts.liveness == Liveness::Serving && is_over
+        });
+        let lapses = expired.map(|(key, broker)| Lapse {
+            session: Session {
+                node: *key,
+                epoch: broker.facts.epoch,
+            },
+            frozen: broker.frozen && !broker.condemned,
+        });
+        lapses.collect()
+    }
+
+    /// A new process of this broker wants to register. The old one is fenced as soon as its lease ends.
+    pub fn restarted(&mut self, key: NodeKey) {
+        if let Some(broker) = self.brokers.get_mut(&key) {
+            broker.restarted = true;
+        }
+    }
+}

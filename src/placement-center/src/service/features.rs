@@ -1,0 +1,29 @@
+//! Keeps commands out of the log until every member can apply them.
+
+use super::{Context, Deadline, Failure};
+use crate::admin::AdminError;
+
+impl Context {
+    /// Checks that every member reports `feature`.
+    ///
+    /// # Errors
+    /// [`AdminError::Refused`] names a member that runs an older version or does not respond.
+    pub(super) async fn require_feature(
+        &self,
+        feature: &str,
+        deadline: Deadline,
+    ) -> Result<(), Failure> {
+        // The member list must be current.
+        self.read_barrier(deadline).await?;
+        for (member, status) in self.admin.status_all().await.map_err(Failure::Admin)? {
+            let obstacle = match status {
+                Ok(status) if status.features.iter().any(|it| it == feature) => continue,
+                Ok(_) => "runs an older version".to_owned(),
+                Err(reason) => format!("does not report its version: {reason}"),
+            };
+            let text = format!("member {} {obstacle}", member.id);
+            return Err(Failure::Admin(AdminError::Refused(text)));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,98 @@
+//! Whether a shard accepts writes. The replicated state alone does not say: a broker whose lease has expired stays
+//! `Serving` until it is fenced, which `fence_percent` can delay.
+
+use crate::entity::*;
+use crate::state::State;
+use serde::Serialize;
+use std::collections::BTreeSet;
+use utoipa::ToSchema;
+
+/// What a client finds when it writes to a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Availability {
+    /// The write is acknowledged.
+    Writable,
+    /// There is no leader with a valid lease, or it is still recovering.
+    Unavailable,
+    /// Fewer than `min_isr` live replicas are in sync.
+    UnderMinIsr,
+    /// The write waits until the leader removes a dead replica from the in-sync set.
+    Stalled,
+}
+
+/// The brokers of one cluster that hold no valid lease.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DownNodes(BTreeSet<NodeId>);
+
+/// Shards counted by condition. `writable`, `unavailable`, `under_min_isr` and `stalled` add up to all of them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
+pub struct ShardCounts {
+    /// Shards that accept writes.
+    pub writable: u64,
+    /// Shards without a leader whose lease is valid, or whose leader is still recovering.
+    pub unavailable: u64,
+    /// Shards that have a leader and refuse writes, because fewer than `min_isr` live replicas are in sync.
+    pub under_min_isr: u64,
+    /// Shards whose writes wait until the leader removes a dead replica from the in-sync set.
+    pub stalled: u64,
+    /// Shards with fewer live replicas in sync than their policy asks for.
+    pub under_replicated: u64,
+}
+
+impl DownNodes {
+    /// The brokers that do not serve, and those whose lease has `expired`.
+    pub fn of(state: &State, cluster: ClusterId, expired: impl Fn(&Node) -> bool) -> DownNodes {
+        let nodes = state.nodes(cluster);
+        let down = nodes.filter(|node| node.liveness != Liveness::Serving || expired(node));
+        DownNodes(down.map(|node| node.id).collect())
+    }
+
+    /// Whether this broker is one of them.
+    pub fn contains(&self, node: NodeId) -> bool {
+        self.0.contains(&node)
+    }
+
+    /// What a client finds when it writes to the shard.
+    pub fn availability(&self, shard: &Shard, policy: &Policy) -> Availability {
+        // A handover from a live broker takes milliseconds; one from a dead broker waits for its fence.
+        let previous = shard.handover.as_ref().map(|handover| handover.from.node);
+        let is_led = shard.leader.is_some_and(|it| !self.contains(it.node));
+        let live = self.live_isr(shard);
+        if !is_led || shard.recovering || previous.is_some_and(|node| self.contains(node)) {
+            Availability::Unavailable
+        } else if live < usize::from(policy.min_isr) {
+            Availability::UnderMinIsr
+        } else if live < shard.isr().count() {
+            Availability::Stalled
+        } else {
+            Availability::Writable
+        }
+    }
+
+    /// Whether fewer live replicas are in sync than the policy asks for.
+    pub fn is_under_replicated(&self, shard: &Shard, policy: &Policy) -> bool {
+        self.live_isr(shard) < usize::from(policy.replicas)
+    }
+
+    fn live_isr(&self, shard: &Shard) -> usize {
+        shard.isr().filter(|node| !self.contains(*node)).count()
+    }
+}
+
+impl ShardCounts {
+    /// Counts one more shard.
+    pub fn add(&mut self, down: &DownNodes, shard: &Shard, policy: &Policy) {
+        *match down.availability(shard, policy) {
+            Availability::Writable => &mut self.writable,
+            Availability::Unavailable => &mut self.unavailable,
+            Availability::UnderMinIsr => &mut self.under_min_isr,
+            Availability::Stalled => &mut self.stalled,
+        } += 1;
+        self.under_replicated += u64::from(down.is_under_replicated(shard, policy));
+    }
+
+    /// All shards.
+    pub fn total(&self) -> u64 {
+        self.writable + self.unavailable + self.under_min_isr + self.stalled
+    }
+}

@@ -1,0 +1,299 @@
+//! The status of long-running work in a cluster: progressing, done, or blocked with the constraint and the remedy.
+//! Derived from the state on request, with the functions that the checkers decide by.
+
+mod blockers;
+
+use crate::availability::DownNodes;
+use crate::command::Session;
+use crate::entity::*;
+use crate::state::{Carrier, State};
+use blockers::Blocker;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use utoipa::ToSchema;
+
+/// Work that was accepted and takes time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct Intent {
+    /// What kind of work it is.
+    pub kind: IntentKind,
+    /// The id of the broker, group, plan, operator or restart, by kind.
+    pub id: u64,
+    /// The broker that it is about, or whose turn it is.
+    pub node: Option<NodeId>,
+    /// Names the work, such as `drain broker 3`.
+    pub title: String,
+    /// How it stands.
+    pub state: IntentState,
+    /// What is left to do, counted in `unit`.
+    pub remaining: u64,
+    /// `replicas`, `leaderships`, `moves` or `brokers`.
+    pub unit: &'static str,
+    /// The constraint that blocks it, or why it was cancelled.
+    pub reason: Option<String>,
+    /// What an administrator can do about that.
+    pub remedy: Option<String>,
+}
+
+/// The kinds of [`Intent`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum IntentKind {
+    /// All replicas leave a broker.
+    Drain,
+    /// All leaderships leave a broker.
+    Maintenance,
+    /// The replicas of a broker that is down are replaced.
+    Repair,
+    /// The shards of a group get as many replicas as its policy asks for.
+    ReplicaCount,
+    /// A plan is carried out.
+    Rebalance,
+    /// An administrator moves one replica.
+    Move,
+    /// Brokers restart one at a time.
+    RollingRestart,
+}
+
+/// How an [`Intent`] stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum IntentState {
+    /// Some of what is left is under way, or about to start.
+    Progressing,
+    /// Nothing that is left can proceed.
+    Blocked,
+    /// Nothing is left.
+    Done,
+    /// It ended before it was done.
+    Cancelled,
+}
+
+impl Intent {
+    /// Work that is progressing, or done if nothing remains.
+    pub fn new(kind: IntentKind, id: u64, title: String, remaining: usize) -> Intent {
+        let unit = match kind {
+            IntentKind::Drain | IntentKind::Repair | IntentKind::ReplicaCount => "replicas",
+            IntentKind::Maintenance => "leaderships",
+            IntentKind::Rebalance | IntentKind::Move => "moves",
+            IntentKind::RollingRestart => "brokers",
+        };
+        let state = match remaining {
+            0 => IntentState::Done,
+            _ => IntentState::Progressing,
+        };
+        Intent {
+            kind,
+            id,
+            node: None,
+            title,
+            state,
+            remaining: remaining as u64,
+            unit,
+            reason: None,
+            remedy: None,
+        }
+    }
+
+    /// The same, blocked if there is a reason and its remedy.
+    #[must_use]
+    pub fn blocked_by(mut self, blocker: Option<(String, String)>) -> Intent {
+        if self.state == IntentState::Progressing && blocker.is_some() {
+            self.state = IntentState::Blocked;
+            (self.reason, self.remedy) = blocker.unzip();
+        }
+        self
+    }
+
+    /// The same, ended early.
+    #[must_use]
+    pub fn cancelled(mut self, reason: String) -> Intent {
+        (self.state, self.reason) = (IntentState::Cancelled, Some(reason));
+        self
+    }
+}
+
+/// One cluster at one moment.
+struct Survey<'a> {
+    state: &'a State,
+    cluster: &'a Cluster,
+    down: &'a DownNodes,
+    now: Millis,
+}
+
+impl State {
+    /// The work in a cluster. Repairs and changes of the replica count are listed until they are done; of plans and
+    /// manual moves that have ended, the newest.
+    pub fn intents(&self, cluster: ClusterId, down: &DownNodes, now: Millis) -> Vec<Intent> {
+        let Some(cluster) = self.cluster(cluster) else {
+            return Vec::new();
+        };
+        let survey = Survey {
+            state: self,
+            cluster,
+            down,
+            now,
+        };
+        let nodes = self.carriers(cluster.id);
+        let nodes = nodes.flat_map(|it| [survey.evacuation(it), survey.maintenance(it)]);
+        let mut intents: Vec<Intent> = nodes.flatten().collect();
+        intents.extend(survey.replica_counts());
+        intents.extend(survey.rebalance());
+        intents.extend(survey.moves());
+        intents
+    }
+}
+
+impl Survey<'_> {
+    /// The drain of a broker, or the repair of one that is down.
+    fn evacuation(&self, Carrier { node, tally }: &Carrier) -> Option<Intent> {
+        let id = node.id;
+        let is_gone = node.liveness == Liveness::Removed;
+        let is_down = node.liveness != Liveness::Serving && node.maintenance.is_none();
+        let (kind, title) = match node.draining {
+            true => (IntentKind::Drain, format!("drain broker {id}")),
+            false if tally.replicas == 0 || !(is_down || is_gone) => return None,
+            false => (
+                IntentKind::Repair,
+                format!("replace the replicas of broker {id}"),
+            ),
+        };
+        let mut intent = Intent::new(kind, id.0.into(), title, tally.replicas as usize);
+        intent.node = Some(id);
+        let running = self.operators().filter(|it| it.from == Some(id));
+        let shards = self.shards().filter(|(_, shard)| shard.slot(id).is_some());
+        let blocker = self.first_if_all_blocked(running, shards.map(|(it, _)| (it, Some(id))));
+        let is_moving = self.operators().any(|it| it.from == Some(id));
+        let blocker = blocker.or_else(|| self.grace_period(node).filter(|_| !is_moving));
+        Some(intent.blocked_by(blocker))
+    }
+
+    fn maintenance(&self, Carrier { node, tally }: &Carrier) -> Option<Intent> {
+        node.maintenance?;
+        let (id, cluster) = (node.id, self.cluster.id);
+        let session = Session {
+            node: NodeKey { cluster, node: id },
+            epoch: node.epoch,
+        };
+        let left = tally.leaders as usize + self.state.waiting_for(session, u64::MAX).count();
+        let title = format!("prepare broker {id} for maintenance");
+        let mut intent = Intent::new(IntentKind::Maintenance, id.0.into(), title, left);
+        intent.node = Some(id);
+        Some(intent.blocked_by(self.transfer_blocker(node)))
+    }
+
+    fn replica_counts(&self) -> impl Iterator<Item = Intent> {
+        let mut groups: BTreeMap<GroupId, (usize, Vec<ShardId>)> = BTreeMap::new();
+        for id in self.state.pressing() {
+            let Some((group, shard)) = self.shard(id) else {
+                continue;
+            };
+            let members = shard.slots().len() - shard.adding().count();
+            let off = members.abs_diff(group.policy.replicas.into());
+            if off > 0 {
+                let (remaining, shards) = groups.entry(id.group).or_default();
+                *remaining += off;
+                shards.push(id);
+            }
+        }
+        groups.into_iter().filter_map(|(id, (remaining, shards))| {
+            let Group { name, policy, .. } = self.state.group(id)?;
+            let title = format!("bring group {name} to {} replicas", policy.replicas);
+            let running = self.operators().filter(|it| it.shard.group == id);
+            let blocker = self.first_if_all_blocked(running, shards.iter().map(|it| (*it, None)));
+            let intent = Intent::new(IntentKind::ReplicaCount, id.0.into(), title, remaining);
+            Some(intent.blocked_by(blocker))
+        })
+    }
+
+    fn rebalance(&self) -> Option<Intent> {
+        let cluster = self.cluster.id;
+        let mut plans = self.state.plans().rev();
+        let ended = plans.find(|it| it.cluster == cluster && it.state != PlanState::Proposed);
+        let plan = self.state.plan_under_way(cluster).or(ended)?;
+        let running = || self.operators().filter(|it| it.plan == Some(plan.id));
+        let title = format!("rebalance by plan {}", plan.id.0);
+        let remaining = plan.moves.len() + running().count();
+        let intent = Intent::new(IntentKind::Rebalance, plan.id.0, title, remaining);
+        if plan.state == PlanState::Cancelled {
+            return Some(intent.cancelled("it was cancelled, or a broker changed".to_owned()));
+        }
+        // A move that waits has no leader, or waits for the operators that fill the limits.
+        let leaders = plan.moves.iter().map(|it| self.leader_blocker(it.shard()));
+        let mut operators = self.operators().map(|it| self.operator_blocker(it));
+        let blocker = match plan.moves.is_empty() {
+            true => blockers::first_of_all(running().map(|it| self.operator_blocker(it))),
+            false if self.state.is_ripe(plan) || operators.any(|it| it.is_none()) => None,
+            false => {
+                let operators = self.operators().map(|it| self.operator_blocker(it));
+                operators.chain(leaders).flatten().next()
+            }
+        };
+        Some(intent.blocked_by(blocker))
+    }
+
+    fn moves(&self) -> impl Iterator<Item = Intent> {
+        let manual = self.state.operators().rev();
+        let manual = manual.filter(|it| it.kind == Kind::Manual && self.shard(it.shard).is_some());
+        let listed = manual
+            .enumerate()
+            .filter(|(age, it)| *age == 0 || it.progress == Progress::Running);
+        listed.map(|(_, operator)| {
+            let title = format!("move a replica of {}", self.name(operator.shard));
+            let remaining = usize::from(operator.progress != Progress::Done);
+            let mut intent = Intent::new(IntentKind::Move, operator.id.0, title, remaining);
+            intent.node = operator.from;
+            match &operator.progress {
+                Progress::Done => intent,
+                Progress::Running => intent.blocked_by(self.operator_blocker(operator)),
+                Progress::Expired => intent.cancelled("it timed out".to_owned()),
+                Progress::Cancelled(reason) | Progress::Obsolete(reason) => {
+                    intent.cancelled(reason.clone())
+                }
+            }
+        })
+    }
+
+    /// Why a broker that is down keeps its replicas for now.
+    fn grace_period(&self, node: &Node) -> Option<Blocker> {
+        let id = node.id;
+        let is_waited_for = match node.liveness {
+            Liveness::Fenced => !node.draining,
+            Liveness::Registered => true,
+            Liveness::Serving | Liveness::Removed => false,
+        };
+        let end = node.since.saturating_add(self.cluster.limits.replace_after);
+        let seconds = end.saturating_sub(self.now).div_ceil(1_000);
+        let remedy = match node.liveness {
+            Liveness::Fenced => {
+                format!("start it, or replace them now: `placement-ctl node drain {id}`")
+            }
+            _ => "it has registered and does not serve yet: read its log".to_owned(),
+        };
+        let reason = format!("broker {id} has {seconds} s left to return (replace_after_ms)");
+        (is_waited_for && seconds > 0).then_some((reason, remedy))
+    }
+
+    fn operators(&self) -> impl Iterator<Item = &Operator> {
+        self.state
+            .running()
+            .filter(|it| self.shard(it.shard).is_some())
+    }
+
+    fn shards(&self) -> impl Iterator<Item = (ShardId, &Shard)> {
+        let shards = self.state.walk(self.cluster.id, None);
+        shards.map(|(cursor, shard)| (cursor.shard, shard))
+    }
+
+    /// A shard, if it is in this cluster.
+    fn shard(&self, id: ShardId) -> Option<(&Group, &Shard)> {
+        let group = self.state.group(id.group)?;
+        let shard = self.state.shard(id)?;
+        (group.cluster == self.cluster.id).then_some((group, shard))
+    }
+
+    fn name(&self, id: ShardId) -> String {
+        let group = self.state.group(id.group).map_or("", |group| &group.name);
+        format!("{group}/{}", id.number)
+    }
+}
