@@ -46,6 +46,14 @@ export function notice(kind, ...content) {
     return h('div', { class: `notice ${kind}`, role: kind === 'bad' ? 'alert' : null }, parts);
 }
 
+/** The status of long-running work, with its constraint and remedy if it is blocked. */
+export function intentNotice({ title, state, remaining, unit, reason, remedy }) {
+    const kind = { blocked: 'warn', cancelled: 'warn', done: 'good' }[state] ?? '';
+    const left = state === 'done' ? '' : `, ${remaining} ${unit} left`;
+    const status = h('p', null, `${title}: ${state}${left}${reason ? `: ${reason}` : ''}`);
+    return notice(kind, h('div', null, status, remedy && h('p', null, h('small', null, prose(remedy)))));
+}
+
 /** What went wrong, and what can be done about it. */
 export function problem(error) {
     if (error.code === 'user_missing') return notice('warn', 'Sign in to see this.');

@@ -3,6 +3,7 @@
 
 use std::cell::OnceCell;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::Duration;
 
 use clap::Args;
@@ -50,13 +51,16 @@ pub struct CenterArguments {
     /// Seconds to wait for each answer [default: 5]
     #[arg(long, value_name = "SECONDS", global = true, value_parser = seconds, help_heading = GLOBAL)]
     pub timeout: Option<Duration>,
+    /// Cluster of brokers, by its name alone where no other has it; may be left out while there is one
+    #[arg(long, value_name = "KIND:NAME", global = true, help_heading = GLOBAL)]
+    pub cluster: Option<String>,
 }
 
 /// Over the flags that every command takes.
 pub const GLOBAL: &str = "Options of every command";
 
 impl CenterArguments {
-    /// Whether none of the flags was given.
+    /// Whether none of the flags was given that say how to reach the center.
     pub fn is_empty(&self) -> bool {
         let named = self.endpoint.is_some() || self.http_endpoint.is_some();
         let profile = self.profile.is_some() || self.config.is_some();
@@ -85,6 +89,7 @@ impl CenterArguments {
             trust: self.trust.or(outer.trust),
             login: self.login.or(outer.login),
             timeout: self.timeout.or(outer.timeout),
+            cluster: self.cluster.or(outer.cluster),
         }
     }
 
@@ -178,7 +183,7 @@ struct Target {
 #[derive(Debug)]
 pub struct Center {
     arguments: CenterArguments,
-    target: OnceCell<Target>,
+    target: Rc<OnceCell<Target>>,
 }
 
 impl Center {
@@ -186,13 +191,20 @@ impl Center {
     pub fn new(arguments: CenterArguments) -> Center {
         Center {
             arguments,
-            target: OnceCell::new(),
+            target: Rc::default(),
         }
     }
 
     /// The center that flags of a single command name, where there are any.
     pub fn unless(&self, flags: CenterArguments) -> Option<Center> {
-        (!flags.is_empty()).then(|| Center::new(flags.or(&self.arguments)))
+        if !flags.is_empty() {
+            return Some(Center::new(flags.or(&self.arguments)));
+        }
+        // The same center, so the password is not asked for again.
+        flags.cluster.is_some().then(|| Center {
+            arguments: flags.or(&self.arguments),
+            target: Rc::clone(&self.target),
+        })
     }
 
     /// The flags it was named with.
@@ -243,12 +255,14 @@ impl Center {
     /// A client of the HTTP API.
     pub fn client(&self) -> Result<Client, Error> {
         let target = self.target()?;
-        Client::new(
+        let mut client = Client::new(
             target.http.clone(),
             target.trust.as_ref(),
             target.time,
             target.login.clone(),
-        )
+        )?;
+        client.cluster.clone_from(&self.arguments.cluster);
+        Ok(client)
     }
 }
 

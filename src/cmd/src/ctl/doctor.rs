@@ -1,5 +1,6 @@
 //! `placement-ctl doctor`: looks at everything that usually goes wrong, and says what to do about it.
 
+mod fleet;
 mod here;
 mod members;
 mod peer_ports;
@@ -11,7 +12,7 @@ use serde::Serialize;
 
 use super::Error;
 use super::center::Center;
-use super::output::{Output, table};
+use super::output::{Output, printable, table};
 
 pub const EXAMPLES: &str = "\
 Examples:
@@ -76,11 +77,16 @@ impl Finding {
     }
 }
 
-/// Looks at this machine and at the members; exit code 1 when anything is bad.
+/// Looks at this machine, the members, and the clusters of brokers; exit code 1 when anything is bad.
 pub async fn run(center: &Center, output: &Output, doctor: &Doctor) -> Result<(), Error> {
     let mut findings = here::look(doctor.conf.as_deref(), !doctor.here);
     if !doctor.here {
-        findings.extend(members::look(&center.client()?).await);
+        let client = center.client()?.with_one_timeout();
+        // In parallel: a member that hangs uses up the time of whatever waits for it.
+        let own = client.clone();
+        let fleet = tokio::task::spawn_blocking(move || fleet::look(&own));
+        findings.extend(members::look(&client).await);
+        findings.extend(fleet.await.map_err(|error| Error::Runtime(error.into()))?);
     }
     output.print(&findings, |findings| text(findings))?;
     let bad = findings
@@ -112,7 +118,8 @@ fn text(findings: &[Finding]) -> String {
         let before = if number == 1 { "\n\nWhat to do:" } else { "" };
         text.push_str(&format!(
             "{before}\n{number}. {}: {}",
-            finding.what, finding.todo
+            finding.what,
+            printable(&finding.todo)
         ));
     }
     text

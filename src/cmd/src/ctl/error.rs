@@ -144,6 +144,9 @@ pub enum Error {
     /// Something is wrong with the center.
     #[error("bad things found: {0}")]
     Unwell(usize),
+    /// A cluster is unhealthy, or work on it did not finish.
+    #[error("{0}")]
+    Unfinished(String),
     /// No operation succeeded.
     #[error("no operation succeeded: {0}")]
     NothingMeasured(String),

@@ -11,6 +11,7 @@ use rustls::ClientConfig;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::time::Instant;
 use ureq::config::Config;
 use ureq::http::{Method, Request, Response};
 use ureq::{Agent, Body};
@@ -28,10 +29,13 @@ const OUTCOME_HEADER: &str = "placement-outcome";
 const BODY_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// A client of the HTTP API.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Client {
+    /// The cluster of brokers that `--cluster` names.
+    pub cluster: Option<String>,
     endpoints: Endpoints,
-    config: Config,
+    /// When all requests together have to be over.
+    deadline: Option<Instant>,
     tls: Option<Arc<ClientConfig>>,
     time: Duration,
     /// How the URL of every endpoint begins.
@@ -58,22 +62,68 @@ impl Client {
         let tls = trust.map(Trust::config).transpose()?.map(Arc::new);
         let bases = endpoints.iter().map(|endpoint| endpoint.uri(trust));
         let bases = bases.collect::<Result<_, _>>().map_err(Error::Trust)?;
-        let config = Agent::config_builder()
-            .timeout_global(Some(time))
-            .http_status_as_error(false)
-            .max_redirects(0)
-            // A proxy of the environment is for the outside, not for this machine and its neighbours.
-            .proxy(None)
-            .max_idle_connections(0)
-            .build();
         Ok(Client {
+            cluster: None,
             endpoints,
-            config,
+            deadline: None,
             tls,
             time,
             bases,
             login,
         })
+    }
+
+    /// The same, with one timeout for all of its requests together, at the first endpoint that responds. A member
+    /// that hangs still accepts connections.
+    pub fn with_one_timeout(mut self) -> Client {
+        self.deadline = Some(Instant::now() + self.time);
+        if self.bases.len() == 1 {
+            return self;
+        }
+        let members = self.endpoints.iter().zip(&self.bases);
+        let mut members = members.map(|(endpoint, base)| Client {
+            endpoints: Endpoints::one(endpoint),
+            bases: vec![base.clone()],
+            ..self.clone()
+        });
+        let responds = |member: &Client| {
+            let time = self.time / 5;
+            Client {
+                time,
+                ..member.clone()
+            }
+            .text("/livez")
+            .is_ok()
+        };
+        let responsive = members.find(responds);
+        drop(members);
+        responsive.unwrap_or(self)
+    }
+
+    /// Whether less than half of the one timeout is left.
+    pub fn is_late(&self) -> bool {
+        self.time_left() < self.time / 2
+    }
+
+    /// How long the next request may take.
+    fn time_left(&self) -> Duration {
+        let left = self
+            .deadline
+            .map(|it| it.saturating_duration_since(Instant::now()));
+        // Sockets refuse a timeout of zero.
+        let left = left.map(|left| left.max(Duration::from_millis(1)));
+        left.unwrap_or(self.time).min(self.time)
+    }
+
+    fn config(&self) -> Config {
+        Agent::config_builder()
+            .timeout_global(Some(self.time_left()))
+            .http_status_as_error(false)
+            .max_redirects(0)
+            // A proxy of the environment is for the outside, not for this machine and its neighbours.
+            .proxy(None)
+            .max_idle_connections(0)
+            .build()
     }
 
     /// Reads.
@@ -103,11 +153,8 @@ impl Client {
     pub fn of_member(&self, url: &str) -> Option<Client> {
         Some(Client {
             endpoints: url.parse().ok()?,
-            config: self.config.clone(),
-            tls: self.tls.clone(),
-            time: self.time,
             bases: vec![url.trim_end_matches('/').to_owned()],
-            login: self.login.clone(),
+            ..self.clone()
         })
     }
 
@@ -171,12 +218,12 @@ impl Client {
     /// The first endpoint that accepts a connection. Whatever fails later may have reached the server, so
     /// no other is tried then.
     fn reachable(&self) -> Result<(&Endpoint, &str, Agent), Error> {
-        let time = connect_time(&self.endpoints, self.time);
+        let time = connect_time(&self.endpoints, self.time_left());
         let mut refusals = Vec::new();
         for (endpoint, base) in self.endpoints.iter().zip(&self.bases) {
             match connect(endpoint, time) {
                 Ok(address) => {
-                    let agent = transport::agent(self.config.clone(), address, self.tls.clone());
+                    let agent = transport::agent(self.config(), address, self.tls.clone());
                     return Ok((endpoint, base, agent));
                 }
                 Err(reason) => refusals.push((endpoint, reason)),

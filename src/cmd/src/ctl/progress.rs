@@ -30,6 +30,11 @@ impl Progress {
         Progress::with(what, total, "{msg} [{bar:40}] {pos}/{len} keys {eta}")
     }
 
+    /// Begins something that has `total` steps.
+    pub fn of_steps(what: &'static str, total: u64) -> Progress {
+        Progress::with(what, total, "{msg} [{bar:40}] {pos}/{len} {eta}")
+    }
+
     fn with(what: &'static str, total: u64, template: &str) -> Progress {
         let bar = io::stderr().is_terminal().then(|| {
             let bar = ProgressBar::new(total);

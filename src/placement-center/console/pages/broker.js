@@ -5,11 +5,20 @@ import { detail } from '../detail.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { number } from '../form.js';
-import { facts, link, mark } from '../parts.js';
+import { facts, intentNotice, link, mark } from '../parts.js';
 import { to } from '../visit.js';
 import { bytes, clock, count, plural } from '../words.js';
 
-export const KINDS = { serving: 'good', draining: 'busy', registered: 'busy', fenced: 'bad', removed: 'bad' };
+export const KINDS = {
+    serving: 'good',
+    draining: 'busy',
+    registered: 'busy',
+    stopping: 'busy',
+    stopped: 'warn',
+    unresponsive: 'bad',
+    fenced: 'bad',
+    removed: 'bad',
+};
 
 export function called(node) {
     return node.alias || `Broker ${node.id}`;
@@ -18,10 +27,11 @@ export function called(node) {
 /** What keeps a broker from taking its share. */
 export function marks(node) {
     return [
-        mark(node.state, KINDS[node.state]),
+        mark(node.status, KINDS[node.status]),
+        node.fencing_frozen && mark('fencing frozen', 'bad', 'placement.fence_percent keeps it from being fenced'),
         node.cordoned && mark('cordoned', 'warn', 'Gets no new replicas'),
-        node.draining && node.state !== 'draining' && mark('draining', 'busy'),
-        node.stopping && mark('stopping', 'busy'),
+        node.draining && node.status !== 'draining' && mark('draining', 'busy'),
+        node.intents.some(({ kind, state }) => kind !== 'repair' && state === 'blocked') && mark('blocked', 'warn'),
         node.maintenance_until_ms && mark('maintenance', 'warn', `Until ${clock(node.maintenance_until_ms)}`),
     ];
 }
@@ -46,6 +56,7 @@ export function about(node, visit) {
             facts([
                 ['Number', String(node.id)],
                 ['State', h('span', { class: 'marks' }, marks(node))],
+                node.intents.length > 0 && ['Work', node.intents.map(intentNotice)],
                 ['Addresses', node.addresses.join(', ') || '–'],
                 ['Stands in', labelled.join(', ') || 'no rack, zone or host'],
                 ['Weight', count(node.weight)],

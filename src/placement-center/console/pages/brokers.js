@@ -44,7 +44,7 @@ export default {
 };
 
 function summary(nodes) {
-    const states = Map.groupBy(nodes, (node) => node.state);
+    const states = Map.groupBy(nodes, (node) => node.status);
     const words = [...states].map(([state, inside]) => `${count(inside.length)} ${state}`);
     return `${plural(nodes.length, 'broker')} in ${plural(racks(nodes).length, 'rack')}: ${words.join(', ')}`;
 }
@@ -61,7 +61,7 @@ function tile(node, scale, chosen, visit) {
     const silent = node.last_contact_ms > SILENT_MS;
     const properties = {
         href: visit.at({ node: chosen ? undefined : String(node.id) }),
-        class: `tile ${KINDS[node.state]}`,
+        class: `tile ${KINDS[node.status]}`,
         'data-key': `node ${node.id}`,
         'aria-current': chosen && 'true',
     };

@@ -3,13 +3,21 @@
 import { change, path, post } from '../api.js';
 import { choose, detail } from '../detail.js';
 import { acting } from '../dialog.js';
+import { h } from '../dom.js';
 import { number, repeat } from '../form.js';
 import { paged, pager } from '../pager.js';
-import { facts, link, section } from '../parts.js';
+import { facts, intentNotice, link, mark, section } from '../parts.js';
 import { table } from '../table.js';
 import { to } from '../visit.js';
 import { count, plural } from '../words.js';
 import { described, fields, policyOf } from './policy.js';
+
+const CONDITIONS = [
+    ['unavailable', 'bad', 'unavailable'],
+    ['under_min_isr', 'bad', 'under min ISR'],
+    ['stalled', 'bad', 'stalled'],
+    ['under_replicated', 'warn', 'under-replicated'],
+];
 
 export default {
     title: 'Shard groups',
@@ -18,18 +26,20 @@ export default {
 
     async load(visit) {
         const { group } = visit.values;
-        const [{ groups, next }, chosen] = await Promise.all([
+        const [{ groups, next }, chosen, { intents }] = await Promise.all([
             paged(visit, `${visit.cluster}/groups`),
             group && visit.look(`${visit.cluster}${path`/groups/${group}`}`),
+            visit.get(`${visit.cluster}/intents`),
         ]);
-        return { groups, next, chosen };
+        return { groups, next, chosen, intents };
     },
 
-    view({ groups, next, chosen }, visit) {
+    view({ groups, next, chosen, intents }, visit) {
         const made = ({ name }) => `Group ${name} was made.`;
         return section(
             'Groups',
             acting(visit)('New group', making(visit), made, { kind: 'primary' }),
+            intents.filter(({ kind }) => kind === 'replica_count').map(intentNotice),
             chosen && about(chosen, visit),
             list(groups, visit),
             pager(visit, next),
@@ -47,12 +57,20 @@ function list(groups, visit) {
         columns: [
             { name: 'Group', cell: ({ name }) => choose(visit, 'group', name) },
             { name: 'Shards', align: 'number', cell: shards },
+            { name: 'Health', cell: health },
             { name: 'Copies', align: 'number', cell: ({ policy }) => policy.replicas },
             { name: 'Needed to write', align: 'number', cell: ({ policy }) => policy.min_isr },
             { name: 'Spread over', cell: ({ policy }) => `${policy.spread}s` },
             { name: 'Priority', align: 'number', cell: ({ policy }) => policy.priority },
         ],
     });
+}
+
+function health({ name, health: counts }) {
+    const found = CONDITIONS.filter(([only]) => counts[only] > 0).map(([only, kind, text]) =>
+        link(mark(`${count(counts[only])} ${text}`, kind), to('shards', { group: name, only })),
+    );
+    return found.length > 0 ? h('span', { class: 'marks' }, found) : mark('healthy', 'good');
 }
 
 function shards({ name, shards: size }) {

@@ -3,7 +3,7 @@
 import { path, post } from '../api.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
-import { link, mark, notice, problem, section } from '../parts.js';
+import { intentNotice, link, mark, notice, problem, section } from '../parts.js';
 import * as pulse from '../pulse.js';
 import { table } from '../table.js';
 import { committed, trends } from '../trends.js';
@@ -16,6 +16,8 @@ const LAG_NOTED = 1_000;
 /** What can be wrong with shards: its name in the API, how bad it is, in a sentence, and above a column. */
 const AILMENTS = [
     ['unavailable', 'bad', 'without a leader that serves', 'Unavailable'],
+    ['under_min_isr', 'bad', 'under min ISR, refusing writes', 'Under min ISR'],
+    ['stalled', 'bad', 'waiting for a dead replica', 'Stalled'],
     ['under_replicated', 'warn', 'with too few copies in sync', 'Under-replicated'],
     ['crowded', 'warn', 'with copies closer together than necessary', 'Crowded'],
 ];
@@ -89,6 +91,10 @@ function attention(own, members, brokers) {
     for (const { cluster, health } of fleets.filter(({ health }) => !health.error)) {
         const silent = health.nodes_not_serving.length;
         if (silent > 0) add('warn', `${cluster}: ${plural(silent, 'broker')} not serving`, to('brokers', { cluster }));
+        for (const { message, remedy } of health.problems.filter(({ code }) => code === 'fencing_frozen')) {
+            add('bad', `${cluster}: ${message}; ${remedy}`, to('brokers', { cluster }));
+        }
+        found.push(...health.intents.map((work) => intentNotice({ ...work, title: `${cluster}: ${work.title}` })));
         for (const [only, kind, text] of AILMENTS) {
             const shards = health[only];
             if (shards > 0)

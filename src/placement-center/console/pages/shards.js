@@ -14,6 +14,8 @@ import { explanation, named } from './shard.js';
 const AILMENTS = [
     ['', 'all'],
     ['unavailable', 'without a leader that serves'],
+    ['under_min_isr', 'under min ISR'],
+    ['stalled', 'waiting for a dead replica'],
     ['under_replicated', 'with too few copies in sync'],
     ['crowded', 'with copies too close together'],
 ];

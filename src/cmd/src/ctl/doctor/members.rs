@@ -41,7 +41,8 @@ pub async fn look(client: &Client) -> Vec<Finding> {
     };
     let mut digests = digests(&cluster);
     for _ in 1..LOOKS {
-        if digests.verdict != Verdict::Unknown {
+        let all_respond = cluster.members.iter().all(|it| it.status.is_some());
+        if digests.verdict != Verdict::Unknown || !all_respond || client.is_late() {
             break;
         }
         sleep(LOOK_PAUSE).await;

@@ -1,10 +1,16 @@
 //! The command line of cluster control: clusters of brokers, and what is in them.
 
+mod policy;
+
+pub use policy::{Policy, Spread};
+
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::coordination::arguments::CoordinationCommand;
+use super::intents::Wait;
 use super::names::{NewCluster, NodeName, ShardName};
 use super::owner;
+use super::plans::Rebalance;
 use super::recover::Recover;
 use super::simulate::Simulate;
 use crate::ctl::local::LocalCommand;
@@ -36,6 +42,11 @@ pub enum PlacementCommand {
     /// Makes plans that put a cluster right, and has them carried out
     #[command(after_help = "Example:\n  placement-ctl plan make && placement-ctl plan approve 1")]
     Plan(Plan),
+    /// Evens out the load now: `plan make`, then `plan approve`
+    #[command(
+        after_help = "Examples:\n  placement-ctl rebalance --dry-run\n  placement-ctl rebalance --wait"
+    )]
+    Rebalance(Rebalance),
     /// Tells what would happen if brokers were lost or added, and changes nothing
     #[command(
         after_help = "Examples:\n  placement-ctl simulate --fail rack=b\n  placement-ctl simulate --fail node=3 --add rack=a --add rack=c"
@@ -44,14 +55,6 @@ pub enum PlacementCommand {
     /// What processes coordinate by
     #[command(flatten)]
     Coordination(CoordinationCommand),
-}
-
-/// Which cluster a command is about.
-#[derive(Debug, Args)]
-pub struct Cluster {
-    /// Cluster of brokers, by its name alone where no other has it; may be left out while there is one
-    #[arg(long, value_name = "KIND:NAME", global = true)]
-    pub cluster: Option<String>,
 }
 
 /// What to do with clusters.
@@ -70,6 +73,16 @@ pub enum ClusterCommand {
         #[arg(value_name = "KIND:NAME")]
         name: NewCluster,
     },
+    /// Deletes an empty cluster
+    #[command(after_help = "Example:\n  placement-ctl cluster delete mqtt:typo")]
+    Delete {
+        /// Which one, unless --cluster names it
+        #[arg(value_name = "KIND:NAME")]
+        name: Option<String>,
+        /// Also delete its brokers, groups and registry entries
+        #[arg(long)]
+        force: bool,
+    },
     /// Changes who evens out the load: the center, or administrators with plans that they approve
     #[command(after_help = "Example:\n  placement-ctl cluster balance manual")]
     Balance {
@@ -80,12 +93,15 @@ pub enum ClusterCommand {
         #[arg(value_name = "KIND:NAME")]
         name: Option<String>,
     },
-    /// Counts the shards that are not as they should be
+    /// Shows which shards accept writes, which brokers are down, and what is blocked
     #[command(after_help = "Example:\n  placement-ctl cluster health mqtt:main")]
     Health {
         /// Which one; may be left out while there is one
         #[arg(value_name = "KIND:NAME")]
         name: Option<String>,
+        /// Exit with code 1 unless the cluster is healthy
+        #[arg(long)]
+        check: bool,
     },
 }
 
@@ -101,8 +117,6 @@ pub enum Balance {
 /// `node`
 #[derive(Debug, Args)]
 pub struct Node {
-    #[command(flatten)]
-    pub place: Cluster,
     /// What to do with brokers
     #[command(subcommand)]
     pub command: NodeCommand,
@@ -136,12 +150,12 @@ pub enum NodeCommand {
         node: NodeName,
     },
     /// Moves everything away from a broker
-    #[command(
-        after_help = "Example:\n  placement-ctl node drain 3 && placement-ctl operator list --running"
-    )]
+    #[command(after_help = "Example:\n  placement-ctl node drain 3 --wait")]
     Drain {
         /// Its number or alias
         node: NodeName,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Stops moving things away from a broker
     #[command(after_help = "Example:\n  placement-ctl node undrain 3")]
@@ -191,13 +205,13 @@ pub struct Maintenance {
     /// Now
     #[arg(long)]
     pub end: bool,
+    #[command(flatten)]
+    pub wait: Wait,
 }
 
 /// `group`
 #[derive(Debug, Args)]
 pub struct Group {
-    #[command(flatten)]
-    pub place: Cluster,
     /// What to do with groups
     #[command(subcommand)]
     pub command: GroupCommand,
@@ -221,6 +235,10 @@ pub enum GroupCommand {
         shards: u32,
         #[command(flatten)]
         policy: Policy,
+        /// After a restore from an older backup: recreate the group, or its later shards, that brokers store under
+        /// this id
+        #[arg(long, value_name = "ID")]
+        recover_id: Option<u32>,
     },
     /// Changes how a group is kept, or adds shards; what is not given stays
     #[command(
@@ -234,6 +252,8 @@ pub enum GroupCommand {
         shards: Option<u32>,
         #[command(flatten)]
         policy: Policy,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Removes a group and its shards
     #[command(after_help = "Example:\n  placement-ctl group delete orders")]
@@ -243,65 +263,9 @@ pub enum GroupCommand {
     },
 }
 
-/// How the shards of a group are kept.
-#[derive(Debug, Args)]
-pub struct Policy {
-    /// Copies of each shard [usually 3]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=32))]
-    pub replicas: Option<u8>,
-    /// Copies that must have a record before it counts [usually a majority]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=32))]
-    pub min_isr: Option<u8>,
-    /// What the copies of a shard are spread over [usually racks]
-    #[arg(long, value_enum, value_name = "WHAT")]
-    pub spread: Option<Spread>,
-    /// Whether what cannot be spread is refused, or placed all the same [usually preferred]
-    #[arg(long, value_enum, value_name = "HOW")]
-    pub strictness: Option<Strictness>,
-    /// Whether a copy may lead that perhaps lacks records, when no other is left [usually ask]
-    #[arg(long, value_enum, value_name = "WHEN")]
-    pub unclean: Option<Unclean>,
-    /// Greater ones get new leaders first [usually 0]
-    #[arg(long, value_name = "N")]
-    pub priority: Option<u8>,
-}
-
-/// What fails together.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Spread {
-    /// A switch or a power supply
-    Rack,
-    /// A building
-    Zone,
-    /// A machine
-    Host,
-}
-
-/// Whether a spread is a condition or a wish.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Strictness {
-    /// It is refused
-    Strict,
-    /// It is placed, and repaired when it can be
-    Preferred,
-}
-
-/// Whether an incomplete copy may lead.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Unclean {
-    /// The shard waits for a complete copy
-    Never,
-    /// An administrator decides
-    Ask,
-    /// Once those that might know more had their time
-    Allow,
-}
-
 /// `shard`
 #[derive(Debug, Args)]
 pub struct Shard {
-    #[command(flatten)]
-    pub place: Cluster,
     /// What to do with shards
     #[command(subcommand)]
     pub command: ShardCommand,
@@ -351,10 +315,12 @@ pub enum ShardCommand {
         /// Number of the broker that gets one
         #[arg(long, value_name = "NODE")]
         to: u32,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Has a copy lead that may lack records, when no complete one is left; what it lacks is lost
     #[command(
-        after_help = "Example:\n  placement-ctl shard recover orders/17\n  placement-ctl shard recover orders/17 --copy 3"
+        after_help = "Examples:\n  placement-ctl shard recover orders/17 --copy 3\n  placement-ctl shard recover --all --dry-run"
     )]
     Recover(Recover),
 }
@@ -379,8 +345,12 @@ pub struct ShardList {
 /// What can be wrong with a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Defect {
-    /// Nobody leads
+    /// There is no leader with a valid lease
     Unavailable,
+    /// Fewer than min ISR replicas are in sync, so writes are refused
+    UnderMinIsr,
+    /// Writes wait until a dead replica leaves the in-sync set
+    Stalled,
     /// Too few copies are in sync
     UnderReplicated,
     /// Copies stand closer together than necessary
@@ -390,8 +360,6 @@ pub enum Defect {
 /// `operator`
 #[derive(Debug, Args)]
 pub struct Operator {
-    #[command(flatten)]
-    pub place: Cluster,
     /// What to do with operators
     #[command(subcommand)]
     pub command: OperatorCommand,
@@ -426,8 +394,6 @@ pub enum OperatorCommand {
 /// `plan`
 #[derive(Debug, Args)]
 pub struct Plan {
-    #[command(flatten)]
-    pub place: Cluster,
     /// What to do with plans
     #[command(subcommand)]
     pub command: PlanCommand,
@@ -457,6 +423,8 @@ pub enum PlanCommand {
     Approve {
         /// Its number
         plan: u64,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Ends a plan; moves under way are finished
     #[command(after_help = "Example:\n  placement-ctl plan cancel 1")]

@@ -11,7 +11,11 @@ use super::{Place, listed, segment};
 use arguments::*;
 
 /// Performs one of the commands.
-pub fn run(client: &Client, output: &Output, command: &CoordinationCommand) -> Result<(), Error> {
+pub async fn run(
+    client: &Client,
+    output: &Output,
+    command: &CoordinationCommand,
+) -> Result<(), Error> {
     let claims = |claim: &Claim, list| claims(client, output, claim, list);
     match command {
         CoordinationCommand::Name(claim) => claims(claim, "names"),
@@ -19,17 +23,17 @@ pub fn run(client: &Client, output: &Output, command: &CoordinationCommand) -> R
         CoordinationCommand::Election(claim) => claims(claim, "elections"),
         CoordinationCommand::Service(service) => services(client, output, service),
         CoordinationCommand::Broadcast(broadcast) => broadcasts(client, output, broadcast),
-        CoordinationCommand::Restart(restart) => restarts(client, output, restart),
+        CoordinationCommand::Restart(restart) => restarts(client, output, restart).await,
     }
 }
 
 fn claims(
     client: &Client,
     output: &Output,
-    Claim { place, command }: &Claim,
+    Claim { command }: &Claim,
     list: &str,
 ) -> Result<(), Error> {
-    let place = Place::of(client, output, place)?;
+    let place = Place::find(client, output, None)?;
     match command {
         ClaimCommand::List { prefix } => {
             let path = format!("/{list}?prefix={}", segment(prefix));
@@ -56,12 +60,8 @@ fn claims(
     }
 }
 
-fn services(
-    client: &Client,
-    output: &Output,
-    Service { place, command }: &Service,
-) -> Result<(), Error> {
-    let place = Place::of(client, output, place)?;
+fn services(client: &Client, output: &Output, Service { command }: &Service) -> Result<(), Error> {
+    let place = Place::find(client, output, None)?;
     match command {
         ServiceCommand::List => {
             let columns = [
@@ -120,9 +120,9 @@ fn setting(options: &CheckOptions) -> Value {
 fn broadcasts(
     client: &Client,
     output: &Output,
-    Broadcast { place, command }: &Broadcast,
+    Broadcast { command }: &Broadcast,
 ) -> Result<(), Error> {
-    let place = Place::of(client, output, place)?;
+    let place = Place::find(client, output, None)?;
     match command {
         BroadcastCommand::List => {
             let columns = [
@@ -149,12 +149,12 @@ fn broadcasts(
     }
 }
 
-fn restarts(
+async fn restarts(
     client: &Client,
     output: &Output,
-    Restart { place, command }: &Restart,
+    Restart { command }: &Restart,
 ) -> Result<(), Error> {
-    let place = Place::of(client, output, place)?;
+    let place = Place::find(client, output, None)?;
     match command {
         RestartCommand::List => {
             let columns = [
@@ -168,10 +168,14 @@ fn restarts(
             let print = |all: &Value| listed(&all["restarts"], &columns);
             Ok(output.print(&place.pages("/restarts", "restarts", 0)?, print)?)
         }
-        RestartCommand::Start { nodes } => {
+        RestartCommand::Start { nodes, wait } => {
             let body = json!({ "nodes": nodes });
             let begun: Value = client.post(&format!("{}/restarts", place.path), Some(&body))?;
-            place.done(&begun, &format!("restart {} began", begun["id"]))
+            let id = begun["id"].clone();
+            let accepted = format!("restart {id} began");
+            place
+                .started((begun, &accepted), ("rolling_restart", &id), *wait)
+                .await
         }
         RestartCommand::Stop { restart, reason } => {
             let path = format!("{}/restarts/{restart}/stop", place.path);

@@ -10,12 +10,8 @@ use super::arguments::{Group, GroupCommand, Policy};
 use super::{Place, listed, segment};
 
 /// Performs one of the commands on groups.
-pub fn run(
-    client: &Client,
-    output: &Output,
-    Group { place, command }: &Group,
-) -> Result<(), Error> {
-    let place = Place::of(client, output, place)?;
+pub async fn run(client: &Client, output: &Output, Group { command }: &Group) -> Result<(), Error> {
+    let place = Place::find(client, output, None)?;
     let path = |name: &str| format!("{}/groups/{}", place.path, segment(name));
     match command {
         GroupCommand::List => {
@@ -29,6 +25,7 @@ pub fn run(
                     ("SPREAD", "/policy/spread"),
                     ("STRICTNESS", "/policy/strictness"),
                     ("PRIORITY", "/policy/priority"),
+                    ("WRITABLE", "/health/writable"),
                 ];
                 listed(&groups["groups"], &columns)
             })?;
@@ -38,8 +35,12 @@ pub fn run(
             name,
             shards,
             policy,
+            recover_id,
         } => {
-            let body = json!({ "name": name, "shards": shards, "policy": wishes(policy) });
+            let mut body = json!({ "name": name, "shards": shards, "policy": wishes(policy) });
+            if let Some(id) = recover_id {
+                body["recover_id"] = json!(id);
+            }
             let created = client.post(&format!("{}/groups", place.path), Some(&body))?;
             place.done(&created, &format!("group {name} created"))
         }
@@ -47,10 +48,18 @@ pub fn run(
             name,
             shards,
             policy,
+            wait,
         } => {
             let body = json!({ "shards": shards, "policy": wishes(policy) });
             let updated = client.patch(&path(name), &body)?;
-            place.done(&updated, &format!("group {name} updated"))
+            let accepted = format!("group {name} updated");
+            if policy.replicas.is_none() {
+                return place.done(&updated, &accepted);
+            }
+            let group: Value = client.get(&path(name))?;
+            place
+                .started((updated, &accepted), ("replica_count", &group["id"]), *wait)
+                .await
         }
         GroupCommand::Delete { name } => {
             let deleted = client.delete(&path(name))?;

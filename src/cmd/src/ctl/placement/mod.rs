@@ -4,11 +4,14 @@
 pub mod arguments;
 mod coordination;
 mod groups;
+mod health;
+mod intents;
 mod names;
 mod nodes;
 mod owner;
 mod plans;
 mod recover;
+mod recover_many;
 mod shards;
 mod simulate;
 
@@ -19,7 +22,7 @@ use super::Error;
 use super::http::Client;
 use super::local;
 use super::output::{Output, escaped, table};
-use arguments::{Cluster, ClusterCommand, PlacementCommand};
+use arguments::{ClusterCommand, PlacementCommand};
 use names::NewCluster;
 
 /// Performs one of the commands.
@@ -30,13 +33,14 @@ pub async fn run(
 ) -> Result<(), Error> {
     match command {
         PlacementCommand::Cluster { command } => clusters(client, output, command).await,
-        PlacementCommand::Node(node) => nodes::run(client, output, node),
-        PlacementCommand::Group(group) => groups::run(client, output, group),
-        PlacementCommand::Shard(shard) => shards::run(client, output, shard),
+        PlacementCommand::Node(node) => nodes::run(client, output, node).await,
+        PlacementCommand::Group(group) => groups::run(client, output, group).await,
+        PlacementCommand::Shard(shard) => shards::run(client, output, shard).await,
         PlacementCommand::Operator(operator) => plans::operators(client, output, operator),
-        PlacementCommand::Plan(plan) => plans::plans(client, output, plan),
+        PlacementCommand::Plan(plan) => plans::plans(client, output, plan).await,
+        PlacementCommand::Rebalance(flags) => plans::rebalance(client, output, flags).await,
         PlacementCommand::Simulate(question) => simulate::run(client, output, question),
-        PlacementCommand::Coordination(command) => coordination::run(client, output, command),
+        PlacementCommand::Coordination(command) => coordination::run(client, output, command).await,
     }
 }
 
@@ -49,10 +53,10 @@ struct Place<'a> {
 }
 
 impl<'a> Place<'a> {
-    /// The cluster that is named, or the only one.
+    /// The cluster that an argument or `--cluster` names, or the only one.
     fn find(client: &'a Client, output: &'a Output, named: Option<&str>) -> Result<Self, Error> {
         let path = match named {
-            Some(name) => format!("/v1/clusters/{}", segment(name)),
+            Some(name) => cluster_path(name),
             None => only_path(client)?,
         };
         Ok(Place {
@@ -62,31 +66,12 @@ impl<'a> Place<'a> {
         })
     }
 
-    fn of(client: &'a Client, output: &'a Output, cluster: &Cluster) -> Result<Self, Error> {
-        Place::find(client, output, cluster.cluster.as_deref())
-    }
-
     fn get(&self, rest: &str) -> Result<Value, Error> {
         self.client.get(&format!("{}{rest}", self.path))
     }
 
-    /// Up to `limit` entries of a list, a page after the other; 0: all.
     fn pages(&self, rest: &str, list: &str, limit: usize) -> Result<Value, Error> {
-        let mut whole = self.get(rest)?;
-        while let Some(next) = whole["next"].as_str().map(str::to_owned) {
-            let known = entries(&whole[list]).len();
-            if limit != 0 && known >= limit {
-                break;
-            }
-            let mut page: Value = self.client.get(&next)?;
-            if let (Some(known), Some(more)) =
-                (whole[list].as_array_mut(), page[list].as_array_mut())
-            {
-                known.append(more);
-            }
-            whole["next"] = page["next"].take();
-        }
-        Ok(whole)
+        pages(self.client, &format!("{}{rest}", self.path), list, limit)
     }
 
     /// Prints one thing with all that is known of it.
@@ -96,14 +81,38 @@ impl<'a> Place<'a> {
 
     /// Prints that a change was made.
     fn done(&self, answer: &Value, told: &str) -> Result<(), Error> {
-        Ok(self.output.print(answer, |_| told.to_owned())?)
+        Ok(self.output.message(answer, told)?)
     }
 }
 
-/// The path of the cluster, while there is one.
+/// Up to `limit` entries of a list, a page after the other; 0: all.
+pub fn pages(client: &Client, path: &str, list: &str, limit: usize) -> Result<Value, Error> {
+    let mut whole: Value = client.get(path)?;
+    while let Some(next) = whole["next"].as_str().map(str::to_owned) {
+        let known = entries(&whole[list]).len();
+        if limit != 0 && known >= limit {
+            break;
+        }
+        let mut page: Value = client.get(&next)?;
+        if let (Some(known), Some(more)) = (whole[list].as_array_mut(), page[list].as_array_mut()) {
+            known.append(more);
+        }
+        whole["next"] = page["next"].take();
+    }
+    Ok(whole)
+}
+
+/// The path of a cluster.
+pub fn cluster_path(name: &str) -> String {
+    format!("/v1/clusters/{}", segment(name))
+}
+
+/// The path of the cluster that `--cluster` names, or of the only one.
 pub fn only_path(client: &Client) -> Result<String, Error> {
-    let name = only_cluster(&client.get("/v1/clusters")?)?;
-    Ok(format!("/v1/clusters/{}", segment(&name)))
+    Ok(match &client.cluster {
+        Some(name) => cluster_path(name),
+        None => cluster_path(&only_cluster(&client.get("/v1/clusters")?)?),
+    })
 }
 
 fn only_cluster(answer: &Value) -> Result<String, Error> {
@@ -129,6 +138,7 @@ async fn clusters(client: &Client, output: &Output, command: &ClusterCommand) ->
                     ("GROUPS", "/groups"),
                     ("SHARDS", "/shards"),
                     ("BALANCE", "/balance"),
+                    ("UUID", "/uuid"),
                 ];
                 listed(&clusters["clusters"], &columns)
             })?;
@@ -138,7 +148,7 @@ async fn clusters(client: &Client, output: &Output, command: &ClusterCommand) ->
             let NewCluster { kind, name } = name;
             let body = json!({ "kind": kind, "name": name });
             let created: Value = client.post("/v1/clusters", Some(&body))?;
-            output.print(&created, |_| format!("cluster {kind}:{name} created"))?;
+            output.message(&created, &format!("cluster {kind}:{name} created"))?;
         }
         ClusterCommand::Balance { balance, name } => {
             let place = Place::find(client, output, name.as_deref())?;
@@ -147,9 +157,17 @@ async fn clusters(client: &Client, output: &Output, command: &ClusterCommand) ->
             let changed = client.put(&path, Some(&json!({ "balance": balance })))?;
             place.done(&changed, &format!("the balance is {}", cell(&balance)))?;
         }
-        ClusterCommand::Health { name } => {
-            let health = Place::find(client, output, name.as_deref())?.get("/health")?;
-            output.print(&health, defects)?;
+        ClusterCommand::Delete { name, force } => {
+            // Never by default: the only cluster may not be the one that is meant.
+            let name = name.as_ref().or(client.cluster.as_ref());
+            let name =
+                name.ok_or_else(|| Error::Center("name the cluster to delete".to_owned()))?;
+            let query = if *force { "?force" } else { "" };
+            let deleted: Value = client.delete(&format!("{}{query}", cluster_path(name)))?;
+            output.message(&deleted, &format!("cluster {name} deleted"))?;
+        }
+        ClusterCommand::Health { name, check } => {
+            health::run(&Place::find(client, output, name.as_deref())?, *check)?;
         }
     }
     Ok(())
@@ -172,27 +190,6 @@ pub fn facts(thing: &Value) -> String {
     let fields = thing.as_object().into_iter().flatten();
     let rows = fields.map(|(name, value)| vec![name.replace('_', " "), cell(value)]);
     table(&["WHAT", "VALUE"], rows)
-}
-
-/// What is wrong in a cluster, and what one more loss would bring.
-fn defects(health: &Value) -> String {
-    let mut counts = health.clone();
-    let next = counts["one_more_lost"].take();
-    if let Some(fields) = counts.as_object_mut() {
-        fields.remove("one_more_lost");
-    }
-    let told = |field: &str| cell(&next[field]);
-    // A member of an earlier version does not say it.
-    let foreseen = next.as_object().map(|_| {
-        let percent = next["permille_of_fair"].as_u64().unwrap_or_default() / 10;
-        format!(
-            "\nif one more node were lost, another would lead {} shards at most, {percent} % of a fair share; {} shards \
-             would be without a leader",
-            told("most_leaders"),
-            told("leaderless"),
-        )
-    });
-    facts(&counts) + &foreseen.unwrap_or_default()
 }
 
 /// A value on one line.
@@ -220,7 +217,8 @@ fn cell(value: &Value) -> String {
     }
 }
 
-fn entries(list: &Value) -> &[Value] {
+/// The entries of a JSON array; none if it is something else.
+pub fn entries(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 
@@ -247,18 +245,6 @@ mod tests {
         for (value, expected) in cases {
             assert_eq!(cell(&value), expected);
         }
-    }
-
-    #[test]
-    fn health_tells_what_one_more_loss_would_bring() {
-        let next =
-            json!({ "node": 3, "most_leaders": 5, "permille_of_fair": 1250, "leaderless": 0 });
-        let told = defects(&json!({ "crowded": 0, "one_more_lost": next }));
-        let foreseen = "if one more node were lost, another would lead 5 shards at most, 125 % of a fair share; 0 \
-                        shards would be without a leader";
-        assert_eq!(told, format!("WHAT     VALUE\ncrowded  0\n{foreseen}"));
-        let older = json!({ "crowded": 0 });
-        assert_eq!(defects(&older), "WHAT     VALUE\ncrowded  0");
     }
 
     #[test]

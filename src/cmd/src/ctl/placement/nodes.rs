@@ -7,12 +7,13 @@ use super::super::http::Client;
 use super::super::output::{Output, table};
 use super::super::suggest;
 use super::arguments::{Maintenance, Node, NodeCommand};
+use super::intents::Wait;
 use super::names::NodeName;
-use super::{Place, cell, entries, owner};
+use super::{Place, cell, entries, facts, intents, owner};
 
 /// Performs one of the commands on brokers.
-pub fn run(client: &Client, output: &Output, Node { place, command }: &Node) -> Result<(), Error> {
-    let place = Place::of(client, output, place)?;
+pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> Result<(), Error> {
+    let place = Place::find(client, output, None)?;
     let path = |node: &NodeName, rest: &str| -> Result<String, Error> {
         Ok(format!(
             "{}/nodes/{}{rest}",
@@ -24,21 +25,36 @@ pub fn run(client: &Client, output: &Output, Node { place, command }: &Node) -> 
         let answer = client.post(&path(node, mark)?, None)?;
         place.done(&answer, &format!("node {node} {told}"))
     };
+    let started = async |answer, node: &NodeName, accepted: &str, kind, wait| {
+        let (accepted, id) = (
+            format!("node {node} {accepted}"),
+            number(&place, node)?.into(),
+        );
+        place.started((answer, &accepted), (kind, &id), wait).await
+    };
     match command {
         NodeCommand::List => Ok(output.print(&place.get("/nodes")?, nodes_table)?),
-        NodeCommand::Show { node } => place.show(&format!("/nodes/{}", number(&place, node)?)),
+        NodeCommand::Show { node } => Ok(output.print(&client.get(&path(node, "")?)?, details)?),
         NodeCommand::Owner(wanted) => owner::run(&place, wanted),
         NodeCommand::Cordon { node } => mark(node, "/cordon", "gets no new replicas"),
         NodeCommand::Uncordon { node } => mark(node, "/uncordon", "may get new replicas"),
-        NodeCommand::Drain { node } => mark(node, "/drain", "is being emptied"),
+        NodeCommand::Drain { node, wait } => {
+            let answer = client.post(&path(node, "/drain")?, None)?;
+            started(answer, node, "is being emptied", "drain", *wait).await
+        }
         NodeCommand::Undrain { node } => mark(node, "/undrain", "keeps what it has"),
-        NodeCommand::Maintenance(Maintenance { node, minutes, .. }) => {
+        NodeCommand::Maintenance(Maintenance {
+            node,
+            minutes,
+            wait,
+            ..
+        }) => {
             let path = path(node, "/maintenance")?;
             match minutes {
                 Some(minutes) => {
                     let answer = client.post(&path, Some(&json!({ "minutes": minutes })))?;
-                    let told = format!("node {node} is under maintenance for {minutes} minutes");
-                    place.done(&answer, &told)
+                    let accepted = format!("is under maintenance for {minutes} minutes");
+                    started(answer, node, &accepted, "maintenance", *wait).await
                 }
                 None => {
                     let answer = client.delete(&path)?;
@@ -50,9 +66,15 @@ pub fn run(client: &Client, output: &Output, Node { place, command }: &Node) -> 
             let answer = client.patch(&path(node, "")?, &json!({ "weight": weight }))?;
             place.done(&answer, &format!("node {node} has weight {weight}"))
         }
-        NodeCommand::Remove { node, force } => {
-            let answer = client.delete(&path(node, if *force { "?force" } else { "" })?)?;
-            place.done(&answer, &format!("node {node} removed"))
+        NodeCommand::Remove { node, force: false } => place.done(
+            &client.delete(&path(node, "")?)?,
+            &format!("node {node} removed"),
+        ),
+        NodeCommand::Remove { node, force: true } => {
+            // The alias may be gone afterwards.
+            let node = NodeName::Id(u32::try_from(number(&place, node)?).unwrap_or_default());
+            let answer = client.delete(&path(&node, "?force")?)?;
+            started(answer, &node, "removed", "repair", Wait::default()).await
         }
     }
 }
@@ -72,6 +94,12 @@ fn number(place: &Place<'_>, node: &NodeName) -> Result<u64, Error> {
         let hint = near.map_or_else(String::new, |near| format!("; did you mean {near}?"));
         Error::NoBroker(alias.clone(), hint)
     })
+}
+
+fn details(node: &Value) -> String {
+    let mut node = node.clone();
+    let work = node.as_object_mut().and_then(|it| it.remove("intents"));
+    facts(&node) + &intents::lines(entries(&work.unwrap_or_default()))
 }
 
 fn nodes_table(answer: &Value) -> String {
@@ -104,7 +132,18 @@ fn nodes_table(answer: &Value) -> String {
 
 /// The state of a broker, and what it is spared.
 fn standing(node: &Value) -> String {
-    let mut words = vec![cell(&node["state"])];
+    // A member of version 0.1.0 has no status.
+    let mut words = vec![cell(node.get("status").unwrap_or(&node["state"]))];
+    if node["fencing_frozen"] == true {
+        words.push("fencing-frozen".to_owned());
+    }
+    if node["draining"] == true && words[0] != "draining" {
+        words.push("draining".to_owned());
+    }
+    let is_blocked = |it: &Value| it["state"] == "blocked" && it["kind"] != "repair";
+    if entries(&node["intents"]).iter().any(is_blocked) {
+        words.push("blocked".to_owned());
+    }
     if node["cordoned"] == true {
         words.push("cordoned".to_owned());
     }

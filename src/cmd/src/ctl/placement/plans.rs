@@ -1,21 +1,23 @@
 //! `placement-ctl plan` and `operator`: what is to be moved, and what is moving.
 
+use clap::Args;
 use serde_json::{Value, json};
 
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
-use super::arguments::{Operator, OperatorCommand, Plan, PlanCommand};
+use super::arguments::{Operator, OperatorCommand, Plan, PlanCommand, Spread};
 use super::groups::word;
+use super::intents::Wait;
 use super::{Place, cell, entries, listed};
 
 /// Performs one of the commands on operators.
 pub fn operators(
     client: &Client,
     output: &Output,
-    Operator { place, command }: &Operator,
+    Operator { command }: &Operator,
 ) -> Result<(), Error> {
-    let place = Place::of(client, output, place)?;
+    let place = Place::find(client, output, None)?;
     match command {
         OperatorCommand::List { running } => {
             let operators = place.get(&format!("/operators?running={running}"))?;
@@ -43,16 +45,8 @@ pub fn operators(
 }
 
 /// Performs one of the commands on plans.
-pub fn plans(
-    client: &Client,
-    output: &Output,
-    Plan { place, command }: &Plan,
-) -> Result<(), Error> {
-    let place = Place::of(client, output, place)?;
-    let decide = |plan: &u64, decision: &str, told: &str| {
-        let answer = client.post(&format!("{}/plans/{plan}/{decision}", place.path), None)?;
-        place.done(&answer, &format!("plan {plan} {told}"))
-    };
+pub async fn plans(client: &Client, output: &Output, Plan { command }: &Plan) -> Result<(), Error> {
+    let place = Place::find(client, output, None)?;
     match command {
         PlanCommand::Make { spread } => {
             let body = json!({ "spread": word(*spread) });
@@ -83,8 +77,11 @@ pub fn plans(
             })?;
             Ok(())
         }
-        PlanCommand::Approve { plan } => decide(plan, "approve", "approved"),
-        PlanCommand::Cancel { plan } => decide(plan, "cancel", "cancelled"),
+        PlanCommand::Approve { plan, wait } => approve(&place, &json!(plan), *wait).await,
+        PlanCommand::Cancel { plan } => {
+            let answer = client.post(&format!("{}/plans/{plan}/cancel", place.path), None)?;
+            place.done(&answer, &format!("plan {plan} cancelled"))
+        }
         PlanCommand::Revert { plan } => {
             let path = format!("{}/plans/{plan}/revert", place.path);
             let answer: Value = client.post(&path, None)?;
@@ -94,6 +91,49 @@ pub fn plans(
             );
             place.done(&answer, &told)
         }
+    }
+}
+
+async fn approve(place: &Place<'_>, plan: &Value, wait: Wait) -> Result<(), Error> {
+    let answer = place
+        .client
+        .post(&format!("{}/plans/{plan}/approve", place.path), None)?;
+    let accepted = format!("plan {plan} approved");
+    place
+        .started((answer, &accepted), ("rebalance", plan), wait)
+        .await
+}
+
+/// `rebalance`
+#[derive(Debug, Args)]
+pub struct Rebalance {
+    /// Plan for the groups that are spread over this
+    #[arg(long, value_enum, value_name = "WHAT", default_value = "rack")]
+    spread: Spread,
+    /// Only make the plan, as `plan make` does
+    #[arg(long, conflicts_with = "wait")]
+    dry_run: bool,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+/// Makes a plan and approves it, or reports the plan that is under way.
+pub async fn rebalance(client: &Client, output: &Output, flags: &Rebalance) -> Result<(), Error> {
+    let place = Place::find(client, output, None)?;
+    let all = place.get("/plans")?;
+    let is_under_way = |plan: &&Value| plan["state"] == "approved" || plan["state"] == "automatic";
+    if let Some(plan) = entries(&all["plans"]).iter().find(is_under_way) {
+        let accepted = format!("plan {} is under way", plan["id"]);
+        let wanted = ("rebalance", &plan["id"]);
+        return place
+            .started((plan.clone(), &accepted), wanted, flags.wait)
+            .await;
+    }
+    let body = json!({ "spread": word(flags.spread) });
+    let made: Value = client.post(&format!("{}/plans", place.path), Some(&body))?;
+    match flags.dry_run || made["id"].is_null() {
+        true => Ok(output.print(&made, made_plan)?),
+        false => approve(&place, &made["id"], flags.wait).await,
     }
 }
 

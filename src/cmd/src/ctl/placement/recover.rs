@@ -4,26 +4,37 @@
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::str::FromStr;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 
 use super::super::Error;
+use super::super::output::notify;
 use super::names::ShardName;
 use super::shards::path;
-use super::{Place, entries, listed};
+use super::{Place, entries, listed, recover_many};
 
 /// Longest answer that is read.
 const ANSWER_BYTES_MAX: u64 = 1024;
 
 /// `shard recover`
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("which").required(true).args(["shard", "group", "all"])))]
 pub struct Recover {
     /// Its group and its number
     #[arg(value_name = "GROUP/N")]
-    pub shard: ShardName,
+    pub shard: Option<ShardName>,
+    /// Every shard of this group that has no leader
+    #[arg(long, value_name = "NAME")]
+    pub group: Option<String>,
+    /// Every shard of the cluster that has no leader
+    #[arg(long)]
+    pub all: bool,
+    /// Only show, for each shard, the replica that would lead and whether all replicas agree
+    #[arg(long)]
+    pub dry_run: bool,
     /// Broker whose copy is to lead; of several, or of all if none is named, the one whose log has the latest epoch,
     /// then the most records
-    #[arg(long = "copy", value_name = "NODE[:EPOCH:END]")]
+    #[arg(long = "copy", value_name = "NODE[:EPOCH:END]", conflicts_with_all = ["group", "all", "dry_run"])]
     pub copies: Vec<CopyLog>,
     /// Agree that records are lost for good, acknowledged ones too; asked for at a terminal
     #[arg(long)]
@@ -57,16 +68,18 @@ impl FromStr for CopyLog {
 
 /// Has a copy lead, once somebody has agreed to what that may cost.
 pub fn run(place: &Place<'_>, wanted: &Recover) -> Result<(), Error> {
-    let ShardName { group, number } = &wanted.shard;
+    let Some(one) = wanted.shard.as_ref().filter(|_| !wanted.dry_run) else {
+        return recover_many::run(place, wanted);
+    };
+    let ShardName { group, number } = one;
     let name = format!("{group}/{number}");
-    let explained = place.get(&path(&wanted.shard, "/explain"))?;
+    let explained = place.get(&path(one, "/explain"))?;
     let shard = &explained["shard"];
     // One that is led loses nothing: the center refuses, and says so.
     if shard["leader"].is_null() {
-        // Who cannot read it is not asked either.
-        let _ = writeln!(io::stderr(), "{}", warning(&name, &explained));
+        notify(&warning(&name, &explained, &place.get("/nodes")?));
         if let Some(logs) = logs(&explained) {
-            let _ = writeln!(io::stderr(), "{logs}");
+            notify(&logs);
         }
         if !wanted.accept_loss {
             confirm(&name)?;
@@ -82,23 +95,36 @@ pub fn run(place: &Place<'_>, wanted: &Recover) -> Result<(), Error> {
         // What was agreed to is what was shown.
         "expected_shard_epoch": shard["shard_epoch"],
     });
-    let path = format!("{}{}", place.path, path(&wanted.shard, "/recover"));
+    let path = format!("{}{}", place.path, path(one, "/recover"));
     let answer = place.client.post(&path, Some(&body))?;
     let told = format!("shard {name} goes on with an incomplete copy");
     place.done(&answer, &told)
 }
 
 /// What may be lost, and who might still have it.
-fn warning(name: &str, explained: &Value) -> String {
+fn warning(name: &str, explained: &Value, brokers: &Value) -> String {
     let was_complete = |node: &&Value| matches!(node["sync"].as_str(), Some(sync) if sync != "no");
+    let is_down = |node: &&Value| {
+        let serves = |it: &Value| matches!(it["state"].as_str(), Some("serving" | "draining"));
+        let mut running = entries(&brokers["nodes"])
+            .iter()
+            .filter(|it| serves(it) && it["status"] != "unresponsive");
+        running.all(|it| it["id"] != node["node"])
+    };
     let complete = entries(&explained["nodes"]).iter().filter(was_complete);
-    let complete: Vec<Value> = complete.cloned().collect();
+    let is_known = complete.clone().next().is_some();
+    let complete: Vec<Value> = complete.filter(is_down).cloned().collect();
     let lost = format!(
         "Shard {name} has no leader. What the copy that is to lead lacks will be lost for good, also records that \
          clients were told are safe."
     );
-    if complete.is_empty() {
+    if !is_known {
         return format!("{lost}\nNo copy is known to be complete.");
+    }
+    if complete.is_empty() {
+        return format!(
+            "{lost}\nAll brokers that were in sync last are running, so waiting gains nothing."
+        );
     }
     let columns = [("NODE", "/node"), ("NOW", "/reason")];
     let table = listed(&complete.into(), &columns);
@@ -128,8 +154,8 @@ fn logs(explained: &Value) -> Option<String> {
     })
 }
 
-/// Has somebody write the name of the shard.
-fn confirm(name: &str) -> Result<(), Error> {
+/// Has somebody type `name`.
+pub fn confirm(name: &str) -> Result<(), Error> {
     if !io::stdin().is_terminal() {
         return Err(Error::LossNotAccepted);
     }
@@ -161,10 +187,13 @@ mod tests {
     fn who_had_everything_last_is_named() {
         let node = |node: u32, sync: &str| json!({ "node": node, "sync": sync, "reason": "gone" });
         let explained = json!({ "nodes": [node(1, "formerly"), node(2, "no"), { "node": 3 }] });
-        let told = warning("a/0", &explained);
+        let told = warning("a/0", &explained, &Value::Null);
         assert!(told.ends_with("\nNODE  NOW\n1     gone"), "{told}");
-        let told = warning("a/0", &json!({ "nodes": [node(2, "no")] }));
+        let told = warning("a/0", &json!({ "nodes": [node(2, "no")] }), &Value::Null);
         assert!(told.ends_with("No copy is known to be complete."), "{told}");
+        let running = json!({ "nodes": [{ "id": 1, "state": "serving" }] });
+        let told = warning("a/0", &explained, &running);
+        assert!(told.ends_with("so waiting gains nothing."), "{told}");
     }
 
     #[test]

@@ -14,12 +14,8 @@ use super::{Place, cell, listed, recover, segment};
 const PAGE_MAX: usize = 10_000;
 
 /// Performs one of the commands on shards.
-pub fn run(
-    client: &Client,
-    output: &Output,
-    Shard { place, command }: &Shard,
-) -> Result<(), Error> {
-    let place = Place::of(client, output, place)?;
+pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) -> Result<(), Error> {
+    let place = Place::find(client, output, None)?;
     match command {
         ShardCommand::List(wanted) => list(&place, wanted),
         ShardCommand::Show { shard } => place.show(&path(shard, "")),
@@ -37,7 +33,12 @@ pub fn run(
             let ShardName { group, number } = shard;
             place.done(&answer, &format!("shard {group}/{number} is led by {heir}"))
         }
-        ShardCommand::Move { shard, from, to } => {
+        ShardCommand::Move {
+            shard,
+            from,
+            to,
+            wait,
+        } => {
             let path = format!("{}{}", place.path, path(shard, "/move"));
             let answer: Value = client.post(&path, Some(&json!({ "from": from, "to": to })))?;
             let ShardName { group, number } = shard;
@@ -45,7 +46,8 @@ pub fn run(
             let told = format!(
                 "operator {operator} moves shard {group}/{number} from node {from} to node {to}"
             );
-            place.done(&answer, &told)
+            let id = answer["operator"].clone();
+            place.started((answer, &told), ("move", &id), *wait).await
         }
         ShardCommand::Recover(wanted) => recover::run(&place, wanted),
     }

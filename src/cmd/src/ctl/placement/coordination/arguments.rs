@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::super::arguments::Cluster;
+use super::super::intents::Wait;
 
 /// What processes coordinate by.
 #[derive(Debug, Subcommand)]
@@ -32,8 +32,6 @@ pub enum CoordinationCommand {
 /// `name`, `lock` and `election`
 #[derive(Debug, Args)]
 pub struct Claim {
-    #[command(flatten)]
-    pub place: Cluster,
     /// What to do with them
     #[command(subcommand)]
     pub command: ClaimCommand,
@@ -72,8 +70,6 @@ pub enum ClaimCommand {
 /// `service`
 #[derive(Debug, Args)]
 pub struct Service {
-    #[command(flatten)]
-    pub place: Cluster,
     /// What to do with services
     #[command(subcommand)]
     pub command: ServiceCommand,
@@ -137,8 +133,6 @@ pub struct ProbeOptions {
 /// `broadcast`
 #[derive(Debug, Args)]
 pub struct Broadcast {
-    #[command(flatten)]
-    pub place: Cluster,
     /// What to do with broadcasts
     #[command(subcommand)]
     pub command: BroadcastCommand,
@@ -167,8 +161,6 @@ pub enum BroadcastCommand {
 /// `restart`
 #[derive(Debug, Args)]
 pub struct Restart {
-    #[command(flatten)]
-    pub place: Cluster,
     /// What to do with restarts
     #[command(subcommand)]
     pub command: RestartCommand,
@@ -187,6 +179,8 @@ pub enum RestartCommand {
     Start {
         /// Their numbers, in order; none: all that serve
         nodes: Vec<u32>,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Ends a restart; the broker that is at it finishes
     #[command(after_help = "Example:\n  placement-ctl restart stop 1234 --reason \"too busy\"")]
