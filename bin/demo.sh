@@ -53,7 +53,7 @@ start() {
             exit 1
         fi
     done
-    # What the last one left: its brokers were killed together, and would wait for each other's records.
+    # Every demo starts with an empty center and empty brokers.
     rm -rf "$demo"
     mkdir -p "$demo"
     bin/cluster.sh start >"$demo/cluster.out" || {

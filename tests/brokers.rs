@@ -204,6 +204,7 @@ async fn where_the_group_allows_it_shards_go_on_without_their_complete_copies() 
         ..Founding::default()
     })?;
     let mut brokers = Brokers::under(&center)?;
+    brokers.flags = vec!["--not-durable".to_owned()];
     for (node, rack) in (1..).zip(["a", "b", "c"]) {
         brokers.add(node, rack)?;
     }

@@ -25,6 +25,10 @@ pub struct Brokers {
     processes: BTreeMap<u32, Process>,
     places: BTreeMap<u32, (String, u16)>,
     center: String,
+    /// The cluster that they name, [`CLUSTER`] at first.
+    pub cluster: String,
+    /// Further flags of the brokers that start from now on.
+    pub flags: Vec<String>,
     folder: TempDir,
 }
 
@@ -35,6 +39,8 @@ impl Brokers {
             processes: BTreeMap::new(),
             places: BTreeMap::new(),
             center: center.urls().join(","),
+            cluster: CLUSTER.to_owned(),
+            flags: Vec::new(),
             folder: TempDir::new_in(binary::scratch()?).context("make a folder for brokers")?,
         })
     }
@@ -49,17 +55,43 @@ impl Brokers {
     /// Starts a broker that has ended, with the data that it left.
     pub fn start(&mut self, node: u32) -> Result<()> {
         let (rack, port) = self.places.get(&node).context("a broker that was added")?;
-        let folder = self.folder.path().join(format!("broker{node}"));
         let mut command = self.command("serve")?;
         command
             .args(["--node", &node.to_string(), "--rack", rack])
             .args(["--listen", &format!("127.0.0.1:{port}")])
             .arg("--data")
-            .arg(folder);
+            .arg(self.data(node))
+            .args(&self.flags);
         let output = self.folder.path().join(format!("broker{node}.out"));
         let process = Process::spawn(&format!("broker {node}"), command, &output)?;
         self.processes.insert(node, process);
         Ok(())
+    }
+
+    /// The data directory of a broker.
+    pub fn data(&self, node: u32) -> PathBuf {
+        self.folder.path().join(format!("broker{node}"))
+    }
+
+    /// The numbers of the shards of a group that acknowledge a write.
+    pub fn probe(&self, group: &str) -> Result<Vec<u32>> {
+        let mut command = self.command("probe")?;
+        command.args(["--group", group]);
+        let printed = run("probe", command, &self.folder.path().join("probe.out"))?;
+        let (_, list) = printed.rsplit_once(": ").context("a list of shards")?;
+        Ok(serde_json::from_str(list)?)
+    }
+
+    /// Checks that every record that the last load on a group has had acknowledged is served.
+    pub fn check(&self, group: &str) -> Result<String> {
+        let mut check = self.command("check")?;
+        check.arg("--acknowledged").arg(self.acknowledged(group));
+        run("check", check, &self.folder.path().join("check.out"))
+    }
+
+    /// The file in which a load on a group lists the acknowledged records.
+    pub fn acknowledged(&self, group: &str) -> PathBuf {
+        self.folder.path().join(format!("acknowledged-{group}"))
     }
 
     /// Kills a broker as `kill -9` does.
@@ -91,7 +123,7 @@ impl Brokers {
 
     /// Begins to write records to a group.
     pub fn load(&self, group: &str, clients: usize) -> Result<Load> {
-        let acknowledged = self.folder.path().join("acknowledged");
+        let acknowledged = self.acknowledged(group);
         let mut command = self.command("load")?;
         command
             .args(["--group", group, "--clients", &clients.to_string()])
@@ -109,7 +141,7 @@ impl Brokers {
 
     fn command(&self, name: &str) -> Result<Command> {
         let mut command = Command::new(binary::example("broker")?);
-        command.args([name, "--center", &self.center, "--cluster", CLUSTER]);
+        command.args([name, "--center", &self.center, "--cluster", &self.cluster]);
         Ok(command)
     }
 }
@@ -132,12 +164,18 @@ pub struct Load {
 }
 
 impl Load {
-    /// Ends it, and checks that every acknowledged record is still there. Returns what both have printed.
-    pub fn finish(mut self) -> Result<String> {
+    /// Ends it without a check. Returns what it has printed.
+    pub fn stop(&mut self) -> Result<String> {
         self.process.signal(Signal::Terminate)?;
         let status = self.process.wait(CLIENT_DEADLINE)?;
         let printed = self.process.printed();
         ensure!(status.success(), "load: {status}\n{printed}");
+        Ok(printed)
+    }
+
+    /// Ends it, and checks that every acknowledged record is still there. Returns what both have printed.
+    pub fn finish(mut self) -> Result<String> {
+        let printed = self.stop()?;
         Ok(printed + &run("check", self.check, &self.output)?)
     }
 }

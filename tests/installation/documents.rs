@@ -13,6 +13,10 @@ use crate::{isolated_shell, lacks, printed};
 /// What stands before a block that no test can run.
 const BY_HAND: &str = "<!-- by hand: ";
 
+/// Fails if a broker or a member still runs. The shell has a process namespace of its own.
+const NOTHING_RUNS: &str =
+    "if grep -E '^[0-9]+ \\((broker|placement-cente)\\) [^Z]' /proc/[0-9]*/stat; then exit 1; fi\n";
+
 /// A block of commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Block {
@@ -82,6 +86,10 @@ fn the_quick_start_works_as_written() -> Result<()> {
     all.extend(blocks("docs/troubleshooting.md")?);
     all.extend(blocks("docs/placement-ctl.md")?);
     all.push(last);
+    all.push(Block {
+        commands: NOTHING_RUNS.to_owned(),
+        by_hand: false,
+    });
     run(&all)
 }
 

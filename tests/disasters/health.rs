@@ -1,0 +1,134 @@
+//! Reported health against what clients can write.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use harness::wait;
+
+use crate::rig::{DEADLINE, GROUP, Rig};
+
+/// `placement.lease_ms`.
+const LEASE: Duration = Duration::from_secs(3);
+
+impl Rig {
+    /// The shards of a group that the center reports as not accepting writes.
+    fn unwritable(&self, group: &str) -> Result<BTreeSet<u32>> {
+        let mut numbers = BTreeSet::new();
+        for only in ["unavailable", "under_min_isr", "stalled"] {
+            let listed = self.get(&format!("/shards?group={group}&only={only}"))?;
+            for shard in listed["shards"].as_array().context("shards")? {
+                let name = shard["shard"].as_str().and_then(|it| it.split_once('/'));
+                numbers.insert(name.context("a name")?.1.parse()?);
+            }
+        }
+        Ok(numbers)
+    }
+
+    /// From one lease after an outage on, a shard that is reported alike before and after a write behaves as reported.
+    /// Returns how many accepted the last write.
+    async fn compare(&self, group: &str, shards: u32) -> Result<usize> {
+        wait::rest(LEASE).await;
+        let (mut written, mut compared) = (Vec::new(), 0);
+        for _ in 0..3 {
+            let before = self.unwritable(group)?;
+            written = self.brokers.probe(group)?;
+            let after = self.unwritable(group)?;
+            for number in (0..shards).filter(|it| before.contains(it) == after.contains(it)) {
+                let (is_reported, is_real) = (!after.contains(&number), written.contains(&number));
+                ensure!(
+                    is_reported == is_real,
+                    "{group}/{number}: reported writable {is_reported}, written {is_real}"
+                );
+                compared += 1;
+            }
+        }
+        ensure!(compared >= shards, "only {compared} comparisons");
+        Ok(written.len())
+    }
+
+    fn metrics(&self, parts: &[&str]) -> Result<()> {
+        self.expect("api get /metrics", 0, parts).map(drop)
+    }
+}
+
+#[tokio::test]
+async fn health_matches_the_writes_while_fencing_is_frozen() -> Result<()> {
+    let mut rig = Rig::start(1, 6, 30, &["--lag-ms", "600000"])?;
+    rig.expect("cluster health --check", 0, &[])?;
+    ensure!(rig.compare(GROUP, 30).await? == 30);
+    // Three are fenced; the fourth stays leader or in sync.
+    [1, 2, 4, 5]
+        .into_iter()
+        .try_for_each(|node| rig.brokers.kill(node))?;
+    rig.compare(GROUP, 30).await?;
+    [3, 6]
+        .into_iter()
+        .try_for_each(|node| rig.brokers.kill(node))?;
+    ensure!(rig.compare(GROUP, 30).await? == 0);
+
+    let frozen = "fencing is frozen by placement.fence_percent";
+    rig.expect(
+        "cluster health --check",
+        1,
+        &[
+            "30 of 30 shards have no live leader",
+            frozen,
+            "6 (ids 1,2,3,4,5,6)",
+        ],
+    )?;
+    rig.expect("doctor", 1, &[frozen, "have no live leader"])?;
+    let nodes = rig.ctl("node list")?;
+    ensure!(
+        !nodes.contains("serving") && nodes.matches("unresponsive,fencing-frozen").count() == 3,
+        "{nodes}"
+    );
+    rig.metrics(&[
+        "placement_shards{state=\"unavailable\"} 30",
+        "placement_brokers_unresponsive{kind=\"example\",cluster=\"test\"} 3",
+        "placement_brokers_frozen{kind=\"example\",cluster=\"test\"} 3",
+    ])?;
+    (1..=6).try_for_each(|node| rig.brokers.start(node))?;
+    rig.healthy()?;
+    ensure!(rig.compare(GROUP, 30).await? == 30);
+    Ok(())
+}
+
+#[tokio::test]
+async fn health_matches_the_writes_under_min_isr_and_tells_a_stop_from_a_crash() -> Result<()> {
+    let mut rig = Rig::start(1, 3, 3, &[])?;
+    rig.ctl("group create pairs --shards 18 --replicas 2")?;
+    rig.brokers.kill(3)?;
+    ensure!(rig.compare("pairs", 18).await? == 6);
+    ensure!(rig.compare(GROUP, 3).await? == 3);
+    rig.expect(
+        "cluster health --check",
+        1,
+        &["12 of 21 shards refuse writes", "1 (id 3)"],
+    )?;
+    rig.metrics(&["placement_shards{state=\"under_min_isr\"} 12"])?;
+    let groups = rig.get("/groups")?;
+    ensure!(
+        groups["groups"][1]["health"]["under_min_isr"] == 12,
+        "{groups}"
+    );
+
+    ensure!(rig.brokers.stop(2, DEADLINE)?.success());
+    rig.health("a stopped broker", |it| {
+        it["nodes_stopped"] == serde_json::json!([2])
+    })?;
+    let (stopped, crashed) = (rig.get("/nodes/2")?, rig.get("/nodes/3")?);
+    ensure!(stopped["status"] == "stopped" && crashed["status"] == "fenced");
+    ensure!(rig.compare("pairs", 18).await? == 0);
+    Ok(())
+}
+
+/// The first endpoint hangs. Without one timeout for all requests, `doctor` would get no other finding from it.
+#[test]
+fn doctor_checks_the_brokers_while_a_member_hangs() -> Result<()> {
+    let mut rig = Rig::start(3, 3, 3, &[])?;
+    rig.center.pause(1)?;
+    rig.center.leader_among(&[2, 3], DEADLINE)?;
+    rig.until("doctor", &["BAD", "node-1", "all 3 accept writes"])
+        .map(drop)
+}

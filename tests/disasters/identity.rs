@@ -1,0 +1,158 @@
+//! A broker that meets an empty center, the wrong cluster or an older backup loses nothing.
+
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::rig::{DEADLINE, GROUP, Rig};
+
+impl Rig {
+    /// Starts a broker, which must exit with an error that names all of `parts`.
+    fn refused(&mut self, node: u32, parts: &[&str]) -> Result<()> {
+        self.brokers.start(node)?;
+        let process = self.brokers.process(node)?;
+        let (status, printed) = (process.wait(DEADLINE)?, process.printed());
+        let has_all = parts.iter().all(|part| printed.contains(part));
+        ensure!(
+            !status.success() && has_all,
+            "{status}, expected {parts:?}: {printed}"
+        );
+        Ok(())
+    }
+
+    fn text(&self, path: &str, field: &str) -> Result<String> {
+        Ok(self.get(path)?[field]
+            .as_str()
+            .context("a text")?
+            .to_owned())
+    }
+}
+
+#[test]
+fn an_empty_center_and_a_wrong_cluster_are_refused() -> Result<()> {
+    let mut rig = Rig::start(1, 3, 12, &[])?;
+    rig.load(GROUP)?.stop()?;
+    let (uuid, before) = (rig.text("", "uuid")?, rig.get("/nodes")?);
+    (1..=3).try_for_each(|node| rig.brokers.kill(node))?;
+
+    let data = rig.center.member(1)?.data();
+    let aside = data.with_extension("unmounted");
+    rig.center.kill(1)?;
+    fs::rename(&data, &aside)?;
+    rig.center.restart(1)?;
+    (1..=3).try_for_each(|node| rig.refused(node, &[&uuid, "does not exist"]))?;
+    rig.expect("cluster health", 3, &["there is no cluster yet"])?;
+    rig.ctl("cluster create example:test")?;
+    rig.refused(1, &[&uuid, &rig.text("", "uuid")?])?;
+    rig.center.kill(1)?;
+    fs::remove_dir_all(&data)?;
+    fs::rename(&aside, &data)?;
+    rig.center.restart(1)?;
+
+    rig.brokers.cluster = "tset".to_owned();
+    rig.refused(1, &[&uuid, "example:tset does not exist"])?;
+    ensure!(!rig.ctl("cluster list")?.contains("tset"));
+    rig.brokers.cluster = "test".to_owned();
+    (1..=3).try_for_each(|node| rig.brokers.start(node))?;
+    rig.recovered(&before)?;
+    rig.brokers.check(GROUP).map(drop)
+}
+
+#[test]
+fn the_directory_of_another_broker_is_refused_until_it_is_adopted() -> Result<()> {
+    let mut rig = Rig::start(1, 3, 6, &[])?;
+    rig.load(GROUP)?.stop()?;
+    let (own, other) = (
+        rig.text("/nodes/1", "directory")?,
+        rig.text("/nodes/2", "directory")?,
+    );
+    (1..=2).try_for_each(|node| rig.brokers.stop(node, DEADLINE).map(drop))?;
+    fs::remove_dir_all(rig.brokers.data(1))?;
+    fs::rename(rig.brokers.data(2), rig.brokers.data(1))?;
+    rig.refused(1, &[&own, &other, "belongs to broker 2"])?;
+    rig.brokers.flags = vec!["--adopt".to_owned(), rig.text("", "uuid")?];
+    (1..=2).try_for_each(|node| rig.brokers.start(node))?;
+    rig.healthy()?;
+    ensure!(rig.text("/nodes/1", "directory")? == other);
+    rig.brokers.check(GROUP).map(drop)
+}
+
+/// After the backup a group is created, and every replica of the older group moves to brokers that were added since.
+#[test]
+fn a_center_from_an_older_backup_loses_no_record() -> Result<()> {
+    let mut rig = Rig::start(1, 3, 6, &[])?;
+    let member = rig.center.member(1)?;
+    let (data, peer, endpoint) = (member.data(), member.peer_port(), member.endpoint());
+    let backup = data.with_extension("backup");
+    let uuid = rig.text("", "uuid")?;
+    rig.ctl(&format!(
+        "snapshot save {} --endpoint {endpoint}",
+        backup.display()
+    ))?;
+    let mut load = rig.load(GROUP)?;
+    for (node, rack) in (4..).zip(["a", "b", "c"]) {
+        rig.brokers.add(node, rack)?;
+    }
+    rig.brokers.create_group("newer", 6)?;
+    for node in 1..=3 {
+        rig.expect(&format!("node drain {node} --wait"), 0, &["done"])?;
+        rig.printed(node, "that the center has removed")?;
+    }
+    load.stop()?;
+    rig.load("newer")?.stop()?;
+    let (newer, before) = (rig.get("/groups/newer")?["id"].clone(), rig.get("/nodes")?);
+
+    (1..=6).try_for_each(|node| rig.brokers.kill(node))?;
+    rig.center.kill(1)?;
+    fs::remove_dir_all(&data)?;
+    let (backup, data) = (backup.display(), data.display());
+    rig.ctl(&format!("snapshot restore {backup} --data-path {data} --cluster-name test --nodes 1=127.0.0.1:{peer}"))?;
+    rig.center.restart(1)?;
+    (1..=6).try_for_each(|node| rig.brokers.start(node))?;
+    rig.recovered(&before)?;
+    ensure!(rig.text("", "uuid")? == uuid);
+    rig.brokers.check(GROUP)?;
+
+    rig.printed(4, &format!("keeping 6 replicas of group id {newer}"))?;
+    rig.ctl(&format!(
+        "group create newer --shards 6 --recover-id {newer}"
+    ))?;
+    rig.healthy()?;
+    rig.brokers.check("newer").map(drop)
+}
+
+#[test]
+fn a_group_that_was_deleted_while_a_broker_was_down_is_deleted_there() -> Result<()> {
+    let mut rig = Rig::start(1, 3, 6, &[])?;
+    rig.load(GROUP)?.stop()?;
+    rig.brokers.stop(3, DEADLINE)?;
+    rig.ctl("group delete orders")?;
+    rig.brokers.start(3)?;
+    rig.printed(3, "deleted 6 replicas that the center has removed")
+}
+
+#[test]
+fn a_cluster_is_deleted_when_it_is_empty_or_by_force() -> Result<()> {
+    let mut rig = Rig::start(1, 3, 3, &[])?;
+    rig.ctl("cluster create example:typo")?;
+    rig.expect("node list", 2, &["--cluster"])?;
+    for line in [
+        "cluster health",
+        "cluster balance manual",
+        "doctor",
+        "rebalance",
+        "node list",
+    ] {
+        rig.ctl(&format!("--cluster test {line}"))?;
+        rig.ctl(&format!("{line} --cluster test"))?;
+    }
+    rig.ctl("cluster delete typo")?;
+    rig.ctl("broadcast send reload")?;
+    rig.expect("cluster delete test", 1, &["3 brokers and 1 groups"])?;
+    rig.ctl("cluster delete test --force")?;
+    ensure!(!rig.brokers.process(1)?.wait(DEADLINE)?.success());
+    rig.center.kill(1)?;
+    rig.center.restart(1)?;
+    rig.expect("node list", 3, &["there is no cluster yet"])
+        .map(drop)
+}

@@ -1,0 +1,71 @@
+//! Work that was accepted progresses or says why not.
+
+use anyhow::{Result, ensure};
+
+use crate::rig::{GROUP, Rig};
+
+#[test]
+fn a_blocked_drain_says_why_everywhere_and_finishes_with_the_remedy() -> Result<()> {
+    let mut rig = Rig::start(1, 3, 12, &[])?;
+    let blocked = [
+        "blocked, 12 replicas left",
+        "every broker has one already",
+        "remedy: add a broker",
+    ];
+    for line in ["node drain 3", "node show 3", "cluster health"] {
+        rig.expect(line, 0, &blocked)?;
+    }
+    rig.expect("node list", 0, &["draining,blocked"])?;
+    rig.expect("node drain 3 --wait", 1, &blocked)?;
+    rig.brokers.add(4, "c")?;
+    rig.expect("node drain 3 --wait", 0, &["\ndone"])?;
+    ensure!(rig.get("/nodes/3")?["replicas"] == 0);
+
+    rig.expect(
+        "group update orders --replicas 5",
+        0,
+        &["blocked, 24 replicas left", "undrain broker 3"],
+    )?;
+    rig.ctl("node undrain 3")?;
+    rig.expect("group update orders --replicas 4 --wait", 0, &["\ndone"])?;
+    rig.expect("node maintenance 1 --minutes 5 --wait", 0, &["\ndone"])?;
+    ensure!(rig.get("/nodes/1")?["leaders"] == 0);
+    Ok(())
+}
+
+#[test]
+fn rebalance_gives_a_new_broker_its_share() -> Result<()> {
+    let mut rig = Rig::start(1, 3, 12, &[])?;
+    rig.ctl("cluster balance manual")?;
+    rig.brokers.add(4, "a")?;
+    rig.until("node show 4", &["serving"])?;
+    rig.expect("rebalance --dry-run", 0, &["plan approve"])?;
+    ensure!(rig.get("/nodes/4")?["replicas"] == 0);
+    rig.expect("rebalance --wait", 0, &["approved\ndone"])?;
+    ensure!(rig.get("/nodes/4")?["replicas"] == 6);
+    Ok(())
+}
+
+#[test]
+fn example_brokers_take_part_in_broadcasts_and_rolling_restarts() -> Result<()> {
+    let mut rig = Rig::start(1, 3, 12, &[])?;
+    rig.ctl("broadcast send reload certificates")?;
+    rig.until("broadcast list", &["yes", "1,2,3"])?;
+    rig.printed(1, "\"reload\" \"certificates\"")?;
+
+    let (load, before) = (rig.load(GROUP)?, rig.get("/nodes")?);
+    rig.expect("restart start --wait", 0, &["\ndone"])?;
+    rig.recovered(&before)?;
+    load.finish()?;
+
+    rig.ctl("group update orders --replicas 4")?;
+    rig.expect(
+        "restart start --wait",
+        1,
+        &[
+            "blocked, 3 brokers left",
+            "not every shard is fully replicated",
+        ],
+    )
+    .map(drop)
+}

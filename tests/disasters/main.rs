@@ -1,0 +1,7 @@
+//! Fleet-wide events as an operator meets them: real members, example brokers and `placement-ctl`.
+
+mod health;
+mod identity;
+mod intents;
+mod power;
+mod rig;
