@@ -129,7 +129,7 @@ mod tests {
             let told = told(line);
             assert!(told.contains(expected), "{line}: {told}");
         }
-        assert!(!told("placement-ctl frobnicate").contains("tip"));
+        assert!(!told("placement-ctl xyzzy").contains("tip"));
     }
 
     #[test]

@@ -6,6 +6,8 @@ use super::process::text;
 const NODE: &str = r#"{"id":3,"alias":"three","state":"serving","cordoned":true,"labels":{"rack":"a","zone":""},
     "weight":100,"replicas":20,"leaders":7,"addresses":["h:1","h:2"],"maintenance_until_ms":null}"#;
 
+const BLOCKED: &str = "blocked, 20 replicas left: no other broker\n  remedy: add one\n";
+
 fn api(request: &str) -> Canned {
     let path = request.split_once(' ').map_or("", |(_, path)| path);
     let body = match path.strip_prefix("/v1/clusters").unwrap_or_default() {
@@ -40,6 +42,12 @@ fn api(request: &str) -> Canned {
             r#"{"id":4,"moves":9,"copies":8,"lower_bound":8,"blocked":[{"shards":2,"example":"a/0","reason":"no room"}]}"#
                 .to_owned()
         }
+        "/log%3Amain/intents" => {
+            r#"{"intents":[{"kind":"drain","id":3,"state":"blocked","remaining":20,"unit":"replicas",
+            "reason":"no other broker","remedy":"add one"},
+            {"kind":"move","id":12,"state":"progressing","remaining":2,"unit":"steps"}]}"#
+                .to_owned()
+        }
         "/log%3Amain/plans/4/revert" => r#"{"id":5,"revision":8}"#.to_owned(),
         path if path.starts_with("/log%3Amain/simulate") => {
             r#"{"copies":6,"lower_bound":6,"after":{"leaderless":1},"blocked":[{"shards":1,"example":"a/0","reason":"gone"}],
@@ -54,7 +62,6 @@ fn api(request: &str) -> Canned {
 
 #[test]
 fn commands_ask_what_they_mean_and_show_the_answer() {
-    let server = Server::start(api);
     let there = "/v1/clusters/log%3Amain";
     let nodes = "ID  ALIAS  STATE             RACK  WEIGHT  REPLICAS  LEADERS  ADDRESSES\n\
                  3   three  serving,cordoned  a     100     20        7        h:1,h:2\n";
@@ -78,12 +85,12 @@ fn commands_ask_what_they_mean_and_show_the_answer() {
     #[rustfmt::skip]
     let cases = [
         ("node list", "GET", "/nodes", nodes),
-        ("node drain 3", "POST", "/nodes/3/drain", "node 3 is being emptied\n"),
+        ("node drain 3", "POST", "/nodes/3/drain", &format!("node 3 is being emptied\n{BLOCKED}")),
         ("node weight 3 200", "PATCH", r#"/nodes/3 {"weight":200}"#, "node 3 has weight 200\n"),
         ("node maintenance 3 --minutes 5", "POST", r#"/nodes/3/maintenance {"minutes":5}"#,
-            "node 3 is under maintenance for 5 minutes\n"),
+            "node 3 is under maintenance for 5 minutes\ndone\n"),
         ("node maintenance 3 --end", "DELETE", "/nodes/3/maintenance", "maintenance of node 3 ended\n"),
-        ("node remove 3 --force", "DELETE", "/nodes/3?force", "node 3 removed\n"),
+        ("node remove 3 --force", "DELETE", "/nodes/3?force", "node 3 removed\ndone\n"),
         ("group list", "GET", "/groups", groups),
         ("group create a --shards 2 --spread zone", "POST",
             r#"/groups {"name":"a","policy":{"spread":"zone"},"shards":2}"#, "group a created\n"),
@@ -94,20 +101,21 @@ fn commands_ask_what_they_mean_and_show_the_answer() {
         ("shard explain a/b/17", "GET", "/shards/a%2Fb/17/explain", reasons),
         ("shard transfer a/0 --to 3", "POST", r#"/shards/a/0/leader {"to":3}"#, "shard a/0 is led by node 3\n"),
         ("shard move a/0 --from 1 --to 3", "POST", r#"/shards/a/0/move {"from":1,"to":3}"#,
-            "operator 12 moves shard a/0 from node 1 to node 3\n"),
+            "operator 12 moves shard a/0 from node 1 to node 3\nprogressing, 2 steps left\n"),
         ("node owner a/b --count 2", "GET", "/owners?key=a%2Fb&count=2",
             "NODE  ALIAS  ADDRESSES\n3     three  h:1\n"),
         ("node owner a --partitions 50", "GET", "/owners?key=a&partitions=50",
             "NODE  ALIAS  ADDRESSES\n3     three  h:1\n"),
         ("operator cancel 42", "POST", r#"/operators/42/cancel {"reason":""}"#, "operator 42 cancelled\n"),
         ("plan make", "POST", r#"/plans {"spread":"rack"}"#, plan),
-        ("plan approve 4", "POST", "/plans/4/approve", "plan 4 approved\n"),
+        ("plan approve 4", "POST", "/plans/4/approve", "plan 4 approved\ndone\n"),
         ("plan revert 4", "POST", "/plans/4/revert",
             "plan 5 leads back; placement-ctl plan approve 5 has it carried out\n"),
         ("simulate --fail rack=b --fail node=3 --add rack=a", "POST",
             r#"/simulate {"events":[{"lose_domain":"b"},{"lose_node":3},{"add_node":{"label":"a"}}],"spread":"rack"}"#, foreseen),
     ];
     for (command, method, asked, shown) in cases {
+        let server = Server::start(api);
         let mut arguments: Vec<&str> = command.split(' ').collect();
         arguments.extend(["--cluster", "log:main"]);
         let output = server.ctl(&arguments);
@@ -134,7 +142,8 @@ fn the_only_cluster_needs_no_name_and_a_long_list_comes_in_pages() {
 fn a_broker_is_found_by_its_alias() {
     let server = Server::start(api);
     let drained = server.ctl(&["node", "drain", "three", "--cluster", "log:main"]);
-    assert_eq!(text(&drained.stdout), "node three is being emptied\n");
+    let expected = format!("node three is being emptied\n{BLOCKED}");
+    assert_eq!(text(&drained.stdout), expected);
     assert_eq!(server.asked(), "GET /v1/clusters/log%3Amain/nodes");
     assert_eq!(server.asked(), "POST /v1/clusters/log%3Amain/nodes/3/drain");
     let wrong = server.ctl(&["node", "drain", "thre", "--cluster", "log:main"]);
@@ -158,10 +167,12 @@ fn records_are_given_up_only_when_somebody_agrees() {
     assert!(told.contains("\n1     cannot take over"), "{told}");
     assert!(told.contains("--accept-loss"), "{told}");
     assert_eq!(server.asked(), format!("GET {there}/explain"));
+    assert_eq!(server.asked(), "GET /v1/clusters/log%3Amain/nodes");
     arguments.push("--accept-loss");
     let done = server.ctl(&arguments);
     assert_eq!(done.status.code(), Some(0), "{}", text(&done.stderr));
     assert_eq!(server.asked(), format!("GET {there}/explain"));
+    assert_eq!(server.asked(), "GET /v1/clusters/log%3Amain/nodes");
     let copy = r#"{"end":null,"last_epoch":null,"node":3}"#;
     let body = format!(r#"{{"accept_loss":true,"copies":[{copy}],"expected_shard_epoch":9}}"#);
     assert_eq!(server.asked(), format!("POST {there}/recover {body}"));
@@ -185,7 +196,7 @@ fn wrong_usage_is_told_with_a_hint_before_anybody_is_asked() {
         ("shard show a", "such as orders/17"),
         ("shard show a/-1", "such as orders/17"),
         ("shard move a/0 --from 1", "--to"),
-        ("shard recover", "<GROUP/N>"),
+        ("shard recover", "<GROUP/N|--group <NAME>|--all>"),
         ("shard recover a/0 --copy 3:7", "such as 3:7:1200"),
         ("node owner a --count 17", "1..=16"),
         ("operator cancel x", "invalid digit"),

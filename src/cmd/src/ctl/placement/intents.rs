@@ -12,7 +12,7 @@ use super::super::progress::Progress;
 use super::{Place, cell, entries};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How long `--wait` bears with work that is blocked, or a center that does not respond. A failover takes less.
+/// How long `--wait` tolerates work that is blocked, or a center that does not respond. A failover takes less.
 const GRACE: Duration = Duration::from_secs(10);
 
 /// `--wait`
