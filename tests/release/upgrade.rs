@@ -8,7 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use harness::load::{self, Load};
-use harness::{Cluster, binary, client, cluster, history, wait};
+use harness::{Brokers, Cluster, binary, client, cluster, history, wait};
 use protocol::etcdserverpb::HashKvRequest;
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 
@@ -95,4 +95,47 @@ async fn three_members_upgrade_one_at_a_time_under_load() -> Result<()> {
     let (index, hash) = cluster.converged(&cluster.ids(), DEADLINE)?;
     println!("all members applied index {index} with chain hash {hash}");
     Ok(())
+}
+
+#[test]
+#[ignore = "needs a released server: make upgrade-test OLD=path"]
+fn broker_identities_are_recorded_only_after_the_last_member_is_upgraded() -> Result<()> {
+    const CLUSTER: &str = "/v1/clusters/example:test";
+    let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
+    let mut cluster = Cluster::start(cluster::Plan {
+        program: Some(old_server(directory.path())?),
+        ..cluster::Plan::default()
+    })?;
+    let mut brokers = Brokers::under(&cluster)?;
+    for (node, rack) in (1..).zip(["a", "b", "c"]) {
+        brokers.add(node, rack)?;
+    }
+    brokers.create_group("orders", 6)?;
+    let load = brokers.load("orders", 4)?;
+    let is_healthy = |cluster: &Cluster| {
+        let health = cluster.ask(1, &format!("{CLUSTER}/health")).ok()?;
+        (health["healthy"] == true).then_some(())
+    };
+    for id in cluster.ids() {
+        ensure!(cluster.ask(1, CLUSTER)?["uuid"].is_null());
+        wait_until_restart_is_safe(&cluster, id)?;
+        cluster.stop(id)?;
+        cluster.member_mut(id)?.set_program(None);
+        cluster.restart(id)?;
+        // A broker registers under each leader, and member 1 reports health for leaders of both versions.
+        for (node, leader) in (1..).zip(cluster.ids()) {
+            make_leader(&cluster, leader)?;
+            brokers.stop(node, DEADLINE)?;
+            brokers.start(node)?;
+            wait::until("a healthy cluster", DEADLINE, || is_healthy(&cluster))?;
+        }
+    }
+    wait::until("a UUID and three data directories", DEADLINE, || {
+        cluster.ask(1, CLUSTER).ok()?["uuid"].as_str()?;
+        let list = cluster.ask(1, &format!("{CLUSTER}/nodes")).ok()?;
+        let nodes = list["nodes"].as_array()?.iter();
+        (nodes.filter(|it| it["durable"] == true).count() == 3).then_some(())
+    })?;
+    println!("{}", load.finish()?);
+    cluster.converged(&cluster.ids(), DEADLINE).map(drop)
 }
