@@ -48,6 +48,9 @@ pub struct Serve {
     /// Join the cluster with this UUID although the data belongs to another cluster or broker.
     #[arg(long, value_name = "UUID")]
     adopt: Option<String>,
+    /// Ignore broadcasts and rolling restarts, for a broker whose supervisor handles them.
+    #[arg(long)]
+    no_fleet_commands: bool,
 }
 
 /// What follows a clean shutdown.
@@ -121,10 +124,10 @@ pub async fn run(center: Client, cluster: ClusterName, options: Serve) -> Result
         lag,
     ));
     tasks.spawn(strays::collect(broker.clone(), registered.clone()));
-    tasks.spawn(fleet::handle_broadcasts(
-        registry.clone(),
-        registered.clone(),
-    ));
+    let registry = (!options.no_fleet_commands).then_some(registry);
+    if let Some(registry) = registry.clone() {
+        tasks.spawn(fleet::handle_broadcasts(registry, registered.clone()));
+    }
     tasks.spawn(act(broker.clone(), registered.clone(), view));
 
     let limit = Duration::from_millis(options.shutdown_timeout_ms);
@@ -136,7 +139,7 @@ pub async fn run(center: Client, cluster: ClusterName, options: Serve) -> Result
             bail!("the journal has ended");
         }
         Some(ended) = tasks.join_next() => bail!("a part of the broker has ended: {ended:?}"),
-        exit = shut_down(&registered, &registry, &mut signals, limit) => exit?,
+        exit = shut_down(&registered, registry.as_ref(), &mut signals, limit) => exit?,
     };
     tasks.shutdown().await;
     broker.journal.close().context("close the journal")?;
@@ -148,13 +151,17 @@ pub async fn run(center: Client, cluster: ClusterName, options: Serve) -> Result
 /// Waits for a signal or a rolling restart, then hands over what the broker leads.
 async fn shut_down(
     registered: &Registered,
-    registry: &Registry,
+    registry: Option<&Registry>,
     signals: &mut Signals,
     limit: Duration,
 ) -> Result<Exit> {
+    let restart = async {
+        fleet::restart_requested(registry?, registered).await;
+        Some(Exit::Restart)
+    };
     let exit = tokio::select! {
         () = signals.next() => Exit::Stop,
-        () = fleet::restart_requested(registry, registered) => Exit::Restart,
+        Some(exit) = restart => exit,
     };
     println!("handing over; another signal ends the broker at once");
     let end = tokio::select! {

@@ -32,8 +32,11 @@ impl Place {
     pub fn empty(plan: Plan) -> Result<Place> {
         let center = Cluster::start(plan)?;
         let config = ureq::Agent::config_builder().http_status_as_error(false);
+        let mut brokers = Brokers::under(&center)?;
+        // The tests acknowledge broadcasts themselves, and inspect a restart before it advances.
+        brokers.flags.push("--no-fleet-commands".to_owned());
         Ok(Place {
-            brokers: Brokers::under(&center)?,
+            brokers,
             center,
             agent: config.timeout_global(Some(PATIENCE)).build().into(),
         })
