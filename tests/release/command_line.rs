@@ -55,7 +55,10 @@ fn released_commands_keep_their_arguments_and_flags() -> Result<()> {
         let found = declared(command.args(name.split(' ').skip(1)))?;
         let qualified = |argument: String| format!("{name} {argument}");
         released.extend(names(arguments).into_iter().map(qualified));
-        current.extend(found.into_iter().map(qualified));
+        // An optional argument can still be given where it was required.
+        let optional = found.iter().filter(|it| it.starts_with('['));
+        let as_required = optional.map(|it| it.replace('[', "<").replace(']', ">"));
+        current.extend(as_required.chain(found.iter().cloned()).map(qualified));
     }
     pinned::all_kept(&released, &current)
 }
