@@ -16,7 +16,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let first = client.put("brokers/1", "10.0.0.1:9092").await?;
     println!("set brokers/1 at revision {first}");
 
-    // Written only while the key still has the revision we know: two brokers cannot both win.
+    // Compare-and-swap on the revision: only one of two competing writers succeeds.
     let second = client.put_if("brokers/1", "10.0.0.1:9093", first).await?;
     let third = client.put_if("brokers/1", "10.0.0.1:9094", first).await?;
     println!(
@@ -27,10 +27,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     match client.get("brokers/1").await? {
         Some(item) => println!("get brokers/1 = {}", String::from_utf8_lossy(&item.value)),
-        None => println!("brokers/1 is gone: somebody else deleted it"),
+        None => println!("brokers/1 was deleted by another client"),
     }
 
-    // Many operations in flight on one stream. An error of one operation is its answer and does not end the stream.
+    // Many operations in flight on one stream. A failed operation does not end the stream.
     let pipeline = client.pipeline();
     let mut answers = Vec::new();
     for number in 2..=100 {
@@ -45,7 +45,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     println!("pipeline: {written} written, {failed} failed");
 
-    // A prefix comes in pages, which are all of one moment.
+    // All pages of a listing come from the same revision.
     let mut pages = client.list("brokers/").page(40);
     let mut total = 0;
     while let Some(page) = pages.next().await? {

@@ -1,5 +1,5 @@
-//! A replicated state machine of one's own: three members in one process, each with its own directory and port. Two sub
-//! state machines share one log: the counters, and the journal of all that happened.
+//! A custom replicated state machine: three members in one process, each with its own directory and port. Two sub state
+//! machines share one log: the counters and a journal of all changes.
 //!
 //! `cargo run --release --example replicated_counter`
 
@@ -13,7 +13,7 @@ const COUNTERS: Family = Family("counters");
 const JOURNAL: Family = Family("journal");
 const COMMANDS: [&str; 5] = ["+visits", "+visits", "#half", "+visits", "+visits"];
 
-/// Hands each command to the sub state machine that its first byte names.
+/// Routes each command to a sub state machine by its first byte.
 struct Machine;
 
 impl StateMachine for Machine {
@@ -26,42 +26,42 @@ impl StateMachine for Machine {
         batch: &mut ApplyBatch<'_>,
     ) -> Result<Bytes, MachineError> {
         let text = String::from_utf8_lossy(&command);
-        let said = match text.split_at_checked(1) {
+        let description = match text.split_at_checked(1) {
             Some(("+", name)) => format!("{name} = {}", count(name, batch)?),
             Some(("#", note)) => note.to_owned(),
-            // Fatal: members that guess what a newer version meant would differ.
+            // Fatal: members would diverge if they guessed at a newer version's command.
             _ => return Err(MachineError::Command(format!("{text:?} is unknown"))),
         };
-        let place = count("changes", batch)?;
-        batch.put(JOURNAL, &place.to_be_bytes(), said.as_bytes());
-        Ok(said.into())
+        let sequence = count("changes", batch)?;
+        batch.put(JOURNAL, &sequence.to_be_bytes(), description.as_bytes());
+        Ok(description.into())
     }
 }
 
-/// A command of the counters.
+/// Increments a counter.
 fn count(name: &str, batch: &mut ApplyBatch<'_>) -> storage::Result<u64> {
     let value = value(name, batch)? + 1;
     batch.put(COUNTERS, name.as_bytes(), &value.to_be_bytes());
     Ok(value)
 }
 
-/// A query of the counters.
+/// Reads a counter.
 fn value(name: &str, state: &impl Read) -> storage::Result<u64> {
     let number = |value: Bytes| u64::from_be_bytes(value[..].try_into().expect("eight bytes"));
     Ok(state.get(COUNTERS, name.as_bytes())?.map_or(0, number))
 }
 
-/// A subscription to the journal: every change from the first one on, in order, on any member.
+/// Prints every journal entry in order, from the first. Works on any member.
 async fn follow(member: &Replica, last: u64) -> Result<(), Box<dyn Error>> {
     let (mut applied, mut seen) = (member.applied(), 0_u64);
     while seen < last {
         applied.changed().await?;
         let state = member.local_view();
-        let mut news = state.scan(JOURNAL, &(seen + 1).to_be_bytes(), None, Order::Forward)?;
-        while let Some((_place, said)) = news.entry() {
+        let mut cursor = state.scan(JOURNAL, &(seen + 1).to_be_bytes(), None, Order::Forward)?;
+        while let Some((_sequence, description)) = cursor.entry() {
             seen += 1;
-            println!("change {seen}: {}", String::from_utf8_lossy(said));
-            news.advance()?;
+            println!("change {seen}: {}", String::from_utf8_lossy(description));
+            cursor.advance()?;
         }
     }
     Ok(())

@@ -1,5 +1,4 @@
-//! All copies of one broker behind one lock, and what each event does to them: news of the center, records of
-//! clients, questions of followers, answers of leaders.
+//! The replicas of one broker, behind one lock, and the handlers for layout changes, client requests and replication.
 
 use std::collections::HashMap;
 use std::io;
@@ -16,24 +15,24 @@ use crate::log::Log;
 use crate::replica::Replica;
 use crate::strays::Strays;
 use crate::wire::{
-    ANSWER_BYTES_MAX, Consume, Consumed, Fetch, Fetched, News, Position, Produce, Produced,
+    RESPONSE_BYTES_MAX, Consume, Consumed, Fetch, Fetched, ShardUpdate, Position, Produce, Produced,
 };
 
-/// Longest a client waits until its record is committed.
+/// Maximum time a produce request waits for its record to commit.
 const COMMIT_WAIT: Duration = Duration::from_secs(5);
-/// Longest a follower waits for a record. Short, because it names the shards that it follows when it asks.
+/// Maximum time a fetch waits for records. Short, because a fetch covers only the shards followed when it was sent.
 const FETCH_WAIT: Duration = Duration::from_millis(100);
 
-/// A broker after its registration.
+/// A registered broker.
 pub struct Broker {
-    /// Node and registration.
+    /// Broker id and registration epoch.
     pub me: IsrMember,
-    /// Whether it may lead.
+    /// The broker may act as a leader only while this lease is valid.
     pub lease: LeadershipLease,
-    /// Its disk.
+    /// Durable storage for all logs.
     pub journal: Journal,
-    copies: Mutex<HashMap<ShardId, Replica>>,
-    /// Replicas on disk that the center does not assign to this broker. Locked after `copies`.
+    replicas: Mutex<HashMap<ShardId, Replica>>,
+    /// Replicas on disk that the center does not assign to this broker. Lock order: `replicas`, then `strays`.
     pub strays: Strays,
     /// Wakes followers that wait for records.
     appended: watch::Sender<()>,
@@ -42,39 +41,39 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// A broker with the logs that it found on its disk.
+    /// Creates a broker from the logs found on disk.
     pub fn new(
         (me, lease): (IsrMember, LeadershipLease),
         journal: Journal,
         logs: HashMap<ShardId, Log>,
     ) -> Broker {
-        let copies = logs
+        let replicas = logs
             .into_iter()
             .map(|(shard, log)| (shard, Replica::new(log)));
         Broker {
             me,
             lease,
             journal,
-            copies: Mutex::new(copies.collect()),
+            replicas: Mutex::new(replicas.collect()),
             strays: Strays::default(),
             appended: watch::Sender::new(()),
             committed: watch::Sender::new(()),
         }
     }
 
-    /// The copies. Not to be held across anything that waits.
-    pub fn copies(&self) -> MutexGuard<'_, HashMap<ShardId, Replica>> {
-        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Locks the replicas. Do not hold the guard across an await.
+    pub fn replicas(&self) -> MutexGuard<'_, HashMap<ShardId, Replica>> {
+        self.replicas.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes note of what the center says: begins and ceases to lead, makes copies, sets aside those that are
-    /// not listed. Returns the new leaderships, for [`Broker::lead`].
-    pub fn told(&self, layout: &Layout) -> Vec<Position> {
+    /// Applies a new layout: updates leadership, creates replicas and sets unlisted ones aside. Returns the newly led
+    /// shards, for [`Broker::lead`].
+    pub fn apply_layout(&self, layout: &Layout) -> Vec<Position> {
         let now = Instant::now();
-        let mut begun = Vec::new();
-        let mut copies = self.copies();
-        for (id, copy) in copies.extract_if(|id, _| !layout.shards.contains_key(id)) {
-            self.strays.insert(id, copy);
+        let mut newly_led = Vec::new();
+        let mut replicas = self.replicas();
+        for (id, replica) in replicas.extract_if(|id, _| !layout.shards.contains_key(id)) {
+            self.strays.insert(id, replica);
         }
         for (id, shard) in &layout.shards {
             let group = layout.groups.get(&id.group);
@@ -82,48 +81,48 @@ impl Broker {
                 continue;
             };
             let found = || Replica::new(self.strays.take(*id).unwrap_or_default());
-            let copy = copies.entry(*id).or_insert_with(found);
-            if copy.told(shard, policy.min_isr, self.me, now) {
-                begun.extend(copy.position());
+            let replica = replicas.entry(*id).or_insert_with(found);
+            if replica.apply_layout(shard, policy.min_isr, self.me, now) {
+                newly_led.extend(replica.position());
             }
         }
-        drop(copies);
+        drop(replicas);
         self.committed.send_replace(());
-        begun
+        newly_led
     }
 
-    /// Counts this broker's own copies, once they are on disk: a leader's is one like any other.
-    pub async fn lead(&self, begun: Vec<Position>) -> io::Result<()> {
+    /// Syncs the journal, then records the leader's own progress on newly led shards, as for any other replica.
+    pub async fn lead(&self, newly_led: Vec<Position>) -> io::Result<()> {
         self.journal.sync().await?;
         let now = Instant::now();
-        let mut copies = self.copies();
-        for at in begun {
-            if let Some(copy) = copies.get_mut(&at.shard) {
-                copy.stored(self.me, at.leader_epoch, at.end, now);
+        let mut replicas = self.replicas();
+        for at in newly_led {
+            if let Some(replica) = replicas.get_mut(&at.shard) {
+                replica.stored(self.me, at.leader_epoch, at.end, now);
             }
         }
-        drop(copies);
+        drop(replicas);
         self.committed.send_replace(());
         Ok(())
     }
 
-    /// Takes a record, and answers once it is committed.
+    /// Appends a record and responds once it is committed.
     pub async fn produce(&self, request: Produce) -> Produced {
-        let refused = |refusal: &str, unknown| Produced {
+        let refused = |rejection: &str, unknown| Produced {
             offset: 0,
-            refusal: refusal.to_owned(),
+            rejection: rejection.to_owned(),
             unknown,
         };
         let id = request.shard;
         if !self.lease.holds() {
-            return refused("the lease of this broker has ended", false);
+            return refused("the broker's lease has expired", false);
         }
         let (offset, epoch) = {
-            let mut copies = self.copies();
-            let Some(copy) = copies.get_mut(&id) else {
-                return refused("this broker has no copy", false);
+            let mut replicas = self.replicas();
+            let Some(replica) = replicas.get_mut(&id) else {
+                return refused("this broker has no replica of the shard", false);
             };
-            let (offset, record) = match copy.append(request.value) {
+            let (offset, record) = match replica.append(request.value) {
                 Ok(appended) => appended,
                 Err(reason) => return refused(&reason.to_string(), false),
             };
@@ -135,30 +134,30 @@ impl Broker {
         if let Err(error) = self.journal.sync().await {
             return refused(&error.to_string(), true);
         }
-        if let Some(copy) = self.copies().get_mut(&id) {
-            copy.stored(self.me, epoch, offset + 1, Instant::now());
+        if let Some(replica) = self.replicas().get_mut(&id) {
+            replica.stored(self.me, epoch, offset + 1, Instant::now());
         }
         self.committed.send_replace(());
         match timeout(COMMIT_WAIT, self.committed(id, epoch, offset)).await {
-            // Whoever waited may have been paused for long: a leader without a lease acknowledges nothing.
+            // The process may have been paused while waiting, and a leader without a lease must not acknowledge.
             Ok(true) if self.lease.holds() => Produced {
                 offset,
                 ..Produced::default()
             },
-            Ok(_) => refused("this broker ceased to lead meanwhile", true),
-            Err(_) => refused("not every copy in sync has the record yet", true),
+            Ok(_) => refused("leadership was lost before the record committed", true),
+            Err(_) => refused("timed out waiting for the in-sync replicas", true),
         }
     }
 
-    /// Waits for a record to be committed; false once this broker does not lead any more, or has cut it.
+    /// Waits for a record to commit. Returns false if this broker loses leadership or truncates the record.
     async fn committed(&self, id: ShardId, epoch: u64, offset: u64) -> bool {
         let mut changes = self.committed.subscribe();
         loop {
             changes.mark_unchanged();
-            let (leads, committed) = self.copies().get(&id).map_or((false, 0), |copy| {
-                // It may lead in another epoch by now, with the record in its log all the same.
-                let leads = copy.leads() && copy.log.epoch(offset) == epoch;
-                (leads, copy.committed)
+            let (leads, committed) = self.replicas().get(&id).map_or((false, 0), |replica| {
+                // The broker may lead in a later epoch by now and still have the record.
+                let leads = replica.leads() && replica.log.epoch(offset) == epoch;
+                (leads, replica.committed)
             });
             if !leads || committed > offset {
                 return leads;
@@ -171,27 +170,27 @@ impl Broker {
 
     /// Reads committed records.
     pub fn consume(&self, request: &Consume) -> Consumed {
-        let records = self.copies().get(&request.shard).and_then(|copy| {
+        let records = self.replicas().get(&request.shard).and_then(|replica| {
             let records = || {
-                copy.log
-                    .read(request.offset, copy.committed, ANSWER_BYTES_MAX)
+                replica.log
+                    .read(request.offset, replica.committed, RESPONSE_BYTES_MAX)
             };
-            copy.leads().then(records)
+            replica.leads().then(records)
         });
-        // Asked last: what was read while it held is what a leader may say.
+        // Check the lease last: the read is valid only if the lease covered all of it.
         match records.filter(|_| self.lease.holds()) {
             Some(records) => Consumed {
                 records,
-                refusal: String::new(),
+                rejection: String::new(),
             },
             None => Consumed {
                 records: Vec::new(),
-                refusal: "this broker does not lead the shard".to_owned(),
+                rejection: "this broker does not lead the shard".to_owned(),
             },
         }
     }
 
-    /// Answers a follower: at once if there are records for it, else after a moment.
+    /// Handles a fetch. Responds as soon as there are records, or after `FETCH_WAIT`.
     pub async fn fetch(&self, request: &Fetch) -> Fetched {
         let mut appended = self.appended.subscribe();
         let wait = timeout(FETCH_WAIT, async {
@@ -205,7 +204,7 @@ impl Broker {
             }
         });
         let news = wait.await.unwrap_or_else(|_| {
-            let known = |news: &News| {
+            let known = |news: &ShardUpdate| {
                 let mut positions = request.positions.iter();
                 positions.any(|at| at.shard == news.shard && at.committed == news.committed)
             };
@@ -216,65 +215,65 @@ impl Broker {
         Fetched { news }
     }
 
-    fn news(&self, request: &Fetch) -> Vec<News> {
+    fn news(&self, request: &Fetch) -> Vec<ShardUpdate> {
         let now = Instant::now();
-        let mut copies = self.copies();
+        let mut replicas = self.replicas();
         let mut bytes = 0;
         let mut news = Vec::new();
         for at in &request.positions {
-            let answer = copies.get_mut(&at.shard);
-            let answer = answer.and_then(|copy| copy.fetched(request.follower, at, now));
-            let Some(mut answer) = answer else {
+            let response = replicas.get_mut(&at.shard);
+            let response = response.and_then(|replica| replica.fetched(request.follower, at, now));
+            let Some(mut response) = response else {
                 continue;
             };
-            if bytes > ANSWER_BYTES_MAX {
-                // Next time.
-                answer.records.clear();
+            if bytes > RESPONSE_BYTES_MAX {
+                // Left for the next fetch.
+                response.records.clear();
             }
-            bytes += answer
+            bytes += response
                 .records
                 .iter()
                 .map(|record| record.value.len())
                 .sum::<usize>();
-            news.push(answer);
+            news.push(response);
         }
-        drop(copies);
+        drop(replicas);
         self.committed.send_replace(());
         news
     }
 
-    /// Whether a proposal on this shard epoch still matters: the watch may be faster than the answer.
-    pub fn waits_for_answer(&self, id: ShardId, base: u64) -> bool {
-        let copies = self.copies();
-        copies
+    /// Whether a proposal based on this shard epoch is still pending. The watch may overtake the response.
+    pub fn is_proposal_pending(&self, id: ShardId, base: u64) -> bool {
+        let replicas = self.replicas();
+        replicas
             .get(&id)
-            .is_some_and(|copy| copy.shard.shard_epoch == base)
+            .is_some_and(|replica| replica.shard.shard_epoch == base)
     }
 
-    /// The center has decided on a proposal; see [`Replica::answered`].
-    pub fn answered(&self, id: ShardId, base: u64, accepted: Option<u64>) {
-        if let Some(copy) = self.copies().get_mut(&id) {
-            copy.answered(base, accepted);
+    /// Applies the center's decision on an ISR proposal; see [`Replica::resolve_proposal`].
+    pub fn resolve_proposal(&self, id: ShardId, base: u64, accepted: Option<u64>) {
+        if let Some(replica) = self.replicas().get_mut(&id) {
+            replica.resolve_proposal(base, accepted);
         }
         self.committed.send_replace(());
     }
 
-    /// What this broker has of the shards that another one leads.
+    /// Positions of the local replicas of the shards that `leader` leads.
     pub fn positions(&self, leader: u32) -> Vec<Position> {
-        let copies = self.copies();
-        let led = copies.values().filter(|copy| copy.shard.leader == leader);
+        let replicas = self.replicas();
+        let led = replicas.values().filter(|replica| replica.shard.leader == leader);
         led.filter_map(Replica::position).collect()
     }
 
-    /// Takes what a leader has sent.
+    /// Applies a fetch response.
     pub fn received(&self, fetched: Fetched) {
-        let mut copies = self.copies();
+        let mut replicas = self.replicas();
         for news in fetched.news {
             let id = news.shard;
-            let Some(copy) = copies.get_mut(&id) else {
+            let Some(replica) = replicas.get_mut(&id) else {
                 continue;
             };
-            for change in copy.received(news) {
+            for change in replica.received(news) {
                 self.journal.append(id, change);
             }
         }

@@ -1,4 +1,4 @@
-//! A client of the brokers: finds the leader of a shard, and asks it over a connection that it keeps.
+//! Broker client: finds the leader of a shard and calls it over a cached connection.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use prost::Message;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::wire::{Question, Request, receive, send};
+use crate::wire::{Operation, Request, receive, send};
 
-/// Longest a broker may take to answer: longer than it lets a record wait.
-const ANSWER_WAIT: Duration = Duration::from_secs(6);
+/// Response timeout. Longer than the broker's commit timeout.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The shards of a group, as soon as all of them are known.
+/// Waits until the view contains all shards of a group, and returns them.
 pub async fn shards(view: &ClusterView, group: &str) -> Result<Vec<ShardId>> {
     let complete = |layout: &Layout| {
         let group = layout.group(group)?;
@@ -28,7 +28,7 @@ pub async fn shards(view: &ClusterView, group: &str) -> Result<Vec<ShardId>> {
     };
     let mut view = view.clone();
     let known = view.wait_for(|layout| complete(layout).is_some()).await?;
-    complete(&known).context("the group is gone")
+    complete(&known).context("the group was deleted")
 }
 
 /// Connections to brokers, by address.
@@ -46,11 +46,11 @@ impl Client {
         }
     }
 
-    /// Asks the leader of a shard. An error says nothing about what became of the question.
-    pub async fn ask<A: Message + Default>(
+    /// Sends a request to the leader of a shard. After an error, the outcome is unknown.
+    pub async fn call<A: Message + Default>(
         &mut self,
         shard: ShardId,
-        question: Question,
+        operation: Operation,
     ) -> Result<A> {
         let address = {
             let layout = self.view.layout();
@@ -59,21 +59,21 @@ impl Client {
             let address = node.and_then(|node| node.addresses.first());
             address.context("the shard has no leader")?.clone()
         };
-        // Used again only after a whole answer: a late one must not be taken for the next.
+        // Reused only after a complete response, so that a late response is never matched to the next request.
         let kept = self.streams.remove(&address);
-        let answer = timeout(ANSWER_WAIT, async {
+        let response = timeout(RESPONSE_TIMEOUT, async {
             let mut stream = match kept {
                 Some(stream) => stream,
                 None => TcpStream::connect(&address).await?,
             };
             stream.set_nodelay(true)?;
-            let question = Some(question);
-            send(&mut stream, &Request { question }).await?;
-            let answer = receive(&mut stream).await?;
-            std::io::Result::Ok((stream, answer))
+            let operation = Some(operation);
+            send(&mut stream, &Request { operation }).await?;
+            let response = receive(&mut stream).await?;
+            std::io::Result::Ok((stream, response))
         });
-        let (stream, answer) = answer.await.context("the broker is slow")??;
+        let (stream, response) = response.await.context("the request timed out")??;
         self.streams.insert(address, stream);
-        Ok(answer)
+        Ok(response)
     }
 }

@@ -1,4 +1,4 @@
-//! The flags that say how to reach the placement center.
+//! Flags for connecting to the placement center.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -44,8 +44,8 @@ impl Connect {
         if let Some((user, file)) = self.user.zip(self.password_file) {
             options = options.user(user, read(&file)?.lines().next().unwrap_or_default());
         }
-        if let Some(authorities) = self.cacert {
-            let mut tls = Tls::new(read(&authorities)?);
+        if let Some(ca_file) = self.cacert {
+            let mut tls = Tls::new(read(&ca_file)?);
             if let Some((certificate, key)) = self.cert.zip(self.key) {
                 tls = tls.identity(read(&certificate)?, read(&key)?);
             }

@@ -1,4 +1,4 @@
-//! Making a group of shards, once there are brokers to take them.
+//! Creates a shard group once enough brokers are serving.
 
 use anyhow::{Context, Result};
 use placement_client::cluster::{ClusterName, ClusterView, Layout, NodeState, Policy};
@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use crate::client::shards;
 use crate::report::CALL_TIMEOUT;
 
-/// Waits until `brokers` of them serve, then makes the group. One that is there already is left as it is.
+/// Waits until `brokers` brokers are serving, then creates the group. An existing group is left unchanged.
 pub async fn create(
     center: &Client,
     cluster: ClusterName,
@@ -33,19 +33,19 @@ pub async fn create(
         match center.create_group(&cluster, group, policy, count).await {
             Ok(_) => break println!("group {group}: {count} shards"),
             Err(error) if error.code() == Some(Code::AlreadyExists) => {
-                break println!("group {group}: was there");
+                break println!("group {group}: already exists");
             }
             Err(error @ (Error::Refused { .. } | Error::Invalid(_))) => {
-                return Err(error).context("make the group");
+                return Err(error).context("create the group");
             }
-            Err(error) => println!("{error}, asking again"),
+            Err(error) => println!("{error}, retrying"),
         }
         sleep(CALL_TIMEOUT / 10).await;
     }
-    // Whoever goes on from here can use it.
-    known(&view, group).await
+    // Return only when the group is usable.
+    wait_for_shards(&view, group).await
 }
 
-async fn known(view: &ClusterView, group: &str) -> Result<()> {
+async fn wait_for_shards(view: &ClusterView, group: &str) -> Result<()> {
     shards(view, group).await.map(drop)
 }

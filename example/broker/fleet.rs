@@ -1,4 +1,4 @@
-//! What administrators ask of all brokers: broadcasts and rolling restarts.
+//! Fleet-wide operations: broadcasts and rolling restarts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use placement_client::broker::Broker as Registered;
 use placement_client::registry::{Entry, EntryKind, Event, Filter, Registry, Told, entry, receipt};
 use tokio::time::sleep;
 
-/// Backoff after a refusal: the broker may not serve yet, or its role may be corrected.
+/// Backoff after a rejection: the broker may not be serving yet, or its role may still be granted.
 const BACKOFF: Duration = Duration::from_secs(1);
 
 /// Returns when it is this broker's turn in a rolling restart.
@@ -49,7 +49,7 @@ async fn acknowledge_all(registry: &Registry, registered: &Registered) -> Result
             let mut receipts = broadcast.receipts.iter();
             let is_pending =
                 receipts.any(|it| it.node == node && it.state() == receipt::State::Pending);
-            // The receipts of other brokers bring the same broadcast again.
+            // Each receipt from another broker redelivers the broadcast.
             if is_pending && !broadcast.closed && broadcast.id > handled {
                 registry
                     .acknowledge(registered, broadcast.id, Ok(()))

@@ -1,5 +1,5 @@
-//! Following: one task for each other broker asks it for the records of all shards that it leads and that
-//! this one has copies of.
+//! Follower side of replication: one task per peer broker fetches all shards that the peer leads and this broker
+//! replicates.
 
 use std::collections::HashMap;
 use std::io;
@@ -12,14 +12,14 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::broker::Broker;
-use crate::wire::{Fetch, Fetched, Question, Request, receive, send};
+use crate::wire::{Fetch, Fetched, Operation, Request, receive, send};
 
-/// Longest a leader may take to answer; it answers within a tenth of a second even if it has nothing.
-const ANSWER_WAIT: Duration = Duration::from_secs(2);
+/// Fetch timeout. An idle leader responds within 100 ms.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after an error, and while there is nothing to follow.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Follows every broker that the layout knows, for ever.
+/// Runs a fetch task for every other broker in the layout.
 pub async fn follow_all(broker: Arc<Broker>, mut view: ClusterView) {
     let mut tasks = JoinSet::new();
     let mut followed = HashMap::new();
@@ -64,7 +64,7 @@ pub async fn follow_all(broker: Arc<Broker>, mut view: ClusterView) {
 
 async fn follow(broker: Arc<Broker>, leader: u32, address: String) {
     loop {
-        // An error says no more than that the broker is gone or busy; the center decides what follows.
+        // An error only means that the leader is down or busy. Failover is the center's decision.
         let _ = follow_over_connection(&broker, leader, &address).await;
         sleep(PAUSE).await;
     }
@@ -78,27 +78,27 @@ async fn follow_over_connection(broker: &Broker, leader: u32, address: &str) -> 
             sleep(PAUSE).await;
             continue;
         }
-        // What a follower says it has counts as kept: it has to be on disk.
+        // The leader treats reported positions as durable, so sync first.
         broker.journal.sync().await?;
         let stream = match &mut stream {
             Some(stream) => stream,
             None => {
                 // A slow name lookup must not use up the connect deadline.
                 let resolved: Vec<_> = tokio::net::lookup_host(address).await?.collect();
-                let opened = timeout(ANSWER_WAIT, TcpStream::connect(&resolved[..])).await??;
+                let opened = timeout(RESPONSE_TIMEOUT, TcpStream::connect(&resolved[..])).await??;
                 opened.set_nodelay(true)?;
                 stream.insert(opened)
             }
         };
-        let question = Question::Fetch(Fetch {
+        let operation = Operation::Fetch(Fetch {
             follower: broker.me,
             positions,
         });
         let request = Request {
-            question: Some(question),
+            operation: Some(operation),
         };
         send(stream, &request).await?;
-        let fetched: Fetched = timeout(ANSWER_WAIT, receive(stream)).await??;
+        let fetched: Fetched = timeout(RESPONSE_TIMEOUT, receive(stream)).await??;
         broker.received(fetched);
     }
 }

@@ -1,5 +1,5 @@
-//! What a broker has on disk: one file with every change of every log, in order, so that one sync makes the
-//! records of many shards durable. It only grows; a real broker would cut it.
+//! The broker's on-disk state: one file with the changes of all logs, in order, so that one sync covers many shards.
+//! The file only grows; a real broker would compact it.
 
 use std::collections::HashMap;
 use std::fs::{File, OpenOptions};
@@ -15,13 +15,13 @@ use tokio::sync::watch;
 
 use crate::log::{Log, Record};
 
-/// A change of one log.
+/// A change to one log.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Entry {
-    /// Whose log.
+    /// The shard whose log changed.
     #[prost(message, required, tag = "1")]
     pub shard: ShardId,
-    /// What happened.
+    /// The change.
     #[prost(oneof = "Change", tags = "2, 3, 4")]
     pub change: Option<Change>,
 }
@@ -34,8 +34,8 @@ pub enum Change {
     Append(Record),
     /// Records from this offset on were removed.
     #[prost(uint64, tag = "3")]
-    Cut(u64),
-    /// The copy was given up.
+    Truncate(u64),
+    /// The replica was deleted.
     #[prost(bool, tag = "4")]
     Drop(bool),
 }
@@ -56,20 +56,20 @@ struct Queue {
 #[derive(Default)]
 struct Waiting {
     bytes: Vec<u8>,
-    /// Entries so far, written or not.
+    /// Total entries appended, including unwritten ones.
     count: u64,
     closed: bool,
 }
 
 impl Queue {
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        // Nothing that holds the lock leaves it half changed.
+        // No lock holder can leave the state inconsistent.
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Journal {
-    /// Opens or makes the file, and returns the logs as it has them. One process at a time.
+    /// Opens or creates the file, locks it against other processes, and returns the replayed logs.
     ///
     /// `incomplete` is called before anything is changed if synced entries may be missing: there is no file, or it is
     /// corrupt before its end.
@@ -95,12 +95,12 @@ impl Journal {
         if (whole as usize..bytes.len()).any(is_entry) {
             incomplete()?;
         }
-        // A crash in the middle of a write leaves part of an entry, which nobody was told of.
+        // A crash during a write leaves a partial entry, which was never acknowledged.
         file.set_len(whole)?;
         file.seek(SeekFrom::Start(whole))?;
         file.sync_all()?;
-        if let Some(folder) = path.parent() {
-            File::open(folder)?.sync_all()?;
+        if let Some(dir) = path.parent() {
+            File::open(dir)?.sync_all()?;
         }
         let queue = Arc::new(Queue::default());
         let (synced_tx, synced) = watch::channel(0);
@@ -117,7 +117,7 @@ impl Journal {
         Ok((journal, logs))
     }
 
-    /// Adds an entry. The order of the calls is that of the file.
+    /// Queues an entry. Entries are written in call order.
     pub fn append(&self, shard: ShardId, change: Change) {
         let entry = Entry {
             shard,
@@ -126,7 +126,7 @@ impl Journal {
         let entry = entry.encode_to_vec();
         let mut waiting = self.queue.lock();
         let length =
-            u32::try_from(entry.len()).expect("a record came in a message of bounded length");
+            u32::try_from(entry.len()).expect("records are bounded by the message size");
         waiting.bytes.extend(length.to_be_bytes());
         waiting.bytes.extend(crc32c::crc32c(&entry).to_be_bytes());
         waiting.bytes.extend(entry);
@@ -134,7 +134,7 @@ impl Journal {
         self.queue.more.notify_one();
     }
 
-    /// Waits until all that was added before is on disk. An error is final: nobody knows what the disk has.
+    /// Waits until all earlier entries are on disk. An error is fatal: the state of the file is unknown.
     pub async fn sync(&self) -> Result<()> {
         let count = self.queue.lock().count;
         let mut synced = self.synced.clone();
@@ -143,13 +143,13 @@ impl Journal {
         Ok(())
     }
 
-    /// Returns when nothing more can be written.
+    /// Returns when the writer thread has exited.
     pub async fn ended(&self) {
         let mut synced = self.synced.clone();
         while synced.changed().await.is_ok() {}
     }
 
-    /// Writes what is left and ends; tells why the writer ended if it did so before.
+    /// Flushes queued entries and stops the writer. Returns the writer's error if it failed.
     pub fn close(&self) -> Result<()> {
         self.queue.lock().closed = true;
         self.queue.more.notify_one();
@@ -161,7 +161,7 @@ impl Journal {
     }
 }
 
-/// Writes all that waits, syncs once, says so, and begins anew.
+/// Writer loop: writes all queued entries, syncs once and publishes the synced count.
 fn write(mut file: File, queue: &Queue, synced: &watch::Sender<u64>) -> Result<()> {
     loop {
         let (bytes, count) = {
@@ -181,7 +181,7 @@ fn write(mut file: File, queue: &Queue, synced: &watch::Sender<u64>) -> Result<(
     }
 }
 
-/// The logs that the entries make, and where the last whole entry ends.
+/// Replays the entries. Returns the logs and the end offset of the last intact entry.
 fn replay(bytes: &Bytes) -> (HashMap<ShardId, Log>, u64) {
     let mut logs: HashMap<ShardId, Log> = HashMap::new();
     let mut at = 0;
@@ -189,14 +189,14 @@ fn replay(bytes: &Bytes) -> (HashMap<ShardId, Log>, u64) {
         at = end;
         match entry.change {
             Some(Change::Append(record)) => logs.entry(entry.shard).or_default().append(record),
-            Some(Change::Cut(end)) => logs.entry(entry.shard).or_default().cut(end),
+            Some(Change::Truncate(end)) => logs.entry(entry.shard).or_default().truncate(end),
             Some(Change::Drop(_)) | None => drop(logs.remove(&entry.shard)),
         }
     }
     (logs, at as u64)
 }
 
-/// The entry at a place and the place behind it, if it is whole.
+/// Decodes the entry at `at` and returns it with its end offset, if it is intact.
 fn entry(bytes: &Bytes, at: usize) -> Option<(Entry, usize)> {
     let number = |at: usize| {
         let bytes = bytes.get(at..at + 4)?.try_into().ok()?;
@@ -235,20 +235,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn logs_are_found_again_but_for_a_torn_end() -> Result<()> {
-        let folder = tempfile::tempdir()?;
-        let path = folder.path().join("journal");
+    async fn reopen_restores_logs_and_drops_torn_tail() -> Result<()> {
+        let dir = tempfile::tempdir()?;
+        let path = dir.path().join("journal");
         let (journal, logs) = Journal::open(&path, || Ok(()))?;
         assert!(logs.is_empty());
         assert!(
             Journal::open(&path, || Ok(())).is_err(),
-            "another process has it"
+            "the file is locked"
         );
         for epoch in [3, 3, 5] {
             append(&journal, 1, epoch);
             append(&journal, 2, epoch);
         }
-        journal.append(shard(1), Change::Cut(2));
+        journal.append(shard(1), Change::Truncate(2));
         journal.append(shard(2), Change::Drop(true));
         append(&journal, 3, 7);
         journal.sync().await?;
@@ -269,8 +269,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_missing_file_and_corruption_before_the_end_are_reported() -> Result<()> {
-        let folder = tempfile::tempdir()?;
-        let path = folder.path().join("journal");
+        let dir = tempfile::tempdir()?;
+        let path = dir.path().join("journal");
         let is_reported = || Journal::open(&path, || Err(Error::other("incomplete"))).is_err();
         assert!(is_reported());
         let (journal, _) = Journal::open(&path, || Ok(()))?;

@@ -1,4 +1,4 @@
-//! The life of a broker: open the data, register, serve, hand over, close.
+//! Broker lifecycle: open the data, register, serve, transfer leadership, close.
 
 use std::io;
 use std::net::SocketAddr;
@@ -23,22 +23,22 @@ use crate::{fleet, follow, note, report, serve, strays};
 /// The flags of `serve`.
 #[derive(Args)]
 pub struct Serve {
-    /// Number of the broker, always the same for the same data.
+    /// Broker id; must stay the same for a data directory.
     #[arg(long)]
     node: u32,
-    /// What it fails together with.
+    /// Rack (failure domain) of the broker.
     #[arg(long, default_value = "")]
     rack: String,
-    /// Where clients and other brokers reach it.
+    /// Address to listen on for clients and other brokers.
     #[arg(long)]
     listen: SocketAddr,
-    /// Folder of its records.
+    /// Data directory.
     #[arg(long)]
     data: PathBuf,
-    /// How long a follower may be behind, in milliseconds, before it no longer counts as in sync.
+    /// Maximum follower lag in milliseconds before it leaves the ISR.
     #[arg(long, default_value_t = 10_000)]
     lag_ms: u64,
-    /// Longest wait for other brokers to take over at a shutdown, in milliseconds.
+    /// Maximum wait in milliseconds for leadership transfers at shutdown.
     #[arg(long, default_value_t = 10_000)]
     shutdown_timeout_ms: u64,
     /// Do not declare that records are synced before they are acknowledged. After a power loss, shards then wait for
@@ -50,11 +50,11 @@ pub struct Serve {
     adopt: Option<String>,
 }
 
-/// What follows a clean shutdown.
+/// What to do after a clean shutdown.
 pub enum Exit {
-    /// The process ends.
+    /// Exit the process.
     Stop,
-    /// It starts again, for a rolling restart.
+    /// Start again, as part of a rolling restart.
     Restart,
 }
 
@@ -76,7 +76,7 @@ impl Serve {
 /// Runs a broker until it is stopped or restarted.
 pub async fn run(center: Client, cluster: ClusterName, options: Serve) -> Result<Exit> {
     let (node, data) = (options.node, &options.data);
-    std::fs::create_dir_all(data).context("make the folder of the broker")?;
+    std::fs::create_dir_all(data).context("create the data directory")?;
     let directory = DataDirectory::open(data)?;
     let incomplete = || directory.mark_incomplete().map_err(io::Error::other);
     let (journal, logs) =
@@ -85,7 +85,7 @@ pub async fn run(center: Client, cluster: ClusterName, options: Serve) -> Result
     let mut signals = Signals::listen()?;
     let registration = options.registration(cluster.clone())?;
 
-    let clean_shutdown_of = note::take(data)?;
+    let clean_shutdown_of = marker::take(data)?;
     let registration = registration
         .directory(&directory, !logs.is_empty())
         .clean_shutdown_of(clean_shutdown_of);
@@ -95,14 +95,14 @@ pub async fn run(center: Client, cluster: ClusterName, options: Serve) -> Result
         () = signals.next() => Ok(None),
     };
     let Ok(Some(registered)) = registered else {
-        // Nothing was touched: the logs are as the last run closed them, if it did.
-        note::leave(data, clean_shutdown_of)?;
+        // The logs are untouched, so restore the previous run's marker.
+        marker::write(data, clean_shutdown_of)?;
         return registered.map(|_| Exit::Stop).context("register");
     };
     let registered = Arc::new(registered);
     let me = registered.member();
     println!(
-        "node {node}: registered, epoch {}, {} copies found",
+        "node {node}: registered, epoch {}, {} replicas found",
         me.epoch,
         logs.len()
     );
@@ -113,7 +113,7 @@ pub async fn run(center: Client, cluster: ClusterName, options: Serve) -> Result
     let mut tasks = JoinSet::new();
     tasks.spawn(serve::serve(broker.clone(), listener));
     tasks.spawn(follow::follow_all(broker.clone(), view.clone()));
-    tasks.spawn(report::tell_log_ends(broker.clone(), registered.clone()));
+    tasks.spawn(report::report_log_ends(broker.clone(), registered.clone()));
     tasks.spawn(report::report(
         broker.clone(),
         registered.clone(),
@@ -125,27 +125,27 @@ pub async fn run(center: Client, cluster: ClusterName, options: Serve) -> Result
         registry.clone(),
         registered.clone(),
     ));
-    tasks.spawn(act(broker.clone(), registered.clone(), view));
+    tasks.spawn(apply_layouts(broker.clone(), registered.clone(), view));
 
     let limit = Duration::from_millis(options.shutdown_timeout_ms);
     let exit = tokio::select! {
-        reason = registered.ended() => bail!("the center does not know this run any more: {reason}"),
+        reason = registered.ended() => bail!("the registration has ended: {reason}"),
         () = broker.journal.ended() => {
-            // What the disk has is unknown now, and everything that this broker says builds on it.
+            // The state on disk is unknown, and everything this broker reports depends on it.
             broker.journal.close().context("write the journal")?;
-            bail!("the journal has ended");
+            bail!("the journal writer exited");
         }
-        Some(ended) = tasks.join_next() => bail!("a part of the broker has ended: {ended:?}"),
+        Some(ended) = tasks.join_next() => bail!("a broker task exited: {ended:?}"),
         exit = shut_down(&registered, &registry, &mut signals, limit) => exit?,
     };
     tasks.shutdown().await;
     broker.journal.close().context("close the journal")?;
-    note::leave(data, me.epoch)?;
+    marker::write(data, me.epoch)?;
     println!("node {node}: stopped cleanly");
     Ok(exit)
 }
 
-/// Waits for a signal or a rolling restart, then hands over what the broker leads.
+/// Waits for a signal or a rolling restart, then transfers leadership of all shards.
 async fn shut_down(
     registered: &Registered,
     registry: &Registry,
@@ -156,10 +156,10 @@ async fn shut_down(
         () = signals.next() => Exit::Stop,
         () = fleet::restart_requested(registry, registered) => Exit::Restart,
     };
-    println!("handing over; another signal ends the broker at once");
+    println!("transferring leadership; a second signal stops the broker immediately");
     let end = tokio::select! {
         end = registered.shut_down_within(limit, |left| println!("stopping: {left:?}")) => end?,
-        () = signals.next() => bail!("ended at once by a signal"),
+        () = signals.next() => bail!("stopped by a second signal"),
     };
     match end {
         ShutdownEnd::NoSuccessor(shards) => {
@@ -174,18 +174,18 @@ async fn shut_down(
     Ok(exit)
 }
 
-/// Acts on every change of the cluster, and then says so.
-async fn act(broker: Arc<Broker>, registered: Arc<Registered>, mut view: ClusterView) {
+/// Applies every layout change, then reports the applied revision.
+async fn apply_layouts(broker: Arc<Broker>, registered: Arc<Registered>, mut view: ClusterView) {
     loop {
-        let (begun, revision, config_version) = match view.changed().await {
+        let (newly_led, revision, config_version) = match view.changed().await {
             Ok(layout) => (
-                broker.told(&layout),
+                broker.apply_layout(&layout),
                 layout.revision,
                 layout.config_version(),
             ),
             Err(_) => return,
         };
-        if broker.lead(begun).await.is_err() {
+        if broker.lead(newly_led).await.is_err() {
             return;
         }
         registered.acted_on(revision, config_version);

@@ -1,4 +1,4 @@
-//! A load that writes down which records were acknowledged, and the check that all of them are still there.
+//! A write load that records acknowledged writes, and a check that none of them was lost.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
@@ -15,29 +15,29 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::client::{Client, shards};
-use crate::wire::{Consume, Consumed, Produce, Produced, Question};
+use crate::wire::{Consume, Consumed, Produce, Produced, Operation};
 
-/// Pause of a client that was refused.
+/// Backoff after a failed request.
 const PAUSE: Duration = Duration::from_millis(5);
-/// Longest the check waits for a shard to have a leader that knows what is committed.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Shards that are checked at once.
+/// Maximum time the check waits for a shard's leader to learn the commit offset.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
+/// Number of shards checked concurrently.
 const READERS: usize = 16;
 
-/// What all clients of one load share.
-struct Tally {
+/// Results shared by all clients.
+struct Stats {
     /// One line for each acknowledged record: group, shard, offset, value.
     file: BufWriter<File>,
     acknowledged: u64,
     failed: u64,
-    /// Shards whose last record failed, and since when they do.
+    /// Shards whose last write failed, with the time of the first failure.
     failing: HashMap<ShardId, Instant>,
     /// Longest time between the first failure of a shard and its next success.
     longest: Duration,
     last_error: String,
 }
 
-/// Writes to all shards of a group in turn, until `end` returns.
+/// Writes to all shards of a group round-robin until `end` completes.
 pub async fn run(
     view: &ClusterView,
     group: &str,
@@ -51,8 +51,8 @@ pub async fn run(
         () = &mut end => bail!("there is no group {group} yet"),
     };
     println!("{} shards, {clients} clients", shards.len());
-    let tally = Arc::new(Mutex::new(Tally {
-        file: BufWriter::new(File::create(path).context("make the file of acknowledged records")?),
+    let stats = Arc::new(Mutex::new(Stats {
+        file: BufWriter::new(File::create(path).context("create the file of acknowledged records")?),
         acknowledged: 0,
         failed: 0,
         failing: HashMap::new(),
@@ -60,49 +60,49 @@ pub async fn run(
         last_error: String::new(),
     }));
     let next = Arc::new(AtomicU64::new(0));
-    let begin = Instant::now();
+    let start = Instant::now();
     let mut workers = JoinSet::new();
     for _ in 0..clients {
-        let (shards, tally, next) = (shards.clone(), tally.clone(), next.clone());
+        let (shards, stats, next) = (shards.clone(), stats.clone(), next.clone());
         let client = Client::new(view);
-        workers.spawn(write(client, shards, tally, next));
+        workers.spawn(write(client, shards, stats, next));
     }
     tokio::select! {
         () = &mut end => {}
         Some(ended) = workers.join_next() => ended.context("a client failed")??,
     }
     workers.shutdown().await;
-    let mut tally = lock(&tally);
-    tally
+    let mut stats = lock(&stats);
+    stats
         .file
         .flush()
         .context("write the file of acknowledged records")?;
-    let rate = tally.acknowledged as f64 / begin.elapsed().as_secs_f64();
+    let rate = stats.acknowledged as f64 / start.elapsed().as_secs_f64();
     println!(
         "{} records acknowledged, {rate:.0} a second; {} attempts failed{}",
-        tally.acknowledged,
-        tally.failed,
-        match tally.last_error.as_str() {
+        stats.acknowledged,
+        stats.failed,
+        match stats.last_error.as_str() {
             "" => String::new(),
             error => format!(", the last one: {error}"),
         }
     );
     println!(
         "longest time that a shard took no record: {} ms; the last attempt failed in {} shards",
-        tally.longest.as_millis(),
-        tally.failing.len()
+        stats.longest.as_millis(),
+        stats.failing.len()
     );
     Ok(())
 }
 
-fn lock(tally: &Mutex<Tally>) -> MutexGuard<'_, Tally> {
-    tally.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(stats: &Mutex<Stats>) -> MutexGuard<'_, Stats> {
+    stats.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn write(
     mut client: Client,
     shards: Arc<Vec<ShardId>>,
-    tally: Arc<Mutex<Tally>>,
+    stats: Arc<Mutex<Stats>>,
     next: Arc<AtomicU64>,
 ) -> Result<()> {
     loop {
@@ -113,34 +113,34 @@ async fn write(
             shard,
             value: Bytes::from(value.clone()),
         };
-        let answer = client
-            .ask::<Produced>(shard, Question::Produce(produce))
+        let response = client
+            .call::<Produced>(shard, Operation::Produce(produce))
             .await;
-        let error = match answer {
-            Ok(answer) if answer.refusal.is_empty() => {
-                let mut tally = lock(&tally);
+        let error = match response {
+            Ok(response) if response.rejection.is_empty() => {
+                let mut stats = lock(&stats);
                 let ShardId { group, number } = shard;
-                writeln!(tally.file, "{group} {number} {} {value}", answer.offset)?;
-                tally.acknowledged += 1;
-                if let Some(since) = tally.failing.remove(&shard) {
-                    tally.longest = tally.longest.max(since.elapsed());
+                writeln!(stats.file, "{group} {number} {} {value}", response.offset)?;
+                stats.acknowledged += 1;
+                if let Some(since) = stats.failing.remove(&shard) {
+                    stats.longest = stats.longest.max(since.elapsed());
                 }
                 continue;
             }
-            Ok(answer) => answer.refusal,
+            Ok(response) => response.rejection,
             Err(error) => format!("{error:#}"),
         };
         {
-            let mut tally = lock(&tally);
-            tally.failed += 1;
-            tally.failing.entry(shard).or_insert_with(Instant::now);
-            tally.last_error = error;
+            let mut stats = lock(&stats);
+            stats.failed += 1;
+            stats.failing.entry(shard).or_insert_with(Instant::now);
+            stats.last_error = error;
         }
         sleep(PAUSE).await;
     }
 }
 
-/// Reads every shard that a load has written to, and fails if an acknowledged record is not where it was.
+/// Reads every shard that a load wrote to, and fails if an acknowledged record is missing from its offset.
 pub async fn check(view: &ClusterView, path: &Path) -> Result<()> {
     let mut expected: BTreeMap<(u32, u32), BTreeMap<u64, String>> = BTreeMap::new();
     let file = File::open(path).context("open the file of acknowledged records")?;
@@ -160,7 +160,7 @@ pub async fn check(view: &ClusterView, path: &Path) -> Result<()> {
             .insert(offset, value);
         ensure!(
             twice.is_none(),
-            "two records were acknowledged at the same place: {line}"
+            "two records were acknowledged at the same offset: {line}"
         );
     }
     let (shards, records) = (
@@ -188,21 +188,21 @@ pub async fn check(view: &ClusterView, path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// How many of the records a shard has not.
+/// Counts the records that are missing from a shard.
 async fn missing(
     mut client: Client,
     shard: ShardId,
     records: BTreeMap<u64, String>,
 ) -> Result<usize> {
     let wanted = records.last_key_value().map_or(0, |(offset, _)| offset + 1);
-    let begin = Instant::now();
+    let start = Instant::now();
     let mut found: Vec<Bytes> = Vec::new();
-    while (found.len() as u64) < wanted && begin.elapsed() < PATIENCE {
+    while (found.len() as u64) < wanted && start.elapsed() < CHECK_TIMEOUT {
         let offset = found.len() as u64;
-        let consume = Question::Consume(Consume { shard, offset });
-        match client.ask::<Consumed>(shard, consume).await {
-            Ok(answer) if !answer.records.is_empty() => {
-                found.extend(answer.records.into_iter().map(|record| record.value));
+        let consume = Operation::Consume(Consume { shard, offset });
+        match client.call::<Consumed>(shard, consume).await {
+            Ok(response) if !response.records.is_empty() => {
+                found.extend(response.records.into_iter().map(|record| record.value));
             }
             // A new leader learns from its followers what is committed.
             _ => sleep(PAUSE).await,

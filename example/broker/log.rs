@@ -1,31 +1,30 @@
-//! The records of one copy of a shard. Each carries the epoch of the leader that took it, which is how two
-//! copies find the place from which they differ.
+//! The log of one replica. Each record carries its leader epoch, which lets two replicas find where they diverge.
 
 use bytes::Bytes;
 
-/// A record. Its offset is its place in the log.
+/// A record. Its offset is its index in the log.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Record {
-    /// Leader epoch in which it was taken.
+    /// Leader epoch in which it was appended.
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
-    /// What the client sent.
+    /// The payload.
     #[prost(bytes = "bytes", tag = "2")]
     pub value: Bytes,
 }
 
-/// Where another log stops being the same as this one.
+/// The point at which a follower's log diverges from the leader's.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Split {
-    /// Records of later epochs are not in this log.
+    /// The leader has none of the follower's records of later epochs.
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
-    /// Nor are those from this offset on.
+    /// The leader has none of the follower's records from this offset on.
     #[prost(uint64, tag = "2")]
     pub end: u64,
 }
 
-/// Records by offset. Epochs never fall from one to the next.
+/// Records by offset. Epochs never decrease.
 #[derive(Clone, Debug, Default)]
 pub struct Log(Vec<Record>);
 
@@ -54,18 +53,18 @@ impl Log {
     }
 
     /// Removes the records from `end` on.
-    pub fn cut(&mut self, end: u64) {
+    pub fn truncate(&mut self, end: u64) {
         self.0.truncate(usize::try_from(end).unwrap_or(usize::MAX));
     }
 
-    /// Records from `begin` to before `end`, at least one if there is one, and not many more bytes than given.
+    /// Reads the records in `begin..end`, up to about `bytes`. Returns at least one if the range is not empty.
     pub fn read(&self, begin: u64, end: u64, bytes: usize) -> Vec<Record> {
-        let place = |offset: u64| {
+        let index = |offset: u64| {
             self.0
                 .len()
                 .min(usize::try_from(offset).unwrap_or(usize::MAX))
         };
-        let range = place(begin)..place(end).max(place(begin));
+        let range = index(begin)..index(end).max(index(begin));
         let mut left = bytes;
         let fitting = self.0[range].iter().take_while(|record| {
             let fits = left > 0;
@@ -75,20 +74,19 @@ impl Log {
         fitting.cloned().collect()
     }
 
-    /// Compares this log, a leader's, with that of a follower by its last epoch and its end. `None`: the
-    /// follower has nothing that is not here.
+    /// Compares the leader's log with a follower's last epoch and end offset. `None` if the follower's log is a prefix.
     pub fn split(&self, last_epoch: u64, end: u64) -> Option<Split> {
         let until = self.0.partition_point(|record| record.epoch <= last_epoch);
         let epoch = self.0[..until].last().map_or(0, |record| record.epoch);
         let until = until as u64;
-        // A leader writes each offset of its epoch once: same epoch and no longer means same records.
+        // A leader writes each offset once per epoch, so the same epoch and no greater length imply a prefix.
         let same = epoch == last_epoch && end <= until;
         (!same).then_some(Split { epoch, end: until })
     }
 
-    /// Where a follower has to cut, told where the leader's log splits from its own. It asks again afterwards:
-    /// the two may differ further down.
-    pub fn agreed(&self, split: Split) -> u64 {
+    /// The offset to which a follower truncates after a divergence. It must fetch again, as the logs may diverge
+    /// earlier.
+    pub fn truncation_offset(&self, split: Split) -> u64 {
         let until = self.0.partition_point(|record| record.epoch <= split.epoch);
         split.end.min(until as u64)
     }
@@ -106,30 +104,30 @@ mod tests {
         Log(epochs.iter().map(record).collect())
     }
 
-    /// Cuts a follower until the leader accepts it, and returns what is left.
+    /// Truncates a follower's log until the leader accepts it, and returns the remaining epochs.
     fn reconciled(leader: &[u64], follower: &[u64]) -> Vec<u64> {
         let (leader, mut follower) = (log(leader), log(follower));
         while let Some(split) = leader.split(follower.last_epoch(), follower.end()) {
-            let end = follower.agreed(split);
+            let end = follower.truncation_offset(split);
             assert!(end < follower.end(), "each round removes something");
-            follower.cut(end);
+            follower.truncate(end);
         }
         follower.0.iter().map(|record| record.epoch).collect()
     }
 
     #[test]
-    fn a_follower_keeps_exactly_what_its_leader_has() {
+    fn follower_truncates_to_common_prefix() {
         let cases: [(&[u64], &[u64], &[u64]); 9] = [
             (&[], &[], &[]),
             (&[], &[3, 3], &[]),
             (&[1, 1, 2], &[], &[]),
             (&[1, 1, 2], &[1, 1], &[1, 1]),
             (&[1, 1, 2], &[1, 1, 2], &[1, 1, 2]),
-            // More of an epoch than the next leader had of it.
+            // The follower has more records of an epoch than the new leader.
             (&[1, 1, 4], &[1, 1, 1, 1], &[1, 1]),
             // An epoch that the leader never saw.
             (&[1, 1, 4, 4], &[1, 1, 3], &[1, 1]),
-            // Two of them, one below the other.
+            // Two such epochs.
             (&[1, 4, 4, 4, 6], &[1, 2, 2, 5, 5], &[1]),
             (&[2, 2], &[1, 1, 1], &[]),
         ];
@@ -143,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_returns_something_and_not_everything() {
+    fn read_respects_range_and_byte_limit() {
         let log = log(&[1; 10]);
         assert_eq!(log.read(0, 10, 1).len(), 1);
         assert_eq!(log.read(0, 10, 33).len(), 3);

@@ -1,5 +1,5 @@
-//! A small broker under the control of the placement center, to be tried, tested and copied from: it keeps
-//! records in shards that the center places, and loses no acknowledged one when a broker dies.
+//! A small reference broker controlled by the placement center. It stores records in shards that the center places, and
+//! loses no acknowledged record when a broker dies.
 //!
 //! `bin/demo.sh` starts six of them. docs/placement.md explains the rules that they follow.
 
@@ -49,44 +49,44 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs a broker until SIGTERM, which first moves away what it leads.
+    /// Run a broker until SIGTERM, then transfer its leaderships and exit.
     Serve(Serve),
-    /// Makes a group whose shards have three copies each.
+    /// Create a group with three replicas per shard.
     Create {
-        /// Its name.
+        /// Group name.
         #[arg(long)]
         group: String,
-        /// How many shards.
+        /// Number of shards.
         #[arg(long, default_value_t = 1_000)]
         shards: u32,
-        /// Brokers that have to serve first, so that the shards spread over all of them.
+        /// Wait until this many brokers are serving, so that the shards spread over all of them.
         #[arg(long, default_value_t = 3)]
         brokers: usize,
     },
-    /// Writes records to a group and notes which were acknowledged.
+    /// Write records to a group and save the acknowledged ones to a file.
     Load {
         /// The group.
         #[arg(long)]
         group: String,
-        /// Clients that write at once.
+        /// Number of concurrent clients.
         #[arg(long, default_value_t = 32)]
         clients: usize,
-        /// How long; without it, until SIGTERM or Ctrl-C.
+        /// Duration in seconds [default: until SIGTERM or Ctrl-C].
         #[arg(long)]
         seconds: Option<u64>,
         /// File for the acknowledged records.
         #[arg(long)]
         acknowledged: PathBuf,
     },
-    /// Writes one record to every shard of a group, and lists those that acknowledge it.
+    /// Write one record to every shard of a group and list the shards that acknowledge it.
     Probe {
         /// The group.
         #[arg(long)]
         group: String,
     },
-    /// Checks that every acknowledged record is still there.
+    /// Check that no acknowledged record was lost.
     Check {
-        /// The file that `load` has written.
+        /// The file written by `load`.
         #[arg(long)]
         acknowledged: PathBuf,
     },
@@ -101,7 +101,7 @@ async fn main() -> Result<()> {
         Command::Serve(options) => match lifecycle::run(center, cluster, options).await? {
             Exit::Stop => Ok(()),
             Exit::Restart => {
-                // By the name it was started with, so that a replaced binary takes over.
+                // Exec by the original name, so that a replaced binary takes effect.
                 let mut words = std::env::args_os();
                 let program = words.next().context("the name of this program")?;
                 let error = std::process::Command::new(program).args(words).exec();

@@ -1,5 +1,4 @@
-//! The note that a broker leaves when it stops in order: its logs are complete, whatever the disk would have kept of a
-//! crash.
+//! The clean shutdown marker, which shows that the logs were closed and are complete.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -7,29 +6,29 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-/// Holds the epoch of the run that stopped cleanly, while no run has begun since.
-const NOTE: &str = "stopped";
+/// Marker file. Holds the epoch of the last run if that run shut down cleanly.
+const MARKER: &str = "stopped";
 
-/// Takes the note of the last run, if that one stopped cleanly. Gone before this run touches a log: should it
-/// crash, nobody may take its logs for complete.
-pub fn take(folder: &Path) -> Result<u64> {
-    let path = folder.join(NOTE);
+/// Reads and removes the marker; 0 if there is none. Call before touching a log, so that a crash of this run is not
+/// mistaken for a clean shutdown.
+pub fn take(dir: &Path) -> Result<u64> {
+    let path = dir.join(MARKER);
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(0),
-        Err(error) => return Err(error).context("read the note of the last run"),
+        Err(error) => return Err(error).context("read the shutdown marker"),
     };
-    fs::remove_file(&path).context("remove the note of the last run")?;
-    File::open(folder)?.sync_all()?;
-    // One that was not written to its end names no run.
+    fs::remove_file(&path).context("remove the shutdown marker")?;
+    File::open(dir)?.sync_all()?;
+    // A partially written marker counts as none.
     Ok(text.trim().parse().unwrap_or(0))
 }
 
-/// Notes that this run has closed its logs.
-pub fn leave(folder: &Path, epoch: u64) -> Result<()> {
-    let path = folder.join(NOTE);
-    fs::write(&path, epoch.to_string()).context("write the note of this run")?;
+/// Writes the marker after the logs are closed.
+pub fn write(dir: &Path, epoch: u64) -> Result<()> {
+    let path = dir.join(MARKER);
+    fs::write(&path, epoch.to_string()).context("write the shutdown marker")?;
     File::open(&path)?.sync_all()?;
-    File::open(folder)?.sync_all()?;
+    File::open(dir)?.sync_all()?;
     Ok(())
 }

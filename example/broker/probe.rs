@@ -9,12 +9,12 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::client::{Client, shards};
-use crate::wire::{Produce, Produced, Question};
+use crate::wire::{Produce, Produced, Operation};
 
 /// How long a shard has to acknowledge, and the backoff between attempts.
 const LIMIT: Duration = Duration::from_secs(2);
 const BACKOFF: Duration = Duration::from_millis(200);
-/// Shards that are tried at once; each takes a connection.
+/// Number of shards probed concurrently; each uses a connection.
 const CONCURRENCY: usize = 500;
 
 /// Writes one record to every shard of a group, and prints the numbers of those that acknowledged it.
@@ -41,8 +41,8 @@ pub async fn run(view: &ClusterView, group: &str) -> Result<()> {
 async fn write(mut client: Client, shard: ShardId) -> u32 {
     loop {
         let value = Bytes::from_static(b"probe");
-        let answer = client.ask::<Produced>(shard, Question::Produce(Produce { shard, value }));
-        if answer.await.is_ok_and(|answer| answer.refusal.is_empty()) {
+        let response = client.call::<Produced>(shard, Operation::Produce(Produce { shard, value }));
+        if response.await.is_ok_and(|response| response.rejection.is_empty()) {
             return shard.number;
         }
         sleep(BACKOFF).await;

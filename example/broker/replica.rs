@@ -1,5 +1,4 @@
-//! One copy of a shard and the rules it lives by: when a record is committed, who counts as in sync, what a
-//! follower gets. It does no I/O and reads no clock.
+//! Replication rules for one replica: commit offset, ISR membership and fetch handling. No I/O and no clock.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -10,66 +9,66 @@ use placement_client::cluster::{IsrMember, Shard, ShardLogEnd};
 
 use crate::journal::Change;
 use crate::log::{Log, Record};
-use crate::wire::{ANSWER_BYTES_MAX, News, Position};
+use crate::wire::{RESPONSE_BYTES_MAX, ShardUpdate, Position};
 
-/// A copy on this broker.
+/// A replica on this broker.
 #[derive(Debug, Default)]
 pub struct Replica {
     /// Its records.
     pub log: Log,
-    /// Records below are committed, as far as this copy knows.
+    /// Commit offset, as far as this replica knows.
     pub committed: u64,
-    /// What the center said last, or has agreed to since.
+    /// The latest state from the center, including accepted ISR proposals.
     pub shard: Shard,
     min_isr: usize,
-    leading: Option<Leading>,
+    leading: Option<LeaderState>,
 }
 
-/// What a leader knows beyond its log. It begins anew with each leader epoch.
+/// Leader state. Reset with each leader epoch.
 #[derive(Debug)]
-struct Leading {
+struct LeaderState {
     since: Instant,
-    /// How far each copy is on disk, this one included.
-    copies: HashMap<u32, Progress>,
-    /// An in-sync set that the center was asked to accept and may have accepted.
+    /// Durable progress of each replica, including this one.
+    replicas: HashMap<u32, Progress>,
+    /// An ISR proposal in flight, which the center may already have accepted.
     proposed: Option<Vec<IsrMember>>,
 }
 
-/// What a leader knows of a copy.
+/// The leader's view of one replica.
 #[derive(Clone, Copy, Debug)]
 struct Progress {
-    /// Registration of its broker.
+    /// Registration epoch of its broker.
     epoch: u64,
     end: u64,
-    /// When it had all that the leader had, in this leadership.
+    /// When it was last caught up in this leader epoch.
     complete: Option<Instant>,
-    /// When it asked last, and where the leader's log ended then.
-    asked: (Instant, u64),
+    /// Time of its last fetch, and the leader's log end at that time.
+    last_fetch: (Instant, u64),
 }
 
-/// Why a record is not taken.
+/// Why an append is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refused {
+pub enum Rejection {
     /// Another broker leads, or none.
     NotLeading,
-    /// It could not be committed.
+    /// The ISR is smaller than min ISR, so the record could not commit.
     TooFewInSync,
-    /// The leader was chosen although records may be missing, and is not ready yet.
+    /// The leader was elected although records may be missing, and is still recovering.
     Recovering,
 }
 
-impl fmt::Display for Refused {
+impl fmt::Display for Rejection {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
-            Refused::NotLeading => "this broker does not lead the shard",
-            Refused::TooFewInSync => "too few copies are in sync",
-            Refused::Recovering => "the leader recovers",
+            Rejection::NotLeading => "this broker does not lead the shard",
+            Rejection::TooFewInSync => "too few in-sync replicas",
+            Rejection::Recovering => "the leader is recovering",
         })
     }
 }
 
 impl Replica {
-    /// A copy with the records that were found on disk.
+    /// Creates a replica from the log found on disk.
     pub fn new(log: Log) -> Replica {
         Replica {
             log,
@@ -77,50 +76,50 @@ impl Replica {
         }
     }
 
-    /// Takes note of what the center says. True: this broker begins to lead, and has to confirm what it has
-    /// on disk with [`Replica::stored`].
-    pub fn told(&mut self, shard: &Shard, min_isr: u32, me: IsrMember, now: Instant) -> bool {
+    /// Applies the shard's state from the center. Returns true if this broker became leader; it must then confirm its
+    /// durable log end with [`Replica::stored`].
+    pub fn apply_layout(&mut self, shard: &Shard, min_isr: u32, me: IsrMember, now: Instant) -> bool {
         self.min_isr = min_isr as usize;
-        // The answer to a proposal may be here before the same change arrives by the watch.
+        // The response to a proposal may arrive before the watch delivers the same change.
         if shard.shard_epoch <= self.shard.shard_epoch {
             return false;
         }
-        // An earlier run of this broker is somebody else.
+        // Leadership granted to an earlier registration of this broker does not count.
         let leads = shard.leader == me.node && shard.leader_node_epoch == me.epoch;
         let begins =
             leads && (self.leading.is_none() || shard.leader_epoch != self.shard.leader_epoch);
         self.shard = shard.clone();
         if begins {
-            self.leading = Some(Leading {
+            self.leading = Some(LeaderState {
                 since: now,
-                copies: HashMap::new(),
+                replicas: HashMap::new(),
                 proposed: None,
             });
         } else if !leads {
             self.leading = None;
         } else if let Some(leading) = &mut self.leading {
-            // Whatever was proposed was based on an older epoch: it is accepted and in `shard`, or void.
+            // A pending proposal is based on an older epoch: it is either part of `shard` or void.
             leading.proposed = None;
         }
         self.commit();
         begins
     }
 
-    /// Whether this broker leads, if its lease holds.
+    /// Whether this broker is the leader. The caller must also check the lease.
     pub fn leads(&self) -> bool {
         self.leading.is_some()
     }
 
-    /// Takes a record of a client; it is not committed yet.
-    pub fn append(&mut self, value: Bytes) -> Result<(u64, Record), Refused> {
+    /// Appends a client's record without committing it.
+    pub fn append(&mut self, value: Bytes) -> Result<(u64, Record), Rejection> {
         if self.leading.is_none() {
-            return Err(Refused::NotLeading);
+            return Err(Rejection::NotLeading);
         }
         if self.shard.recovering {
-            return Err(Refused::Recovering);
+            return Err(Rejection::Recovering);
         }
         if self.shard.isr.len() < self.min_isr {
-            return Err(Refused::TooFewInSync);
+            return Err(Rejection::TooFewInSync);
         }
         let (offset, epoch) = (self.log.end(), self.shard.leader_epoch);
         let record = Record { epoch, value };
@@ -128,26 +127,26 @@ impl Replica {
         Ok((offset, record))
     }
 
-    /// The leader's own disk has all records below `end`.
+    /// Records that the leader's own log is durable up to `end`.
     pub fn stored(&mut self, me: IsrMember, leader_epoch: u64, end: u64, now: Instant) {
         if leader_epoch == self.shard.leader_epoch {
-            self.heard(me, end, now);
+            self.record_progress(me, end, now);
         }
     }
 
-    /// A follower says how far it is. Answers what it lacks; `None` if this broker does not lead in the epoch
-    /// that the follower knows: one of the two will hear of the change soon.
-    pub fn fetched(&mut self, from: IsrMember, at: &Position, now: Instant) -> Option<News> {
+    /// Records a follower's position and returns the records it lacks. `None` if this broker does not lead in the
+    /// follower's leader epoch; one of the two has a stale view.
+    pub fn fetched(&mut self, from: IsrMember, at: &Position, now: Instant) -> Option<ShardUpdate> {
         if self.leading.is_none() || at.leader_epoch != self.shard.leader_epoch {
             return None;
         }
         let split = self.log.split(at.last_epoch, at.end);
         let mut records = Vec::new();
         if split.is_none() {
-            self.heard(from, at.end, now);
-            records = self.log.read(at.end, self.log.end(), ANSWER_BYTES_MAX / 16);
+            self.record_progress(from, at.end, now);
+            records = self.log.read(at.end, self.log.end(), RESPONSE_BYTES_MAX / 16);
         }
-        Some(News {
+        Some(ShardUpdate {
             shard: at.shard,
             leader_epoch: at.leader_epoch,
             split,
@@ -157,54 +156,54 @@ impl Replica {
         })
     }
 
-    /// Takes what the leader sent, and answers what has to be written down.
-    pub fn received(&mut self, news: News) -> Vec<Change> {
-        if self.leading.is_some() || news.leader_epoch != self.shard.leader_epoch {
+    /// Applies a fetch response and returns the changes to journal.
+    pub fn received(&mut self, update: ShardUpdate) -> Vec<Change> {
+        if self.leading.is_some() || update.leader_epoch != self.shard.leader_epoch {
             return Vec::new();
         }
         let mut changes = Vec::new();
-        if let Some(split) = news.split {
+        if let Some(split) = update.split {
             let end = self.log.agreed(split);
-            self.log.cut(end);
-            changes.push(Change::Cut(end));
-        } else if news.begin == self.log.end() {
-            for record in news.records {
+            self.log.truncate(end);
+            changes.push(Change::Truncate(end));
+        } else if update.begin == self.log.end() {
+            for record in update.records {
                 self.log.append(record.clone());
                 changes.push(Change::Append(record));
             }
         }
-        self.committed = self.committed.max(news.committed).min(self.log.end());
+        self.committed = self.committed.max(update.committed).min(self.log.end());
         changes
     }
 
-    fn heard(&mut self, from: IsrMember, end: u64, now: Instant) {
+    fn record_progress(&mut self, from: IsrMember, end: u64, now: Instant) {
         let Some(leading) = &mut self.leading else {
             return;
         };
         let before = leading
-            .copies
+            .replicas
             .get(&from.node)
-            .filter(|copy| copy.epoch == from.epoch);
+            .filter(|replica| replica.epoch == from.epoch);
         let complete = match before {
             _ if end >= self.log.end() => Some(now),
-            // Under load the log is always ahead by the time of one round: what counts is that the copy has
-            // what there was when it asked before.
-            Some(copy) if end >= copy.asked.1 => copy.complete.max(Some(copy.asked.0)),
-            Some(copy) => copy.complete,
+            // Under load the leader is always one round trip ahead, so a replica counts as caught up if it has reached
+            // the log end of its previous fetch.
+            Some(replica) if end >= replica.last_fetch.1 => replica.complete.max(Some(replica.last_fetch.0)),
+            Some(replica) => replica.complete,
             None => None,
         };
-        let copy = Progress {
+        let replica = Progress {
             epoch: from.epoch,
             end,
             complete,
-            asked: (now, self.log.end()),
+            last_fetch: (now, self.log.end()),
         };
-        leading.copies.insert(from.node, copy);
+        leading.replicas.insert(from.node, replica);
         self.commit();
     }
 
-    /// Records are committed once every copy in sync has them: those that the center knows, and those that it
-    /// may have accepted without the answer being here. One that is skipped could lead next.
+    /// Advances the commit offset to the minimum over the current and the proposed ISR. The center may already have
+    /// accepted the proposal, and any ISR member can become leader.
     fn commit(&mut self) {
         let Some(leading) = &self.leading else {
             return;
@@ -214,12 +213,12 @@ impl Replica {
         }
         let proposed = leading.proposed.iter().flatten().map(|member| member.node);
         let in_sync = self.shard.isr.iter().copied().chain(proposed);
-        let ends = in_sync.map(|node| leading.copies.get(&node).map_or(0, |copy| copy.end));
+        let ends = in_sync.map(|node| leading.replicas.get(&node).map_or(0, |replica| replica.end));
         self.committed = self.committed.max(ends.min().unwrap_or(0));
     }
 
-    /// The in-sync set that the leader should propose now: without those that have not been complete for
-    /// `lag`, with those that came to be. Until [`Replica::answered`], commits wait for both sets.
+    /// The ISR to propose now, if it differs: drops replicas that have lagged for `lag` and adds those that caught up.
+    /// Until [`Replica::resolve_proposal`], commits wait for both sets.
     pub fn proposal(
         &mut self,
         me: IsrMember,
@@ -229,21 +228,21 @@ impl Replica {
     ) -> Option<Vec<IsrMember>> {
         let leading = self.leading.as_mut()?;
         let isr = &self.shard.isr;
-        let unheard = isr.iter().any(|node| !leading.copies.contains_key(node));
+        let unheard = isr.iter().any(|node| !leading.replicas.contains_key(node));
         // Followers need a moment to find a new leader.
         let early = unheard && now.duration_since(leading.since) < lag;
         if leading.proposed.is_some() || self.shard.recovering || early {
             return None;
         }
         let complete = |node: &u32| {
-            let copy = leading.copies.get(node)?;
+            let replica = leading.replicas.get(node)?;
             let member = IsrMember {
                 node: *node,
-                epoch: copy.epoch,
+                epoch: replica.epoch,
             };
-            let recent = copy.complete.is_some_and(|at| now.duration_since(at) < lag);
-            // What was committed since it was complete would be lost with it as the next leader.
-            let joins = || copy.end >= self.committed && serves(member);
+            let recent = replica.complete.is_some_and(|at| now.duration_since(at) < lag);
+            // A replica that lacks committed records would lose them if it became leader.
+            let joins = || replica.end >= self.committed && serves(member);
             let fits = member == me || recent && (isr.contains(node) || joins());
             fits.then_some(member)
         };
@@ -257,9 +256,8 @@ impl Replica {
         Some(wanted)
     }
 
-    /// The center has answered a proposal that was based on the shard epoch `base`: with the epoch that it
-    /// made, or with a refusal.
-    pub fn answered(&mut self, base: u64, accepted: Option<u64>) {
+    /// Applies the response to a proposal based on shard epoch `base`: the new shard epoch, or `None` if rejected.
+    pub fn resolve_proposal(&mut self, base: u64, accepted: Option<u64>) {
         let Some(leading) = self
             .leading
             .as_mut()
@@ -275,23 +273,23 @@ impl Replica {
         self.commit();
     }
 
-    /// Copies being made that have caught up.
+    /// Learners that have caught up.
     pub fn finished_learners(&self, lag: Duration, now: Instant) -> Vec<IsrMember> {
         let Some(leading) = &self.leading else {
             return Vec::new();
         };
         let finished = |node: &u32| {
-            let copy = leading.copies.get(node)?;
-            let recent = copy.complete.is_some_and(|at| now.duration_since(at) < lag);
+            let replica = leading.replicas.get(node)?;
+            let recent = replica.complete.is_some_and(|at| now.duration_since(at) < lag);
             recent.then_some(IsrMember {
                 node: *node,
-                epoch: copy.epoch,
+                epoch: replica.epoch,
             })
         };
         self.shard.learners.iter().filter_map(finished).collect()
     }
 
-    /// How far this copy is, for its leader.
+    /// This replica's position, for a fetch.
     pub fn position(&self) -> Option<Position> {
         Some(Position {
             shard: self.shard.id?,
@@ -302,7 +300,7 @@ impl Replica {
         })
     }
 
-    /// How far this copy goes, if the center knows no leader for it.
+    /// This replica's log end, if the shard has no leader.
     pub fn orphaned(&self) -> Option<ShardLogEnd> {
         let id = self.shard.id.filter(|_| self.shard.leader == 0)?;
         Some(ShardLogEnd {

@@ -1,5 +1,4 @@
-//! What a leader tells the center of its followers: who is in sync, which new copies are complete. And how far the
-//! copies go that nobody leads.
+//! Reports to the center: ISR changes, caught-up learners, and the log ends of leaderless shards.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,28 +12,28 @@ use tokio::time::sleep;
 use crate::broker::Broker;
 use crate::replica::Replica;
 
-/// Longest a question to the center may take. Until then it may have an effect although no answer came.
+/// Timeout of a call to the center. Until it expires, an unanswered call may still take effect.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often the followers are looked at.
+/// Interval between checks of follower progress.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// How often the center is told of copies that nobody leads.
+/// Interval between log end reports for leaderless shards.
 const LOG_ENDS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Something that the center should hear of a shard that this broker leads.
+/// A report about a shard that this broker leads.
 struct Report {
     shard: ShardId,
     leader_epoch: u64,
-    news: News,
+    kind: Kind,
 }
 
-enum News {
-    /// Another in-sync set, proposed on this shard epoch.
+enum Kind {
+    /// A new ISR, based on this shard epoch.
     InSync(u64, Vec<IsrMember>),
     Complete(IsrMember),
     Recovered,
 }
 
-/// Reports for ever. `lag`: how long a follower may be behind before it leaves the in-sync set.
+/// Runs the report loop. `lag` is how long a follower may lag before it leaves the ISR.
 pub async fn report(
     broker: Arc<Broker>,
     registered: Arc<Registered>,
@@ -45,9 +44,9 @@ pub async fn report(
     loop {
         let mut others = JoinSet::new();
         for report in due(&broker, &view, lag) {
-            let tasks = match report.news {
-                // May take long, and there is no second one for the same shard meanwhile.
-                News::InSync(..) => &mut proposals,
+            let tasks = match report.kind {
+                // May take long; a shard has at most one proposal in flight.
+                Kind::InSync(..) => &mut proposals,
                 _ => &mut others,
             };
             let (broker, registered) = (broker.clone(), registered.clone());
@@ -59,21 +58,21 @@ pub async fn report(
     }
 }
 
-/// Tells for ever how far this broker's copies go of shards without leader. What is not on disk yet does not count: a
-/// record that is lost in the next moment must not decide who leads.
-pub async fn tell_log_ends(broker: Arc<Broker>, registered: Arc<Registered>) {
+/// Periodically reports the log ends of leaderless shards. Syncs first: a record that could still be lost must not
+/// decide an election.
+pub async fn report_log_ends(broker: Arc<Broker>, registered: Arc<Registered>) {
     loop {
         sleep(LOG_ENDS_INTERVAL).await;
         let logs: Vec<_> = broker
-            .copies()
+            .replicas()
             .values()
             .filter_map(Replica::orphaned)
             .collect();
         if logs.is_empty() || broker.journal.sync().await.is_err() {
             continue;
         }
-        let said = registered.report_log_ends(&logs).await;
-        complain("logs without leader", said.err());
+        let result = registered.report_log_ends(&logs).await;
+        log_failure("log ends", result.err());
     }
 }
 
@@ -91,28 +90,28 @@ fn due(broker: &Broker, view: &ClusterView, lag: Duration) -> Vec<Report> {
         })
     };
     let mut reports = Vec::new();
-    for (id, copy) in broker.copies().iter_mut().filter(|(_, copy)| copy.leads()) {
-        let (shard, leader_epoch) = (*id, copy.shard.leader_epoch);
-        let mut add = |news| {
+    for (id, replica) in broker.replicas().iter_mut().filter(|(_, replica)| replica.leads()) {
+        let (shard, leader_epoch) = (*id, replica.shard.leader_epoch);
+        let mut add = |kind| {
             reports.push(Report {
                 shard,
                 leader_epoch,
-                news,
+                kind,
             });
         };
-        if copy.shard.recovering {
-            // A leader among incomplete copies goes on with what it has; this one keeps nothing beyond it.
-            add(News::Recovered);
+        if replica.shard.recovering {
+            // This broker keeps no state outside the log, so it has nothing to recover.
+            add(Kind::Recovered);
             continue;
         }
-        let shard_epoch = copy.shard.shard_epoch;
-        if let Some(isr) = copy.proposal(broker.me, lag, now, serves) {
-            add(News::InSync(shard_epoch, isr));
+        let shard_epoch = replica.shard.shard_epoch;
+        if let Some(isr) = replica.proposal(broker.me, lag, now, serves) {
+            add(Kind::InSync(shard_epoch, isr));
         }
-        let finished = copy.finished_learners(lag, now).into_iter();
+        let finished = replica.finished_learners(lag, now).into_iter();
         finished
             .filter(|member| serves(*member))
-            .for_each(|member| add(News::Complete(member)));
+            .for_each(|member| add(Kind::Complete(member)));
     }
     reports
 }
@@ -121,38 +120,38 @@ async fn send(broker: &Broker, registered: &Registered, report: Report) {
     let Report {
         shard,
         leader_epoch,
-        news,
+        kind,
     } = report;
-    match news {
-        News::InSync(shard_epoch, isr) => {
+    match kind {
+        Kind::InSync(shard_epoch, isr) => {
             propose(broker, registered, (shard, leader_epoch, shard_epoch), isr).await;
         }
-        // Both are said again until the view shows that they are done.
-        News::Complete(member) => {
-            let said = registered.report_replica(shard, leader_epoch, member).await;
-            complain("a complete copy", said.err());
+        // Both are repeated until the view shows their effect.
+        Kind::Complete(member) => {
+            let result = registered.report_replica(shard, leader_epoch, member).await;
+            log_failure("a caught-up replica", result.err());
         }
-        News::Recovered => {
-            let said = registered.report_recovered(shard, leader_epoch).await;
-            complain("the end of a recovery", said.err());
+        Kind::Recovered => {
+            let result = registered.report_recovered(shard, leader_epoch).await;
+            log_failure("the end of a recovery", result.err());
         }
     }
 }
 
-/// What an answer says of the in-sync set that was proposed.
+/// The outcome of an ISR proposal.
 #[derive(Debug, PartialEq, Eq)]
 enum Decision {
-    /// It holds, in this shard epoch, or never will.
+    /// Accepted with this shard epoch, or definitely rejected.
     Made(Option<u64>),
-    /// The shard has changed, perhaps by an earlier attempt whose answer was lost. Until the view tells which set
-    /// holds, records wait for both.
+    /// The shard has changed, perhaps through an earlier attempt whose response was lost. Commits wait for both sets
+    /// until the view shows the result.
     InView,
-    /// It may hold, now or later.
+    /// The proposal may have taken effect, or may still.
     Unknown,
 }
 
-fn decision(answer: &Result<u64, Error>) -> Decision {
-    match answer {
+fn decision(response: &Result<u64, Error>) -> Decision {
+    match response {
         Ok(shard_epoch) => Decision::Made(Some(*shard_epoch)),
         Err(Error::Unavailable { .. } | Error::OutcomeUnknown { .. }) => Decision::Unknown,
         Err(error) if error.code() == Some(Code::Aborted) => Decision::InView,
@@ -160,7 +159,7 @@ fn decision(answer: &Result<u64, Error>) -> Decision {
     }
 }
 
-/// Proposes an in-sync set until the center has decided.
+/// Proposes an ISR, retrying until the outcome is known.
 async fn propose(
     broker: &Broker,
     registered: &Registered,
@@ -168,23 +167,22 @@ async fn propose(
     isr: Vec<IsrMember>,
 ) {
     loop {
-        let answer = registered
+        let response = registered
             .report_isr(id, leader_epoch, base, isr.clone())
             .await;
-        let decision = decision(&answer);
-        complain("an in-sync set", answer.err());
+        let decision = decision(&response);
+        log_failure("an ISR", response.err());
         match decision {
-            Decision::Made(accepted) => return broker.answered(id, base, accepted),
-            Decision::Unknown if broker.waits_for_answer(id, base) => {}
+            Decision::Made(accepted) => return broker.resolve_proposal(id, base, accepted),
+            Decision::Unknown if broker.is_proposal_pending(id, base) => {}
             Decision::Unknown | Decision::InView => return,
         }
-        // The question may still have an effect. It is asked again when it cannot any more, so that the answer
-        // is about both.
+        // Retry only after the call can no longer take effect, so that the next response settles both attempts.
         sleep(CALL_TIMEOUT).await;
     }
 }
 
-fn complain(about: &str, error: Option<Error>) {
+fn log_failure(about: &str, error: Option<Error>) {
     if let Some(error) = error {
         println!("report of {about}: {error}");
     }
@@ -195,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_hears_that_the_shard_has_changed_waits_for_the_view() {
+    fn aborted_proposal_waits_for_view() {
         let refused = |code| {
             let message = String::new();
             decision(&Err(Error::Refused { code, message }))

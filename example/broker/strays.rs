@@ -14,7 +14,7 @@ use crate::journal::{Change, Journal};
 use crate::log::Log;
 use crate::replica::Replica;
 
-/// How often the center is asked.
+/// Interval between queries to the center.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Each log with the last leader epoch in which it was assigned; 0: not in this run.

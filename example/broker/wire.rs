@@ -1,5 +1,4 @@
-//! What brokers and their clients say to each other over TCP: one request, one answer, each a length and a
-//! message. A real broker has its own protocol in this place.
+//! The example's TCP protocol: length-prefixed requests and responses. A real broker has its own protocol.
 
 use std::io::{Error, ErrorKind, Result};
 
@@ -10,10 +9,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::log::{Record, Split};
 
-/// Longest message that is read. What an answer holds is kept far below.
+/// Maximum message size. Responses stay far below it.
 const MESSAGE_BYTES_MAX: u32 = 16 << 20;
-/// Most bytes of records in one answer.
-pub const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// Maximum record bytes per response.
+pub const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// Sends one message.
 pub async fn send(stream: &mut (impl AsyncWrite + Unpin), message: &impl Message) -> Result<()> {
@@ -30,7 +29,7 @@ pub async fn send(stream: &mut (impl AsyncWrite + Unpin), message: &impl Message
 pub async fn receive<M: Message + Default>(stream: &mut (impl AsyncRead + Unpin)) -> Result<M> {
     let length = stream.read_u32().await?;
     if length > MESSAGE_BYTES_MAX {
-        let text = format!("a message of {length} bytes, at most {MESSAGE_BYTES_MAX} are taken");
+        let text = format!("message of {length} bytes exceeds the limit of {MESSAGE_BYTES_MAX}");
         return Err(Error::new(ErrorKind::InvalidData, text));
     }
     let mut message = vec![0; length as usize];
@@ -38,57 +37,57 @@ pub async fn receive<M: Message + Default>(stream: &mut (impl AsyncRead + Unpin)
     M::decode(Bytes::from(message)).map_err(|error| Error::new(ErrorKind::InvalidData, error))
 }
 
-/// What a broker can be asked.
+/// A request to a broker.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Request {
-    /// None: from a later version of this protocol.
+    /// `None` for a request from a later protocol version.
     #[prost(oneof = "Question", tags = "1, 2, 3")]
-    pub question: Option<Question>,
+    pub operation: Option<Operation>,
 }
 
 /// See [`Request`].
 #[derive(Clone, PartialEq, prost::Oneof)]
-pub enum Question {
-    /// A client has a record.
+pub enum Operation {
+    /// Append a record.
     #[prost(message, tag = "1")]
     Produce(Produce),
-    /// A client wants to read.
+    /// Read records.
     #[prost(message, tag = "2")]
     Consume(Consume),
-    /// Another broker follows shards that this one leads.
+    /// Replicate shards that this broker leads.
     #[prost(message, tag = "3")]
     Fetch(Fetch),
 }
 
-/// Asks for a record to be kept. Answered with [`Produced`] once every copy that counts has it on disk.
+/// Appends a record. The response is [`Produced`], sent once the whole ISR has the record on disk.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Produce {
-    /// Where to.
+    /// Target shard.
     #[prost(message, required, tag = "1")]
     pub shard: ShardId,
-    /// What.
+    /// The payload.
     #[prost(bytes = "bytes", tag = "2")]
     pub value: Bytes,
 }
 
-/// What became of a [`Produce`].
+/// The response to [`Produce`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Produced {
-    /// Where the record is.
+    /// Offset of the record.
     #[prost(uint64, tag = "1")]
     pub offset: u64,
-    /// Not empty: it is not acknowledged, for this reason.
+    /// Why the record was not acknowledged; empty on success.
     #[prost(string, tag = "2")]
-    pub refusal: String,
-    /// With a refusal: the record may be there all the same, or come to be.
+    pub rejection: String,
+    /// On failure: the record may have been committed anyway, or may still be.
     #[prost(bool, tag = "3")]
     pub unknown: bool,
 }
 
-/// Asks for committed records.
+/// Reads committed records.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Consume {
-    /// Where from.
+    /// The shard to read.
     #[prost(message, required, tag = "1")]
     pub shard: ShardId,
     /// The first offset.
@@ -96,72 +95,72 @@ pub struct Consume {
     pub offset: u64,
 }
 
-/// Records for a client.
+/// The response to [`Consume`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Consumed {
-    /// From the offset that was asked for.
+    /// Records from the requested offset on.
     #[prost(message, repeated, tag = "1")]
     pub records: Vec<Record>,
-    /// Not empty: nothing was read, for this reason.
+    /// Why the read failed; empty on success.
     #[prost(string, tag = "2")]
-    pub refusal: String,
+    pub rejection: String,
 }
 
-/// A follower says how far its copies are, on disk, and asks for what comes next. Answered with [`Fetched`].
+/// Reports a follower's durable positions and requests the next records. The response is [`Fetched`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Fetch {
-    /// Who asks, and under which registration.
+    /// The follower's broker id and registration epoch.
     #[prost(message, required, tag = "1")]
     pub follower: IsrMember,
-    /// One for each shard that it follows here.
+    /// One position per shard that it follows on this broker.
     #[prost(message, repeated, tag = "2")]
     pub positions: Vec<Position>,
 }
 
-/// How far a copy is.
+/// The position of a replica's log.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Position {
     /// The shard.
     #[prost(message, required, tag = "1")]
     pub shard: ShardId,
-    /// The leadership that it follows.
+    /// The leader epoch that the replica follows.
     #[prost(uint64, tag = "2")]
     pub leader_epoch: u64,
     /// Epoch of the last record.
     #[prost(uint64, tag = "3")]
     pub last_epoch: u64,
-    /// The offset behind it.
+    /// Log end offset.
     #[prost(uint64, tag = "4")]
     pub end: u64,
-    /// Up to where it knows records to be committed.
+    /// The commit offset known to the replica.
     #[prost(uint64, tag = "5")]
     pub committed: u64,
 }
 
-/// News for a follower; shards without any are left out.
+/// The response to [`Fetch`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Fetched {
-    /// One for each shard with news.
+    /// One update per shard; unchanged shards are omitted.
     #[prost(message, repeated, tag = "1")]
-    pub news: Vec<News>,
+    pub news: Vec<ShardUpdate>,
 }
 
-/// News of one shard.
+/// The part of a fetch response for one shard.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct News {
+pub struct ShardUpdate {
     /// The shard.
     #[prost(message, required, tag = "1")]
     pub shard: ShardId,
-    /// The leadership that this comes from.
+    /// The sender's leader epoch.
     #[prost(uint64, tag = "2")]
     pub leader_epoch: u64,
-    /// The follower has records that its leader has not: it has to cut them off and ask again.
+    /// Set if the follower's log diverges: it must truncate and fetch again.
     #[prost(message, optional, tag = "3")]
     pub split: Option<Split>,
-    /// Offset of the first of the records: the end that the follower gave.
+    /// Offset of the first record, equal to the follower's log end.
     #[prost(uint64, tag = "4")]
     pub begin: u64,
-    /// What comes next.
+    /// The next records.
     #[prost(message, repeated, tag = "5")]
     pub records: Vec<Record>,
     /// Records below this offset are committed.

@@ -1,4 +1,4 @@
-//! The rules of the in-sync set, on a leader with two followers.
+//! ISR rules, tested on a leader with two followers.
 
 use super::*;
 use placement_client::cluster::ShardId;
@@ -25,7 +25,7 @@ fn shard(shard_epoch: u64, isr: &[u32]) -> Shard {
     }
 }
 
-/// Node 1 leads; everybody has the `records` of epoch 4, as node 1 knows for itself only.
+/// Broker 1 as leader, with `records` records of epoch 4 and no follower progress yet.
 fn leader(isr: &[u32], records: usize) -> (Replica, Instant) {
     let mut log = Log::default();
     for _ in 0..records {
@@ -34,12 +34,12 @@ fn leader(isr: &[u32], records: usize) -> (Replica, Instant) {
     }
     let now = Instant::now();
     let mut replica = Replica::new(log);
-    assert!(replica.told(&shard(10, isr), 2, member(1), now));
+    assert!(replica.apply_layout(&shard(10, isr), 2, member(1), now));
     replica.stored(member(1), 5, records as u64, now);
     (replica, now)
 }
 
-fn fetch(replica: &mut Replica, node: u32, end: u64, now: Instant) -> Option<News> {
+fn fetch(replica: &mut Replica, node: u32, end: u64, now: Instant) -> Option<ShardUpdate> {
     let at = Position {
         shard: replica.shard.id?,
         leader_epoch: 5,
@@ -58,11 +58,11 @@ fn produce(replica: &mut Replica, now: Instant) -> u64 {
 }
 
 #[test]
-fn a_record_is_committed_when_all_in_sync_have_it() {
+fn record_commits_when_whole_isr_has_it() {
     let (mut replica, now) = leader(&[1, 2, 3], 3);
     let offset = produce(&mut replica, now);
-    let news = fetch(&mut replica, 2, 3, now).expect("it leads");
-    assert_eq!(news.records.len(), 1);
+    let update = fetch(&mut replica, 2, 3, now).expect("it leads");
+    assert_eq!(update.records.len(), 1);
     fetch(&mut replica, 2, 4, now);
     assert_eq!(replica.committed, 0, "nothing is known of node 3");
     fetch(&mut replica, 3, 3, now);
@@ -72,16 +72,16 @@ fn a_record_is_committed_when_all_in_sync_have_it() {
 }
 
 #[test]
-fn nothing_is_committed_by_too_few() {
+fn nothing_commits_below_min_isr() {
     let (mut replica, now) = leader(&[1], 3);
-    assert_eq!(replica.append(Bytes::new()), Err(Refused::TooFewInSync));
+    assert_eq!(replica.append(Bytes::new()), Err(Rejection::TooFewInSync));
     assert_eq!(replica.committed, 0);
     fetch(&mut replica, 2, 3, now);
     assert_eq!(replica.committed, 0, "it is not in sync yet");
 }
 
 #[test]
-fn commits_wait_for_the_old_set_and_the_proposed_one() {
+fn commit_waits_for_current_and_proposed_isr() {
     let (mut replica, now) = leader(&[1, 2], 3);
     fetch(&mut replica, 2, 3, now);
     assert_eq!(replica.committed, 3);
@@ -96,7 +96,7 @@ fn commits_wait_for_the_old_set_and_the_proposed_one() {
     produce(&mut replica, now);
     fetch(&mut replica, 2, 4, now);
     assert_eq!(replica.committed, 3, "the center may have accepted node 3");
-    replica.answered(10, None);
+    replica.resolve_proposal(10, None);
     assert_eq!(replica.committed, 4, "it has not");
 
     assert_eq!(
@@ -106,20 +106,20 @@ fn commits_wait_for_the_old_set_and_the_proposed_one() {
     );
     fetch(&mut replica, 3, 4, now);
     assert!(replica.proposal(member(1), LAG, now, |_| true).is_some());
-    replica.answered(10, Some(11));
+    replica.resolve_proposal(10, Some(11));
     produce(&mut replica, now);
     fetch(&mut replica, 2, 5, now);
     assert_eq!(replica.committed, 4, "node 3 counts by now");
-    // The same change by the watch, late, and an older one.
-    assert!(!replica.told(&shard(11, &[1, 2, 3]), 2, member(1), now));
-    assert!(!replica.told(&shard(10, &[1, 2]), 2, member(1), now));
+    // The watch delivers the same change late, then an older one.
+    assert!(!replica.apply_layout(&shard(11, &[1, 2, 3]), 2, member(1), now));
+    assert!(!replica.apply_layout(&shard(10, &[1, 2]), 2, member(1), now));
     assert_eq!(replica.committed, 4);
-    assert!(!replica.told(&shard(12, &[1, 2]), 2, member(1), now));
+    assert!(!replica.apply_layout(&shard(12, &[1, 2]), 2, member(1), now));
     assert_eq!(replica.committed, 5, "the center took node 3 out");
 }
 
 #[test]
-fn who_falls_behind_leaves_and_who_is_fenced_does_not_join() {
+fn isr_drops_lagging_replica_and_excludes_fenced_one() {
     let (mut replica, now) = leader(&[1, 2, 3], 3);
     fetch(&mut replica, 2, 3, now);
     let propose = |replica: &mut Replica, now| replica.proposal(member(1), LAG, now, |_| false);
@@ -135,19 +135,19 @@ fn who_falls_behind_leaves_and_who_is_fenced_does_not_join() {
         propose(&mut replica, later),
         Some(vec![member(1), member(2)])
     );
-    replica.answered(10, Some(11));
+    replica.resolve_proposal(10, Some(11));
     fetch(&mut replica, 3, 4, later);
     assert_eq!(propose(&mut replica, later), None, "node 3 does not serve");
 }
 
 #[test]
-fn a_learner_is_reported_once_it_is_complete() {
+fn learner_is_reported_once_caught_up() {
     let (mut replica, now) = leader(&[1, 2, 3], 3);
     let with_learner = Shard {
         learners: vec![4],
         ..shard(11, &[1, 2, 3])
     };
-    replica.told(&with_learner, 2, member(1), now);
+    replica.apply_layout(&with_learner, 2, member(1), now);
     fetch(&mut replica, 4, 2, now);
     assert_eq!(replica.finished_learners(LAG, now), []);
     fetch(&mut replica, 4, 3, now);
@@ -155,15 +155,15 @@ fn a_learner_is_reported_once_it_is_complete() {
 }
 
 #[test]
-fn another_run_of_the_same_broker_does_not_lead() {
+fn leadership_of_earlier_registration_is_ignored() {
     let mut replica = Replica::default();
     let me = IsrMember { node: 1, epoch: 8 };
-    assert!(!replica.told(&shard(10, &[1, 2, 3]), 2, me, Instant::now()));
-    assert_eq!(replica.append(Bytes::new()), Err(Refused::NotLeading));
+    assert!(!replica.apply_layout(&shard(10, &[1, 2, 3]), 2, me, Instant::now()));
+    assert_eq!(replica.append(Bytes::new()), Err(Rejection::NotLeading));
 }
 
 #[test]
-fn a_follower_of_another_epoch_counts_for_nothing() {
+fn fetch_from_other_leader_epoch_is_ignored() {
     let (mut replica, now) = leader(&[1, 2], 3);
     let at = Position {
         leader_epoch: 4,
