@@ -15,7 +15,7 @@ use crate::log::Log;
 use crate::replica::Replica;
 use crate::strays::Strays;
 use crate::wire::{
-    RESPONSE_BYTES_MAX, Consume, Consumed, Fetch, Fetched, ShardUpdate, Position, Produce, Produced,
+    Consume, Consumed, Fetch, Fetched, Position, Produce, Produced, RESPONSE_BYTES_MAX, ShardUpdate,
 };
 
 /// Maximum time a produce request waits for its record to commit.
@@ -172,7 +172,8 @@ impl Broker {
     pub fn consume(&self, request: &Consume) -> Consumed {
         let records = self.replicas().get(&request.shard).and_then(|replica| {
             let records = || {
-                replica.log
+                replica
+                    .log
                     .read(request.offset, replica.committed, RESPONSE_BYTES_MAX)
             };
             replica.leads().then(records)
@@ -261,7 +262,9 @@ impl Broker {
     /// Positions of the local replicas of the shards that `leader` leads.
     pub fn positions(&self, leader: u32) -> Vec<Position> {
         let replicas = self.replicas();
-        let led = replicas.values().filter(|replica| replica.shard.leader == leader);
+        let led = replicas
+            .values()
+            .filter(|replica| replica.shard.leader == leader);
         led.filter_map(Replica::position).collect()
     }
 

@@ -125,8 +125,7 @@ impl Journal {
         };
         let entry = entry.encode_to_vec();
         let mut waiting = self.queue.lock();
-        let length =
-            u32::try_from(entry.len()).expect("records are bounded by the message size");
+        let length = u32::try_from(entry.len()).expect("records are bounded by the message size");
         waiting.bytes.extend(length.to_be_bytes());
         waiting.bytes.extend(crc32c::crc32c(&entry).to_be_bytes());
         waiting.bytes.extend(entry);

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use crate::broker::Broker;
 use crate::journal::Journal;
 use crate::signals::Signals;
-use crate::{fleet, follow, note, report, serve, strays};
+use crate::{fleet, follow, marker, report, serve, strays};
 
 /// The flags of `serve`.
 #[derive(Args)]

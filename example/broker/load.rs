@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::client::{Client, shards};
-use crate::wire::{Consume, Consumed, Produce, Produced, Operation};
+use crate::wire::{Consume, Consumed, Operation, Produce, Produced};
 
 /// Backoff after a failed request.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -52,7 +52,9 @@ pub async fn run(
     };
     println!("{} shards, {clients} clients", shards.len());
     let stats = Arc::new(Mutex::new(Stats {
-        file: BufWriter::new(File::create(path).context("create the file of acknowledged records")?),
+        file: BufWriter::new(
+            File::create(path).context("create the file of acknowledged records")?,
+        ),
         acknowledged: 0,
         failed: 0,
         failing: HashMap::new(),

@@ -13,7 +13,7 @@ mod journal;
 mod lifecycle;
 mod load;
 mod log;
-mod note;
+mod marker;
 mod probe;
 mod replica;
 mod report;

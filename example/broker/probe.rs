@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::client::{Client, shards};
-use crate::wire::{Produce, Produced, Operation};
+use crate::wire::{Operation, Produce, Produced};
 
 /// How long a shard has to acknowledge, and the backoff between attempts.
 const LIMIT: Duration = Duration::from_secs(2);
@@ -42,7 +42,10 @@ async fn write(mut client: Client, shard: ShardId) -> u32 {
     loop {
         let value = Bytes::from_static(b"probe");
         let response = client.call::<Produced>(shard, Operation::Produce(Produce { shard, value }));
-        if response.await.is_ok_and(|response| response.rejection.is_empty()) {
+        if response
+            .await
+            .is_ok_and(|response| response.rejection.is_empty())
+        {
             return shard.number;
         }
         sleep(BACKOFF).await;

@@ -9,7 +9,7 @@ use placement_client::cluster::{IsrMember, Shard, ShardLogEnd};
 
 use crate::journal::Change;
 use crate::log::{Log, Record};
-use crate::wire::{RESPONSE_BYTES_MAX, ShardUpdate, Position};
+use crate::wire::{Position, RESPONSE_BYTES_MAX, ShardUpdate};
 
 /// A replica on this broker.
 #[derive(Debug, Default)]
@@ -78,7 +78,13 @@ impl Replica {
 
     /// Applies the shard's state from the center. Returns true if this broker became leader; it must then confirm its
     /// durable log end with [`Replica::stored`].
-    pub fn apply_layout(&mut self, shard: &Shard, min_isr: u32, me: IsrMember, now: Instant) -> bool {
+    pub fn apply_layout(
+        &mut self,
+        shard: &Shard,
+        min_isr: u32,
+        me: IsrMember,
+        now: Instant,
+    ) -> bool {
         self.min_isr = min_isr as usize;
         // The response to a proposal may arrive before the watch delivers the same change.
         if shard.shard_epoch <= self.shard.shard_epoch {
@@ -144,7 +150,9 @@ impl Replica {
         let mut records = Vec::new();
         if split.is_none() {
             self.record_progress(from, at.end, now);
-            records = self.log.read(at.end, self.log.end(), RESPONSE_BYTES_MAX / 16);
+            records = self
+                .log
+                .read(at.end, self.log.end(), RESPONSE_BYTES_MAX / 16);
         }
         Some(ShardUpdate {
             shard: at.shard,
@@ -188,7 +196,9 @@ impl Replica {
             _ if end >= self.log.end() => Some(now),
             // Under load the leader is always one round trip ahead, so a replica counts as caught up if it has reached
             // the log end of its previous fetch.
-            Some(replica) if end >= replica.last_fetch.1 => replica.complete.max(Some(replica.last_fetch.0)),
+            Some(replica) if end >= replica.last_fetch.1 => {
+                replica.complete.max(Some(replica.last_fetch.0))
+            }
             Some(replica) => replica.complete,
             None => None,
         };
@@ -240,7 +250,9 @@ impl Replica {
                 node: *node,
                 epoch: replica.epoch,
             };
-            let recent = replica.complete.is_some_and(|at| now.duration_since(at) < lag);
+            let recent = replica
+                .complete
+                .is_some_and(|at| now.duration_since(at) < lag);
             // A replica that lacks committed records would lose them if it became leader.
             let joins = || replica.end >= self.committed && serves(member);
             let fits = member == me || recent && (isr.contains(node) || joins());
@@ -280,7 +292,9 @@ impl Replica {
         };
         let finished = |node: &u32| {
             let replica = leading.replicas.get(node)?;
-            let recent = replica.complete.is_some_and(|at| now.duration_since(at) < lag);
+            let recent = replica
+                .complete
+                .is_some_and(|at| now.duration_since(at) < lag);
             recent.then_some(IsrMember {
                 node: *node,
                 epoch: replica.epoch,

@@ -90,7 +90,11 @@ fn due(broker: &Broker, view: &ClusterView, lag: Duration) -> Vec<Report> {
         })
     };
     let mut reports = Vec::new();
-    for (id, replica) in broker.replicas().iter_mut().filter(|(_, replica)| replica.leads()) {
+    for (id, replica) in broker
+        .replicas()
+        .iter_mut()
+        .filter(|(_, replica)| replica.leads())
+    {
         let (shard, leader_epoch) = (*id, replica.shard.leader_epoch);
         let mut add = |kind| {
             reports.push(Report {

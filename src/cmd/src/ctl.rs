@@ -1,7 +1,6 @@
-//! `placement-ctl`: one request to a placement center, one answer for a person or a script.
+//! `placement-ctl`, the command-line client.
 //!
-//! A file for each command; what they share is the center (where, who, how long), the rendering of bytes, and the
-//! errors with their exit codes.
+//! Each command has a module. They share connection options, output formatting, and errors with their exit codes.
 
 mod access;
 mod api;
@@ -47,21 +46,21 @@ use kv::arguments::KvCommand;
 use output::Output;
 use session::Session;
 
-/// Runs one command and answers its exit code: 0 done, 1 failed, 2 wrong usage, 3 not found.
+/// Runs one command and returns its exit code: 0 success, 1 failure, 2 invalid usage, 3 not found.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
     let words: Vec<OsString> = arguments.into_iter().skip(1).collect();
-    match perform(&words) {
+    match execute(&words) {
         Ok(()) => 0,
-        // Who reads no further has what they wanted.
+        // The reader closed the pipe, as `head` does: not an error.
         Err(Error::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => 0,
         Err(error) => {
-            error.tell();
+            error.print();
             error.exit_code()
         }
     }
 }
 
-fn perform(words: &[OsString]) -> Result<(), Error> {
+fn execute(words: &[OsString]) -> Result<(), Error> {
     let (arguments, _) = parse(words)?;
     let output = Output::new(arguments.output);
     let center = Center::new(arguments.center);
@@ -69,7 +68,7 @@ fn perform(words: &[OsString]) -> Result<(), Error> {
     runtime.block_on(dispatch(&center, &output, &arguments.command))
 }
 
-/// One thread waits for one answer; who measures must not be what is slow.
+/// Builds the runtime: single-threaded, except for `bench`, where the client must not be the bottleneck.
 fn runtime(command: &Command) -> io::Result<Runtime> {
     let mut builder = match command {
         Command::Bench(_) => Builder::new_multi_thread(),
@@ -78,13 +77,17 @@ fn runtime(command: &Command) -> io::Result<Runtime> {
     builder.enable_all().build()
 }
 
-/// Reads what stands behind `placement-ctl`; answers also the last word of the command's name.
+/// Parses the arguments after the binary name. Also returns the name of the innermost subcommand.
 fn parse(words: &[OsString]) -> Result<(Arguments, String), Error> {
     let mut root = Arguments::command();
     let name = OsString::from(root.get_name());
     let matches = root.try_get_matches_from_mut([&name].into_iter().chain(words));
-    let parsed =
-        matches.and_then(|matches| Ok((Arguments::from_arg_matches(&matches)?, last(&matches))));
+    let parsed = matches.and_then(|matches| {
+        Ok((
+            Arguments::from_arg_matches(&matches)?,
+            leaf_command_name(&matches),
+        ))
+    });
     parsed.map_err(|error| {
         let error = escaped_usage_error(words).unwrap_or(error);
         Error::Usage(Box::new(suggest::improve(error, &root, words)))
@@ -102,7 +105,7 @@ fn escaped_usage_error(words: &[OsString]) -> Option<clap::Error> {
         .err()
 }
 
-fn last(matches: &ArgMatches) -> String {
+fn leaf_command_name(matches: &ArgMatches) -> String {
     let (mut matches, mut name) = (matches, "");
     while let Some((below, inner)) = matches.subcommand() {
         (name, matches) = (below, inner);
@@ -110,10 +113,10 @@ fn last(matches: &ArgMatches) -> String {
     name.to_owned()
 }
 
-/// Performs one command.
+/// Runs one command.
 async fn dispatch(center: &Center, output: &Output, command: &Command) -> Result<(), Error> {
     match command {
-        Command::Kv { command } => keys(center.session().await?, output, command).await,
+        Command::Kv { command } => dispatch_kv(center.session().await?, output, command).await,
         Command::Status(all) if all.all => status::all::run(&center.client()?, output, all).await,
         Command::Status(_) => status::run(center.session().await?, output).await,
         Command::Snapshot {
@@ -140,7 +143,7 @@ async fn dispatch(center: &Center, output: &Output, command: &Command) -> Result
     }
 }
 
-async fn keys(session: Session, output: &Output, command: &KvCommand) -> Result<(), Error> {
+async fn dispatch_kv(session: Session, output: &Output, command: &KvCommand) -> Result<(), Error> {
     match command {
         KvCommand::Put(put) => kv::put::run(session, output, put).await,
         KvCommand::Get(get) => kv::get::run(session, output, get).await,

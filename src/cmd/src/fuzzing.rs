@@ -1,5 +1,4 @@
-//! What this crate decodes, behind one door for the fuzz targets in `fuzz/`. Compiled for them and for the tests, which
-//! read the same corpus again; the product does not contain this module.
+//! Entry points for the fuzz targets in `fuzz/`. Compiled only for fuzzing and for the tests that replay the corpus.
 
 use crate::logging::fuzz_document;
 use crate::settings::fuzz_settings;
@@ -7,10 +6,10 @@ use crate::settings::fuzz_settings;
 /// A decoder, and the name of its corpus.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// All of them.
+/// All fuzz targets of this crate.
 pub const TARGETS: &[Target] = &[("config", config)];
 
-/// The configuration file, or, behind a `-`, that of the log.
+/// Parses a configuration file or, after a leading `-`, a logging configuration.
 pub fn config(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
@@ -27,7 +26,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn the_corpus_of_the_fuzz_targets_is_survived() {
+    fn fuzz_corpus_does_not_panic() {
         for (name, decode) in TARGETS {
             let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus");
             let inputs = std::fs::read_dir(corpus.join(name)).expect("every target has a corpus");

@@ -1,5 +1,5 @@
-//! What the two binaries share with their tests: configuration, logging, process lifetime, and the
-//! command line client. The product itself is the crate `placement-center`.
+//! The code of the two binaries: configuration, logging, process lifecycle and the command-line client. The service
+//! itself is in the crate `placement-center`.
 
 pub mod args;
 mod bump;

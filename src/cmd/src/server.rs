@@ -1,9 +1,8 @@
-//! The life of the server process: check everything, bind, log, start the node, wait for a signal or
-//! a failure, stop. What the node does in between is the node's.
+//! Lifecycle of the server process: validate, bind, start logging, run the node until a signal or a failure, stop.
 
-mod allowance;
 pub(crate) mod preflight;
-mod refusal;
+mod remedies;
+mod resource_limits;
 mod signals;
 
 use std::ffi::OsString;
@@ -21,33 +20,32 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-use crate::logging::{Logging, Wanted};
+use crate::logging::{LogOptions, Logging};
 use crate::settings::Effective;
 use crate::{args, version};
 use signals::{Hangups, Signals};
 
-/// Exit codes of the server; a second signal adds its number to 128, as a shell would report it.
+/// Exit codes of the server. After a second signal the code is 128 plus the signal number.
 mod code {
     pub const STOPPED: u8 = 0;
     pub const FAILED: u8 = 1;
     pub const WRONG_CONFIGURATION: u8 = 2;
-    /// The cluster does not take the data directory for that of a member, and never will.
+    /// The cluster has permanently rejected this data directory as a member's.
     pub const NO_MEMBER: u8 = 3;
 }
 
-/// How long a started node may take to answer its first request before that is worth a line, and the
-/// longest time between two such lines. A lone member elects itself at once.
-const PATIENCE_MIN: Duration = Duration::from_secs(5);
-const PATIENCE_MAX: Duration = Duration::from_secs(120);
+/// First and maximum interval between "waiting for" messages at startup. A single member elects itself at once.
+const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(120);
 
-/// Pause before a failed first read is tried again.
+/// Backoff after a failed readiness read.
 const RETRY_TIME: Duration = Duration::from_millis(100);
 
-/// What the process grants a stop beyond `limits.shutdown_timeout`: more than the group gives the flush of its state,
-/// and less than a service manager waits.
+/// Extra time for shutdown beyond `limits.shutdown_timeout`: more than the final flush may take, and less than the
+/// service manager waits.
 const STOP_MARGIN: Duration = Duration::from_secs(45);
 
-/// Runs the server and answers its exit code.
+/// Runs the server and returns its exit code.
 pub fn run(
     arguments: impl IntoIterator<Item = OsString>,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
@@ -55,7 +53,7 @@ pub fn run(
     let arguments = match args::parse(arguments, environment) {
         Ok(arguments) => arguments,
         Err(error) => {
-            // Help and version come this way too. A closed output leaves nobody to tell.
+            // Includes requests for help and the version. Nothing can be done if the output is closed.
             let _ = error.print().and_then(|()| io::stdout().flush());
             return error
                 .exit_code()
@@ -71,7 +69,7 @@ pub fn run(
         });
     let effective = match checked {
         Ok(effective) => effective,
-        Err(error) => return complain(code::WRONG_CONFIGURATION, &error),
+        Err(error) => return fail(code::WRONG_CONFIGURATION, &error),
     };
     if arguments.check_config {
         return check_config(&effective);
@@ -79,33 +77,32 @@ pub fn run(
     serve(&effective)
 }
 
-/// Checks what a start would find out by trying, then prints the settings and, on standard error, the warnings.
+/// Runs the checks of a start, then prints the settings, and any warnings to stderr.
 fn check_config(effective: &Effective) -> u8 {
     let checked = preflight::check_data_directory(effective)
         .and_then(|()| preflight::check_listeners(effective));
     let ports_in_use = match checked {
         Ok(warnings) => warnings,
-        Err(error) => return complain(code::WRONG_CONFIGURATION, &error),
+        Err(error) => return fail(code::WRONG_CONFIGURATION, &error),
     };
-    say(&effective.to_toml());
+    print_stdout(&effective.to_toml());
     for warning in effective.warnings().into_iter().chain(ports_in_use) {
-        // With a closed error output there is nowhere to report to.
+        // Nothing can be done if stderr is closed.
         let _ = writeln!(io::stderr(), "placement-center: warning: {warning}");
     }
     code::STOPPED
 }
 
-/// Serves until a signal or a failure. The ports come first: a port in use must not leave a log or
-/// data directory behind.
+/// Serves until a signal or a failure. Binds first, so that a port conflict leaves no log or data directory behind.
 fn serve(effective: &Effective) -> u8 {
     let mut config = effective.settings.node.clone();
     let listeners = match Listeners::bind(&config) {
         Ok(listeners) => listeners,
-        Err(error) => return complain(code::FAILED, &refusal::of_bind(&error)),
+        Err(error) => return fail(code::FAILED, &remedies::explain_bind(&error)),
     };
-    let logging = match Logging::install(&Wanted::from_settings(effective)) {
+    let logging = match Logging::install(&LogOptions::from_settings(effective)) {
         Ok(logging) => Arc::new(logging),
-        Err(error) => return complain(code::WRONG_CONFIGURATION, &error.into()),
+        Err(error) => return fail(code::WRONG_CONFIGURATION, &error.into()),
     };
     log_panics();
     log::info!(
@@ -113,44 +110,48 @@ fn serve(effective: &Effective) -> u8 {
         version::text(),
         effective.to_toml().trim_end()
     );
-    remark(effective);
-    for lowered in allowance::lower(&mut config, allowance::raise_open_files()) {
+    log_settings_warnings(effective);
+    for lowered in resource_limits::lower(&mut config, resource_limits::raise_open_files()) {
         log::warn!("{lowered}");
     }
-    match live(config, listeners, Arc::clone(&logging)) {
+    match run_supervised(config, listeners, Arc::clone(&logging)) {
         Ok(code) => code,
         Err(error) => {
-            let code = match refusal::is_final(&error) {
+            let code = match remedies::is_final(&error) {
                 true => code::NO_MEMBER,
                 false => code::FAILED,
             };
-            let error = refusal::with_remedy(error);
+            let error = remedies::with_remedy(error);
             log::error!("{error:#}");
             if logging.reaches_console() {
                 code
             } else {
-                complain(code, &error)
+                fail(code, &error)
             }
         }
     }
 }
 
-/// Says what of the settings does not do what somebody may think.
-fn remark(effective: &Effective) {
-    let why = "the data directory exists, and the members of its cluster are part of its state";
+/// Logs ignored settings and configuration warnings.
+fn log_settings_warnings(effective: &Effective) {
+    let why = "the data directory already holds the membership";
     match *effective.ignored() {
         [] => {}
-        ["nodes"] => log::info!("of nodes, only this node's own address still counts: {why}"),
-        ref ignored => log::info!("{} no longer count: {why}", ignored.join(" and ")),
+        ["nodes"] => log::info!("ignoring nodes except for this member's own address: {why}"),
+        ref ignored => log::info!("ignoring {}: {why}", ignored.join(" and ")),
     }
     for warning in effective.warnings() {
         log::warn!("{warning}");
     }
 }
 
-/// Two runtimes: the node's, and one of this thread that only watches signals, so that a second
-/// signal ends the process even when every worker of the node is stuck.
-fn live(config: Config, listeners: Listeners, logging: Arc<Logging>) -> anyhow::Result<u8> {
+/// Runs the node on one runtime and watches signals on another, so that a second signal ends the process even if all
+/// workers are stuck.
+fn run_supervised(
+    config: Config,
+    listeners: Listeners,
+    logging: Arc<Logging>,
+) -> anyhow::Result<u8> {
     let workers = workers().context("start the worker threads")?;
     let watch = Builder::new_current_thread()
         .enable_all()
@@ -167,8 +168,7 @@ fn live(config: Config, listeners: Listeners, logging: Arc<Logging>) -> anyhow::
         };
         supervise(node, signals, stop_tx, stop_time).await
     });
-    // Whatever still runs there was told to stop and did not, or is of no account after a second
-    // signal: waiting for it is what must not happen here.
+    // Do not wait for remaining tasks: they missed the shutdown timeout, or a second signal arrived.
     workers.shutdown_background();
     outcome
 }
@@ -182,7 +182,7 @@ fn workers() -> io::Result<Runtime> {
         .build()
 }
 
-/// Waits for the node's end, passing the first signal on and giving up at the second.
+/// Waits for the node to stop. The first signal starts a graceful shutdown, and the second abandons it.
 async fn supervise(
     node: impl Future<Output = anyhow::Result<()>>,
     mut signals: Signals,
@@ -195,7 +195,7 @@ async fn supervise(
         signal = signals.next() => signal,
     };
     log::info!("{first} received: stopping, a second signal stops at once");
-    // A node that has just ended by itself no longer listens; its result is taken below.
+    // Fails if the node has just stopped by itself; its result is read below.
     let _ = stop_tx.send(());
     tokio::select! {
         ended = timeout(stop_time, &mut node) => {
@@ -208,7 +208,7 @@ async fn supervise(
     }
 }
 
-/// Starts the node, says when it serves, runs it until it is told to stop.
+/// Starts the node, announces when it serves, and runs it until it is told to stop.
 async fn node(
     config: Config,
     listeners: Listeners,
@@ -217,7 +217,7 @@ async fn node(
 ) -> anyhow::Result<()> {
     let data_path = config.data_path.clone();
     let encrypted = config.tls.client.is_set() || config.tls.peer.is_set();
-    // Only where there is something to look at: otherwise the signal ends the process, as a closed terminal should.
+    // Handle SIGHUP only with TLS. Otherwise it should end the process, as when its terminal closes.
     let hangups = encrypted.then(Hangups::watch).transpose();
     let hangups = hangups.context("watch signals")?;
     let scheme = if config.tls.client.is_set() {
@@ -226,8 +226,8 @@ async fn node(
         "http"
     };
     let node = tokio::select! {
-        started = Node::start(config, listeners, logging) => started.map_err(refusal::of_start)?,
-        // Nothing was served yet, and a start can be abandoned at any point, as by a crash.
+        started = Node::start(config, listeners, logging) => started.map_err(remedies::explain_start)?,
+        // Nothing has been served yet, and startup is crash-safe at any point.
         _ = &mut stop_rx => return Ok(()),
     };
     let addresses = node.addresses();
@@ -241,7 +241,7 @@ async fn node(
     let mut renewing = std::pin::pin!(renew(hangups, node.renewal()));
     let mut announced = std::pin::pin!(announce(node.readiness(), &serving));
     let mut ended = std::pin::pin!(node.run_until(async {
-        // A dropped sender means that the watch is gone: stop as well.
+        // Also stop if the supervisor is gone.
         let _ = stop_rx.await;
     }));
     let mut is_announced = false;
@@ -254,30 +254,29 @@ async fn node(
     }
 }
 
-/// Passes each SIGHUP on. Never returns.
+/// Reloads the TLS files on every SIGHUP. Never returns.
 async fn renew(hangups: Option<Hangups>, renewal: Renewal) {
     let Some(mut hangups) = hangups else {
         return std::future::pending().await;
     };
     loop {
         hangups.next().await;
-        log::info!("SIGHUP received: looking at the files of [tls]");
+        log::info!("SIGHUP received: reloading the [tls] files");
         renewal.ask();
     }
 }
 
-/// Says when the node serves, and until then, at growing intervals, what it waits for: a member of
-/// several may wait long for the others.
+/// Announces readiness. Until then, reports at growing intervals what the member is waiting for.
 async fn announce(readiness: Readiness, serving: &str) {
-    let mut patience = PATIENCE_MIN;
-    let mut complain_at = Instant::now() + patience;
+    let mut interval = REPORT_INTERVAL_MIN;
+    let mut report_at = Instant::now() + interval;
     loop {
-        let left = complain_at.saturating_duration_since(Instant::now());
+        let left = report_at.saturating_duration_since(Instant::now());
         let Err(error) = readiness.wait(left).await else {
             break;
         };
-        if Instant::now() < complain_at {
-            // A first read that failed at once, as in an election, may succeed at the next attempt.
+        if Instant::now() < report_at {
+            // A read that failed fast, as during an election, may succeed on retry.
             tokio::time::sleep(RETRY_TIME).await;
             continue;
         }
@@ -285,18 +284,18 @@ async fn announce(readiness: Readiness, serving: &str) {
             NotReady::NoLeader(_) => {
                 "a leader: a majority of the members must run and reach each other"
             }
-            NotReady::NoRead(_) | NotReady::Read(_) => "the leader's answer",
+            NotReady::NoRead(_) | NotReady::Read(_) => "a response from the leader",
         };
         log::info!("not ready: {:#}", anyhow!(error));
-        say(&format!("waiting for {waiting_for}\n"));
-        patience = (patience * 2).min(PATIENCE_MAX);
-        complain_at = Instant::now() + patience;
+        print_stdout(&format!("waiting for {waiting_for}\n"));
+        interval = (interval * 2).min(REPORT_INTERVAL_MAX);
+        report_at = Instant::now() + interval;
     }
     log::info!("{}", serving.trim_end());
-    say(serving);
+    print_stdout(serving);
 }
 
-/// A panic must be found in the log, not only on a terminal that nobody watches.
+/// Sends panics to the log as well as to stderr.
 fn log_panics() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -305,15 +304,15 @@ fn log_panics() {
     }));
 }
 
-fn complain(code: u8, error: &anyhow::Error) -> u8 {
-    // A closed error output leaves nobody to tell; the exit code still says it.
+fn fail(code: u8, error: &anyhow::Error) -> u8 {
+    // If stderr is closed, only the exit code remains.
     let _ = writeln!(io::stderr(), "placement-center: {error:#}");
     code
 }
 
-fn say(text: &str) {
+fn print_stdout(text: &str) {
     let mut stdout = io::stdout().lock();
-    // A reader that went away (`| head`) is no reason to fail.
+    // A closed pipe (`| head`) is no reason to fail.
     let _ = stdout
         .write_all(text.as_bytes())
         .and_then(|()| stdout.flush());

@@ -1,12 +1,11 @@
-//! The server process: hands its surroundings to `cmd::server` and ends with the code it answers.
+//! Entry point of the server; see `cmd::server`.
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() {
     let code = cmd::server::run(std::env::args_os(), std::env::vars_os());
-    // Not by returning: that runs the exit handlers of C++ code, and RocksDB's take apart what its
-    // threads still use when a second signal abandoned the node (seen as a crash in place of the exit
-    // code). Nothing waits to be written by then, every output is flushed as it is made.
+    // Exit without running C++ exit handlers: RocksDB's destroy state that its threads still use after a second signal
+    // abandoned the shutdown, which crashes. All output is already flushed.
     signal_hook::low_level::exit(i32::from(code))
 }

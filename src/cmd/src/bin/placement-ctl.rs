@@ -1,4 +1,4 @@
-//! The command line client: hands its arguments to `cmd::ctl` and ends with the code it answers.
+//! Entry point of the command-line client; see `cmd::ctl`.
 
 use std::process::ExitCode;
 

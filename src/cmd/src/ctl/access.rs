@@ -1,4 +1,4 @@
-//! `placement-ctl access`: shows, restricts and opens access, and warns before brokers are locked out.
+//! `placement-ctl access`: shows, enables and disables authentication, and warns before brokers are locked out.
 
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 
@@ -21,7 +21,7 @@ const BROKER_ROLES: [&str; 2] = ["broker", "root"];
 /// Longest reply that is read from the terminal.
 const REPLY_BYTES_MAX: u64 = 1024;
 
-/// Performs one of the commands.
+/// Runs an `access` subcommand.
 pub fn run(client: &Client, output: &Output, command: &AccessCommand) -> Result<(), Error> {
     let set = |restricted| client.put(PATH, Some(&json!({ "restricted": restricted })));
     let access: Value = match command {
@@ -39,12 +39,12 @@ pub fn run(client: &Client, output: &Output, command: &AccessCommand) -> Result<
     };
     let message = match access["restricted"].as_bool() {
         Some(true) => "access is restricted to users",
-        _ => "everybody may do everything",
+        _ => "access is open: authentication is disabled",
     };
     Ok(output.message(&access, message)?)
 }
 
-/// What the operator has to know before access is restricted, if anything.
+/// The warning to show before authentication is enabled, if any.
 fn warning(client: &Client) -> Result<Option<String>, Error> {
     if client.get::<Value>(PATH)?["restricted"] == true {
         return Ok(None);

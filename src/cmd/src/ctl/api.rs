@@ -1,4 +1,4 @@
-//! `placement-ctl api`: any route of the HTTP API, for what no other command does.
+//! `placement-ctl api`: calls any route of the HTTP API.
 
 use std::io;
 
@@ -20,33 +20,33 @@ Examples:
 /// `api`
 #[derive(Debug, Args)]
 pub struct Api {
-    /// What to do there
+    /// HTTP method
     #[arg(value_enum, ignore_case = true)]
     pub method: Verb,
-    /// With its query, such as /v1/status?all=true
+    /// Path and query, such as /v1/status?all=true
     #[arg(value_parser = path)]
     pub path: String,
-    /// JSON for the body; - reads it from the standard input
+    /// JSON request body; - reads it from standard input
     #[arg(long, value_name = "JSON", value_parser = json)]
     pub data: Option<Data>,
 }
 
-/// What can be done at a path.
+/// An HTTP method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Verb {
-    /// Reads
+    /// Read
     Get,
-    /// Makes or does something
+    /// Create, or run an action
     Post,
-    /// Sets something
+    /// Set
     Put,
-    /// Changes what the body names
+    /// Update the fields in the body
     Patch,
-    /// Removes something
+    /// Delete
     Delete,
 }
 
-/// A body, or where it is.
+/// The source of a request body.
 #[derive(Clone, Debug)]
 pub enum Data {
     /// On the command line.
@@ -70,7 +70,7 @@ fn json(text: &str) -> Result<Data, String> {
     Ok(Data::Given(value))
 }
 
-/// Asks, and prints the answer as it is.
+/// Sends the request and prints the response.
 pub fn run(client: &Client, output: &Output, api: &Api) -> Result<(), Error> {
     let body = match &api.data {
         Some(Data::Given(value)) => Some(value.clone()),
@@ -82,7 +82,7 @@ pub fn run(client: &Client, output: &Output, api: &Api) -> Result<(), Error> {
         None => None,
     };
     let method = match api.method {
-        // Not everything that can be read is JSON.
+        // Not every GET route returns JSON.
         Verb::Get if body.is_none() => {
             let (text, _) = client.text(&api.path)?;
             return Ok(output.body(text.trim_end())?);
@@ -93,6 +93,6 @@ pub fn run(client: &Client, output: &Output, api: &Api) -> Result<(), Error> {
         Verb::Patch => Method::PATCH,
         Verb::Delete => Method::DELETE,
     };
-    let answer: Value = client.ask(&method, &api.path, body.as_ref())?;
-    Ok(output.body(&format!("{answer:#}"))?)
+    let response: Value = client.request(&method, &api.path, body.as_ref())?;
+    Ok(output.body(&format!("{response:#}"))?)
 }

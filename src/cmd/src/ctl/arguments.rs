@@ -33,7 +33,7 @@ use crate::bump::BumpArguments;
 use crate::version;
 
 const EXIT_CODES: &str = "\
-Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found
+Exit codes: 0 success, 1 failure, 2 invalid usage, 3 not found
 
 Example:
   placement-ctl --endpoint 127.0.0.1:8871 status";
@@ -64,18 +64,18 @@ Examples:
   placement-ctl cert issue client alice
   placement-ctl cert revoke certs/client-alice.crt";
 
-/// Talks to a placement center
+/// Command-line client for a placement center
 #[derive(Debug, Parser)]
 #[command(name = "placement-ctl", version = version::text(), after_help = EXIT_CODES)]
 #[command(subcommand_required = true, arg_required_else_help = true)]
 pub struct Arguments {
-    /// Which center
+    /// Connection options
     #[command(flatten)]
     pub center: CenterArguments,
-    /// How to print; `kv get` prints the bare value into a pipe unless this is given
+    /// Output format; without it, `kv get` writes the raw value to a pipe
     #[arg(short, long, value_enum, value_name = "FORMAT", global = true, help_heading = GLOBAL)]
     pub output: Option<Format>,
-    /// What to do
+    /// Command
     #[command(subcommand)]
     pub command: Command,
 }
@@ -83,109 +83,109 @@ pub struct Arguments {
 /// How results are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people: columns, unprintable bytes escaped
+    /// Human-readable columns, with unprintable bytes escaped
     Table,
-    /// For programs: one JSON document, complete, values also in base64
+    /// One complete JSON document; values are also given in base64
     Json,
 }
 
-/// What to do.
+/// Top-level commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Shows the member that answers and all members it knows
+    /// Show the status of the contacted member and list all members
     #[command(after_help = STATUS_EXAMPLES)]
     Status(Status),
-    /// Shows and changes the members of the cluster
+    /// List, add and remove members of the center
     #[command(after_help = MEMBER_EXAMPLES)]
     Member {
-        /// What to do with members
+        /// Subcommand
         #[command(subcommand)]
         command: MemberCommand,
     },
-    /// Shows who leads, or hands leadership over
+    /// Show the leader or transfer leadership
     #[command(after_help = "Example:\n  placement-ctl leader transfer --to node-2")]
     Leader {
-        /// What to do with leadership
+        /// Subcommand
         #[command(subcommand)]
         command: LeaderCommand,
     },
-    /// Cluster control of brokers
+    /// Placement commands
     #[command(flatten)]
     Placement(PlacementCommand),
-    /// Makes backups and begins new clusters with them
+    /// Save, inspect and restore backups
     #[command(after_help = SNAPSHOT_EXAMPLES)]
     Snapshot {
-        /// What to do with backups
+        /// Subcommand
         #[command(subcommand)]
         command: SnapshotCommand,
     },
-    /// Copies what another store holds
+    /// Import data from another store
     #[command(after_help = IMPORT_EXAMPLES)]
     Import {
-        /// From where
+        /// Source
         #[command(subcommand)]
         command: ImportCommand,
     },
-    /// Makes certificates to try TLS out
+    /// Create and revoke TLS certificates for testing
     #[command(after_help = CERT_EXAMPLES)]
     Cert {
-        /// What to do with certificates
+        /// Subcommand
         #[command(subcommand)]
         command: CertCommand,
     },
-    /// Shows and changes the users
+    /// Manage users
     #[command(after_help = USER_EXAMPLES)]
     User {
-        /// What to do with users
+        /// Subcommand
         #[command(subcommand)]
         command: UserCommand,
     },
-    /// Shows and changes the roles of users
+    /// Manage roles and their permissions
     #[command(after_help = ROLE_EXAMPLES)]
     Role {
-        /// What to do with roles
+        /// Subcommand
         #[command(subcommand)]
         command: RoleCommand,
     },
-    /// Restricts access to users, or lets everybody in
+    /// Enable or disable authentication
     #[command(after_help = "Example:\n  placement-ctl access show")]
     Access {
-        /// What to do with access
+        /// Subcommand
         #[command(subcommand)]
         command: AccessCommand,
     },
-    /// Reads and writes keys
+    /// Read, write and watch keys
     #[command(
         after_help = "Example:\n  placement-ctl kv put color blue && placement-ctl kv get color"
     )]
     Kv {
-        /// What to do with keys
+        /// Subcommand
         #[command(subcommand)]
         command: KvCommand,
     },
-    /// Grants, renews, shows and revokes leases, the time limits of keys
+    /// Grant, renew, show and revoke leases
     #[command(after_help = lease::EXAMPLES)]
     Lease {
-        /// What to do with leases
+        /// Subcommand
         #[command(subcommand)]
         command: LeaseCommand,
     },
-    /// Asks any route of the HTTP API, for what no other command does
+    /// Call any route of the HTTP API
     #[command(after_help = api::EXAMPLES)]
     Api(Api),
-    /// Repeats a command that looks at something, on the same screen
+    /// Run a read-only command repeatedly, refreshing the screen
     #[command(after_help = watch::EXAMPLES)]
     Watch(Watch),
-    /// Reads commands at a prompt, with history and completion
+    /// Start an interactive shell with history and completion
     #[command(after_help = shell::EXAMPLES)]
     Shell,
-    /// Looks for what usually goes wrong, and says what to do; exit code 1 when something is bad
+    /// Diagnose common problems; exit code 1 if a check fails
     #[command(after_help = doctor::EXAMPLES)]
     Doctor(Doctor),
-    /// Measures how fast the center is; writes keys, and deletes them at the end
+    /// Measure throughput and latency with temporary keys
     #[command(after_help = bench::EXAMPLES)]
     Bench(Bench),
-    /// Prints what a shell needs to complete these commands
+    /// Print a shell completion script
     #[command(after_help = completion::EXAMPLES)]
     Completion(Completion),
 }
@@ -193,42 +193,42 @@ pub enum Command {
 /// `status`
 #[derive(Debug, Args)]
 pub struct Status {
-    /// Every member, as far as it answers, instead of the one that is asked
+    /// Show the status of every reachable member
     #[arg(long)]
     pub all: bool,
-    /// Again every second, until all members vote and have caught up
+    /// Refresh every second until all members are voters and have caught up
     #[arg(long, requires = "all")]
     pub watch: bool,
 }
 
-/// What to do with members.
+/// Subcommands of `member`.
 #[derive(Debug, Subcommand)]
 pub enum MemberCommand {
-    /// Lists the members, with how far each is
+    /// List the members and their replication progress
     #[command(after_help = "Example:\n  placement-ctl member list")]
     List,
-    /// Adds a member, which becomes a voter by itself once it has caught up
+    /// Add a member as a learner; it is promoted automatically once it has caught up
     #[command(after_help = "Example:\n  placement-ctl member add 4 10.0.0.4:8872 --alias node-4")]
     Add(AddMember),
-    /// Removes a member for good: its id is never used again
+    /// Remove a member permanently; its id cannot be reused
     #[command(after_help = "Example:\n  placement-ctl member remove node-4")]
     Remove {
         /// Id or alias
         member: MemberRef,
     },
-    /// Makes a learner a voter now
+    /// Promote a learner to voter now
     #[command(after_help = "Example:\n  placement-ctl member promote node-4")]
     Promote {
         /// Id or alias
         member: MemberRef,
     },
-    /// Makes a voter a learner, which stays one
+    /// Demote a voter to a permanent learner
     #[command(after_help = "Example:\n  placement-ctl member demote node-4")]
     Demote {
         /// Id or alias
         member: MemberRef,
     },
-    /// Tells whether a member can be restarted now; exit code 1 when not
+    /// Check whether a member is safe to restart; exit code 1 if not
     #[command(after_help = "Example:\n  placement-ctl member check node-2")]
     Check {
         /// Id or alias
@@ -239,13 +239,13 @@ pub enum MemberCommand {
 /// `member add`
 #[derive(Debug, Args)]
 pub struct AddMember {
-    /// Number of the new member, never used before
+    /// Id of the new member; must never have been used
     #[arg(value_parser = clap::value_parser!(u64).range(1..=i64::MAX as u64))]
     pub id: u64,
-    /// Where the other members will reach it
+    /// Peer address of the new member
     #[arg(value_name = "HOST:PORT")]
     pub peer_address: String,
-    /// Its name for people
+    /// Human-readable name
     #[arg(
         long,
         value_name = "NAME",
@@ -255,22 +255,22 @@ pub struct AddMember {
     pub alias: String,
 }
 
-/// What to do with backups.
+/// Subcommands of `snapshot`.
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
-    /// Saves everything as of one revision, while the center goes on
+    /// Save a consistent backup of a running center
     #[command(after_help = "Example:\n  placement-ctl snapshot save backup.snap")]
     Save {
-        /// Where to; must not exist
+        /// Output file; must not exist
         file: PathBuf,
     },
-    /// Checks a backup and shows what it holds
+    /// Verify a backup and summarize its contents
     #[command(after_help = "Example:\n  placement-ctl snapshot status backup.snap")]
     Status {
-        /// The backup
+        /// Backup file
         file: PathBuf,
     },
-    /// Makes the data directory of a new cluster that goes on with a backup
+    /// Create the data directory of a new cluster from a backup
     #[command(
         after_help = "Example:\n  placement-ctl snapshot restore backup.snap --data-path ./data --node-id 1"
     )]
@@ -280,23 +280,23 @@ pub enum SnapshotCommand {
 /// `snapshot restore`
 #[derive(Debug, Args)]
 pub struct RestoreSnapshot {
-    /// The backup
+    /// Backup file
     pub file: PathBuf,
-    /// The new directory, data_path of the node; must not exist, or be empty
+    /// The member's data_path; must be empty or not exist
     #[arg(long, value_name = "DIRECTORY", value_parser = PathBufValueParser::new().map(|path| spelling::expanded(&path)))]
     pub data_path: PathBuf,
-    /// node_id of the node
+    /// The member's node_id
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub node_id: u64,
-    /// cluster_name of the node
+    /// The member's cluster_name
     #[arg(long, value_name = "NAME", default_value = "placement-center")]
     pub cluster_name: String,
-    /// Founding members, node id = peer address, the same for each of them; each restores the same backup
-    /// [default: this node alone]
-    #[arg(long, value_name = "N=HOST:PORT,...", value_delimiter = ',', value_parser = founder)]
+    /// Initial members as node id = peer address; every member must restore the same backup with the same list
+    /// [default: this member only]
+    #[arg(long, value_name = "N=HOST:PORT,...", value_delimiter = ',', value_parser = parse_member)]
     pub nodes: Vec<(u64, String)>,
-    /// 1 plus the number of restores since this backup was saved, the same for each founding member: multiplies the
-    /// default bump, and gives out greater tokens and epochs than those restores did
+    /// 1 plus the number of earlier restores since this backup was saved; the same on all members. Multiplies the
+    /// default bump and issues greater tokens and epochs than those restores did
     #[arg(long, value_name = "N", default_value = "1")]
     pub attempt: NonZeroU8,
     #[command(flatten)]
@@ -304,43 +304,44 @@ pub struct RestoreSnapshot {
 }
 
 impl RestoreSnapshot {
-    /// The founding members; this node alone if none is named.
-    pub fn founders(&self) -> BTreeMap<u64, String> {
+    /// The initial members; only this one if `--nodes` is absent.
+    pub fn initial_members(&self) -> BTreeMap<u64, String> {
         match self.nodes.is_empty() {
-            true => BTreeMap::from([(self.node_id, ALONE.to_owned())]),
+            true => BTreeMap::from([(self.node_id, SINGLE_MEMBER_ADDRESS.to_owned())]),
             false => self.nodes.iter().cloned().collect(),
         }
     }
 }
 
-/// Where a node that is alone is reached; nobody does.
-const ALONE: &str = "127.0.0.1:8872";
+/// Placeholder peer address of a single-member cluster; nothing connects to it.
+const SINGLE_MEMBER_ADDRESS: &str = "127.0.0.1:8872";
 
-fn founder(text: &str) -> Result<(u64, String), String> {
-    let founder = text.split_once('=').and_then(|(id, address)| {
+fn parse_member(text: &str) -> Result<(u64, String), String> {
+    let parse_member = text.split_once('=').and_then(|(id, address)| {
         let id = id.trim().parse().ok()?;
         Some((id, spelling::host_port(address)))
     });
-    founder.ok_or_else(|| "expected a node id and its address, such as 1=10.0.0.1:8872".to_owned())
+    parse_member
+        .ok_or_else(|| "expected a node id and its address, such as 1=10.0.0.1:8872".to_owned())
 }
 
-/// From where to import.
+/// Subcommands of `import`.
 #[derive(Debug, Subcommand)]
 pub enum ImportCommand {
-    /// Keys and leases of a running etcd; follows its changes until interrupted, and goes on where it was
+    /// Import the keys and leases of a running etcd and follow its changes until interrupted; resumable
     #[command(
         after_help = "Example:\n  placement-ctl import etcd --endpoints 10.0.0.1:2379 --prefix app/ --once"
     )]
     Etcd(ImportEtcd),
 }
 
-/// What to do with leadership.
+/// Subcommands of `leader`.
 #[derive(Debug, Subcommand)]
 pub enum LeaderCommand {
-    /// Shows who leads
+    /// Show the current leader
     #[command(after_help = "Example:\n  placement-ctl leader show")]
     Show,
-    /// Hands leadership to a voter; to the most caught-up one when none is named
+    /// Transfer leadership to a voter [default: the most up-to-date one]
     #[command(after_help = "Example:\n  placement-ctl leader transfer --to node-2")]
     Transfer {
         /// Id or alias
@@ -349,16 +350,16 @@ pub enum LeaderCommand {
     },
 }
 
-/// The bytes of an argument, which need not be text.
+/// The raw bytes of an argument, which need not be UTF-8.
 pub fn bytes(argument: &OsString) -> Bytes {
     Bytes::copy_from_slice(argument.as_bytes())
 }
 
-/// A key: any bytes, at least one.
+/// Parser for a key: any non-empty byte string.
 pub fn key() -> impl TypedValueParser<Value = OsString> {
     OsStringValueParser::new().try_map(|key| {
         if key.is_empty() {
-            Err("a key has at least one byte")
+            Err("the key must not be empty")
         } else {
             Ok(key)
         }

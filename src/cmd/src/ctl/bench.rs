@@ -1,9 +1,8 @@
-//! `placement-ctl bench`: how fast a running center is, as its clients see it.
+//! `placement-ctl bench`: measures the throughput and latency of a running center.
 //!
-//! With `--rate` the load is open: each operation has a time at which it is due, and its latency counts from there, also
-//! when the client could not send it in time because others were stuck. So a pause of the server is seen by everyone
-//! who would have come during it. Without `--rate` each client sends its next operation when the last one is
-//! answered: that finds the throughput, and tells little about pauses.
+//! With `--rate` the load is open-loop: latency counts from each operation's scheduled time, even if it was sent late,
+//! which avoids coordinated omission. Without `--rate` it is closed-loop: each client waits for a response before it
+//! sends again, which finds the peak throughput but hides pauses.
 
 mod load;
 mod report;
@@ -29,30 +28,30 @@ Examples:
 /// `bench`
 #[derive(Clone, Debug, Args)]
 pub struct Bench {
-    /// How long
+    /// Duration of the run
     #[arg(long, value_name = "N", default_value = "10", value_parser = seconds)]
     pub seconds: Duration,
-    /// Operations that may be under way at the same time; they are shared out among all endpoints
+    /// Number of concurrent clients, spread over all endpoints
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub clients: u32,
-    /// Operations that are due each second; without it, as many as the clients get through
+    /// Target operations per second [default: as fast as possible]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub rate: Option<u32>,
-    /// Share of reads, in percent; the others write
+    /// Percentage of reads; the rest are writes
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=100))]
     pub reads: u8,
-    /// Let the member that is asked answer reads by itself, which may be a moment behind
+    /// Use serializable reads, which are served locally and may be stale
     #[arg(long)]
     pub serializable: bool,
-    /// Size of a value
+    /// Value size in bytes
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(0..=1_048_576))]
     pub value_bytes: u32,
-    /// Different keys; they are deleted at the end
+    /// Number of distinct keys; they are deleted afterwards
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     pub keys: u32,
 }
 
-/// Loads the center, shows how it goes, and tells the result. Ctrl-C ends it early.
+/// Runs the benchmark and prints the result. Ctrl-C ends it early.
 pub async fn run(center: &Center, output: &Output, bench: &Bench) -> Result<(), Error> {
     let sessions = center.sessions().await?;
     let keys = Keys::new(bench);
@@ -76,7 +75,7 @@ async fn measure(
         load::fill(sessions, keys, bench).await?;
     }
     let load = Load::start(sessions, keys, bench);
-    // Begins after the load, so that it does not end before it.
+    // Start after the load, so that the display does not end before it.
     let mut live = Live::new(bench);
     let interrupted = tokio::signal::ctrl_c();
     let mut interrupted = std::pin::pin!(interrupted);
@@ -91,7 +90,7 @@ async fn measure(
     Ok(report::Report::new(bench, &record))
 }
 
-/// Takes back what was written.
+/// Deletes the benchmark's keys.
 async fn remove(session: &Session, keys: &Keys) -> Result<(), Error> {
     let (key, range_end) = keys.range();
     let request = DeleteRangeRequest {
@@ -101,5 +100,5 @@ async fn remove(session: &Session, keys: &Keys) -> Result<(), Error> {
     };
     let mut client = session.etcd();
     let removing = client.delete_range(session.request(request));
-    session.answer(Effect::Write, removing).await.map(drop)
+    session.wait(Effect::Write, removing).await.map(drop)
 }

@@ -1,5 +1,5 @@
-//! The center that a command talks to: which one, who asks, how long to wait. Flags win over a profile, a profile
-//! wins over the environment. Looked up at the first need, so that what needs no center asks for no password.
+//! Resolves the endpoints, credentials and timeout of a command: flags override the profile, which overrides the
+//! environment. Resolution is lazy, so offline commands never prompt for a password.
 
 use std::cell::OnceCell;
 use std::path::PathBuf;
@@ -16,51 +16,51 @@ use super::profile::{Listed, Profile, Profiles};
 use super::session::Session;
 use super::trust::{Trust, TrustArguments};
 
-/// Names the profile when no flag does.
+/// Environment variable that selects the profile.
 const VARIABLE: &str = "PLACEMENT_CTL_PROFILE";
 
-/// How long each answer may take when nobody says.
+/// Default request timeout.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A day is longer than anyone waits and far from what a clock can add.
+/// One day: long enough for any use, and far from overflowing an `Instant`.
 const TIMEOUT_SECONDS_MAX: f64 = 86_400.0;
 
-/// The flags that say which center, and how to reach it.
+/// Global connection flags.
 #[derive(Clone, Debug, Default, Args)]
 pub struct CenterArguments {
-    /// gRPC address of any member; of several, with commas between, the first that answers [default:
-    /// $PLACEMENT_CTL_ENDPOINT, else 127.0.0.1:8871]
+    /// gRPC addresses of members, comma-separated; the first reachable one is used [default: $PLACEMENT_CTL_ENDPOINT,
+    /// else 127.0.0.1:8871]
     #[arg(long, value_name = "HOST:PORT", global = true, help_heading = GLOBAL)]
     pub endpoint: Option<Endpoints>,
-    /// HTTP address of any member, for administration [default: that of --endpoint with its port raised by 100; where
-    /// neither --endpoint nor a profile names a center, $PLACEMENT_CTL_HTTP_ENDPOINT]
+    /// HTTP addresses of members, for administration [default: the port of --endpoint plus 100;
+    /// $PLACEMENT_CTL_HTTP_ENDPOINT if neither --endpoint nor a profile gives an endpoint]
     #[arg(long, value_name = "HOST:PORT", global = true, help_heading = GLOBAL)]
     pub http_endpoint: Option<Endpoints>,
-    /// Center of this name in the file of --config [default: $PLACEMENT_CTL_PROFILE, else the file's default]
+    /// Profile to use from the --config file [default: $PLACEMENT_CTL_PROFILE, else the file's default]
     #[arg(long, value_name = "NAME", global = true, help_heading = GLOBAL)]
     pub profile: Option<String>,
-    /// File with profiles [default: $PLACEMENT_CTL_CONFIG, else ~/.config/placement-ctl/config.toml]
+    /// Profile file [default: $PLACEMENT_CTL_CONFIG, else ~/.config/placement-ctl/config.toml]
     #[arg(long, value_name = "FILE", global = true, help_heading = GLOBAL)]
     pub config: Option<PathBuf>,
-    /// Whom to believe
+    /// TLS options
     #[command(flatten)]
     pub trust: TrustArguments,
-    /// Who asks
+    /// Credentials
     #[command(flatten)]
     pub login: LoginArguments,
-    /// Seconds to wait for each answer [default: 5]
+    /// Request timeout in seconds [default: 5]
     #[arg(long, value_name = "SECONDS", global = true, value_parser = seconds, help_heading = GLOBAL)]
     pub timeout: Option<Duration>,
-    /// Cluster of brokers, by its name alone where no other has it; may be left out while there is one
+    /// Broker cluster; KIND may be omitted if NAME is unique, and the flag if there is only one cluster
     #[arg(long, value_name = "KIND:NAME", global = true, help_heading = GLOBAL)]
     pub cluster: Option<String>,
 }
 
-/// Over the flags that every command takes.
-pub const GLOBAL: &str = "Options of every command";
+/// Help heading of the global flags.
+pub const GLOBAL: &str = "Global options";
 
 impl CenterArguments {
-    /// Whether none of the flags was given that say how to reach the center.
+    /// Whether no connection flag was given.
     pub fn is_empty(&self) -> bool {
         let named = self.endpoint.is_some() || self.http_endpoint.is_some();
         let profile = self.profile.is_some() || self.config.is_some();
@@ -71,8 +71,7 @@ impl CenterArguments {
             && self.timeout.is_none()
     }
 
-    /// These, and where one is missing that of `outer`. Who names another center does not mean the addresses of the
-    /// first.
+    /// Fills missing flags from `outer`. Addresses are not inherited if these flags select another center.
     pub fn or(self, outer: &CenterArguments) -> CenterArguments {
         let mut outer = outer.clone();
         if self.profile.is_some() {
@@ -93,8 +92,8 @@ impl CenterArguments {
         }
     }
 
-    /// The profile that counts: the one that is named, or the default where nothing else names a center. So an
-    /// address alone never gets the user and the certificates of another center.
+    /// The named profile, or the default one if no endpoint is given. An explicit endpoint therefore never receives
+    /// another center's credentials or certificates.
     fn chosen_profile(&self) -> Result<Profile, Error> {
         let named = self
             .profile
@@ -115,16 +114,17 @@ impl CenterArguments {
 
     fn resolve(&self) -> Result<Target, Error> {
         let profile = self.chosen_profile()?;
-        // Where a flag or the profile names a center, a weaker HTTP address may be that of another one.
+        // If a flag or the profile selects the center, an HTTP address of lower precedence may belong to another one.
         let by_flag = self.endpoint.is_some();
         let is_named = by_flag || profile.endpoint.is_some();
-        let http = first(
+        let http = resolve_endpoints(
             &self.http_endpoint,
             profile.http_endpoint.filter(|_| !by_flag),
             (!is_named).then_some(endpoint::HTTP_VARIABLE),
         )?;
-        let endpoints = first(&self.endpoint, profile.endpoint, Some(endpoint::VARIABLE))?;
-        let endpoints = endpoints.unwrap_or_else(Endpoints::usual);
+        let endpoints =
+            resolve_endpoints(&self.endpoint, profile.endpoint, Some(endpoint::VARIABLE))?;
+        let endpoints = endpoints.unwrap_or_else(Endpoints::localhost);
         let trust = TrustArguments {
             cacert: self.trust.cacert.clone().or(profile.cacert),
             cert: self.trust.cert.clone().or(profile.cert),
@@ -152,8 +152,8 @@ impl CenterArguments {
     }
 }
 
-/// The endpoints of a flag, of the profile, or of the environment.
-fn first(
+/// The endpoints from the flag, else the profile, else the environment.
+fn resolve_endpoints(
     flag: &Option<Endpoints>,
     profile: Option<Listed>,
     variable: Option<&str>,
@@ -163,11 +163,11 @@ fn first(
     }
     let variable = variable.and_then(|name| Some((endpoint::variable(name)?, name)));
     let listed = profile.map(|listed| (listed.text(), "the profile"));
-    let Some((text, place)) = listed.or(variable) else {
+    let Some((text, source)) = listed.or(variable) else {
         return Ok(None);
     };
     let parsed = text.parse::<Endpoints>().map(Some);
-    parsed.map_err(|reason| Error::Center(format!("{text:?} in {place}: {reason}")))
+    parsed.map_err(|reason| Error::Center(format!("{text:?} in {source}: {reason}")))
 }
 
 #[derive(Debug)]
@@ -179,7 +179,7 @@ struct Target {
     time: Duration,
 }
 
-/// A center, as the command line names it.
+/// The center selected on the command line.
 #[derive(Debug)]
 pub struct Center {
     arguments: CenterArguments,
@@ -187,7 +187,7 @@ pub struct Center {
 }
 
 impl Center {
-    /// Looks nothing up yet.
+    /// Stores the flags without resolving them.
     pub fn new(arguments: CenterArguments) -> Center {
         Center {
             arguments,
@@ -195,19 +195,19 @@ impl Center {
         }
     }
 
-    /// The center that flags of a single command name, where there are any.
-    pub fn unless(&self, flags: CenterArguments) -> Option<Center> {
+    /// The center for one command's own flags; `None` if they override nothing.
+    pub fn with_overrides(&self, flags: CenterArguments) -> Option<Center> {
         if !flags.is_empty() {
             return Some(Center::new(flags.or(&self.arguments)));
         }
-        // The same center, so the password is not asked for again.
+        // Same center: share the resolved target, so that the password is not prompted for again.
         flags.cluster.is_some().then(|| Center {
             arguments: flags.or(&self.arguments),
             target: Rc::clone(&self.target),
         })
     }
 
-    /// The flags it was named with.
+    /// The connection flags.
     pub fn arguments(&self) -> &CenterArguments {
         &self.arguments
     }
@@ -220,13 +220,13 @@ impl Center {
         Ok(self.target.get_or_init(|| target))
     }
 
-    /// A connection to the first endpoint that answers, logged in.
+    /// Connects to the first reachable endpoint and logs in.
     pub async fn session(&self) -> Result<Session, Error> {
         let target = self.target()?;
         self.session_with(&target.endpoints).await
     }
 
-    /// A connection to each endpoint that answers; to one at least.
+    /// Connects to every reachable endpoint; fails if there is none.
     pub async fn sessions(&self) -> Result<Vec<Session>, Error> {
         let target = self.target()?;
         let (mut sessions, mut failed) = (Vec::new(), None);
@@ -266,13 +266,13 @@ impl Center {
     }
 }
 
-/// A time to wait: seconds, more than none and no more than a day.
+/// Parses a timeout in seconds: positive and at most a day.
 pub fn seconds(text: &str) -> Result<Duration, String> {
     let allowed = || {
         format!("expected seconds, more than 0 and at most {TIMEOUT_SECONDS_MAX}, such as 5 or 0.5")
     };
     let seconds: f64 = text.parse().map_err(|_| allowed())?;
-    // A comparison is false for what is not a number.
+    // NaN fails both comparisons.
     if seconds > 0.0 && seconds <= TIMEOUT_SECONDS_MAX {
         Ok(Duration::from_secs_f64(seconds))
     } else {

@@ -1,5 +1,5 @@
-//! `placement-ctl cert`: small authorities for clients and members, to try TLS out. Their keys lie beside the
-//! certificates, which is nothing for a cluster that others depend on.
+//! `placement-ctl cert`: minimal CAs for trying out TLS. Their keys are stored next to the certificates, so they are
+//! not for production.
 
 mod authority;
 mod files;
@@ -13,78 +13,78 @@ use super::Error;
 use super::output::Output;
 use authority::{Authority, Subject};
 
-/// Where certificates are kept when no flag says so.
+/// Default certificate directory.
 const DIRECTORY: &str = "certs";
 
-/// The two authorities: one for clients and what they are shown, one for members among themselves.
+/// File names of the two CAs: one for client connections, one for peer connections.
 const CLIENTS: &str = "client-ca";
 const PEERS: &str = "peer-ca";
 
-/// What to do with certificates.
+/// Subcommands of `cert`.
 #[derive(Debug, Subcommand)]
 pub enum CertCommand {
-    /// Makes an authority for clients and one for members
+    /// Create a client CA and a peer CA
     #[command(after_help = "Example:\n  placement-ctl cert init")]
-    Init(Place),
-    /// Signs a certificate
+    Init(CertOptions),
+    /// Issue a certificate
     #[command(after_help = "Example:\n  placement-ctl cert issue client alice")]
     Issue {
-        /// Where the authorities are
+        /// Directory and validity
         #[command(flatten)]
-        place: Place,
-        /// For whom
+        options: CertOptions,
+        /// Subject
         #[command(subcommand)]
         subject: SubjectCommand,
     },
-    /// Takes certificates back: adds them to the authority's revocation list
+    /// Revoke certificates by adding them to the CA's revocation list
     #[command(after_help = "Example:\n  placement-ctl cert revoke certs/client-alice.crt")]
     Revoke {
-        /// Where the authorities are
+        /// Directory and validity
         #[command(flatten)]
-        place: Place,
-        /// Certificates that `issue` has made
+        options: CertOptions,
+        /// Certificates created by `cert issue`
         #[arg(required = true, value_name = "FILE")]
         certificates: Vec<PathBuf>,
     },
 }
 
-/// Where, and for how long.
+/// Flags shared by all `cert` commands.
 #[derive(Debug, Args)]
-pub struct Place {
-    /// Directory of the certificates
+pub struct CertOptions {
+    /// Certificate directory
     #[arg(long, value_name = "DIR", default_value = DIRECTORY)]
     dir: PathBuf,
-    /// How long what is made now is good
+    /// Validity period in days
     #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
 }
 
-/// For whom.
+/// The subject of a new certificate.
 #[derive(Debug, Subcommand)]
 pub enum SubjectCommand {
-    /// A member: one certificate for its client ports, one for the other members
+    /// Issue a member's server certificate and peer certificate
     #[command(
         after_help = "Example:\n  placement-ctl cert issue member 1 --host node-1.example.com,10.0.0.1"
     )]
     Member {
-        /// Its node_id
+        /// The member's node_id
         #[arg(value_parser = clap::value_parser!(u64).range(1..=i64::MAX as u64))]
         id: u64,
-        /// Names and addresses under which clients reach it
+        /// Host names and IP addresses that clients connect to
         #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
         #[arg(default_values = ["localhost", "127.0.0.1", "::1"])]
         hosts: Vec<String>,
     },
-    /// A client
+    /// Issue a client certificate
     #[command(after_help = "Example:\n  placement-ctl cert issue client alice")]
     Client {
-        /// Its name, which the members see as the common name
+        /// Client name, used as the common name
         #[arg(value_parser = name)]
         name: String,
     },
 }
 
-/// The name becomes part of a file's.
+/// Validates a client name, which becomes part of a file name.
 fn name(text: &str) -> Result<String, String> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.@".contains(c);
     if text.is_empty() || text.len() > 64 || text.starts_with('.') || !text.chars().all(is_plain) {
@@ -93,15 +93,15 @@ fn name(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// Runs one of them. Never replaces a file but a revocation list.
+/// Runs a `cert` subcommand. Only revocation lists are ever overwritten.
 pub fn run(output: &Output, command: &CertCommand) -> Result<(), Error> {
     let made = match command {
-        CertCommand::Init(place) => init(place)?,
-        CertCommand::Issue { place, subject } => issue(place, subject)?,
+        CertCommand::Init(options) => init(options)?,
+        CertCommand::Issue { options, subject } => issue(options, subject)?,
         CertCommand::Revoke {
-            place,
+            options,
             certificates,
-        } => revoke(place, certificates)?,
+        } => revoke(options, certificates)?,
     };
     output.print(&made, |made| {
         let lines: Vec<String> = made.iter().map(|path| path.display().to_string()).collect();
@@ -110,28 +110,28 @@ pub fn run(output: &Output, command: &CertCommand) -> Result<(), Error> {
     Ok(())
 }
 
-fn init(place: &Place) -> Result<Vec<PathBuf>, Error> {
+fn init(options: &CertOptions) -> Result<Vec<PathBuf>, Error> {
     let mut batch = files::Batch::default();
     for (file, name) in [
         (CLIENTS, "placement-center clients"),
         (PEERS, "placement-center members"),
     ] {
-        let (authority, cert) = Authority::create(name, place.days)?;
-        let path = |kind: &str| place.dir.join(format!("{file}.{kind}"));
+        let (authority, cert) = Authority::create(name, options.days)?;
+        let path = |kind: &str| options.dir.join(format!("{file}.{kind}"));
         batch.public(path("crt"), cert);
         batch.secret(path("key"), authority.key_pem());
-        batch.public(path("crl"), authority.list(Vec::new(), place.days)?);
+        batch.public(path("crl"), authority.sign_crl(Vec::new(), options.days)?);
     }
-    files::make_directory(&place.dir)?;
+    files::make_directory(&options.dir)?;
     batch.write()
 }
 
-fn issue(place: &Place, subject: &SubjectCommand) -> Result<Vec<PathBuf>, Error> {
+fn issue(options: &CertOptions, subject: &SubjectCommand) -> Result<Vec<PathBuf>, Error> {
     let mut batch = files::Batch::default();
     let mut add = |authority: &str, file: String, subject: &Subject<'_>| {
-        let issued = Authority::open(&place.dir, authority)?.issue(subject, place.days)?;
-        batch.public(place.dir.join(format!("{file}.crt")), issued.cert);
-        batch.secret(place.dir.join(format!("{file}.key")), issued.key);
+        let issued = Authority::open(&options.dir, authority)?.issue(subject, options.days)?;
+        batch.public(options.dir.join(format!("{file}.crt")), issued.cert);
+        batch.secret(options.dir.join(format!("{file}.key")), issued.key);
         Ok::<(), Error>(())
     };
     match subject {
@@ -154,31 +154,31 @@ fn issue(place: &Place, subject: &SubjectCommand) -> Result<Vec<PathBuf>, Error>
     batch.write()
 }
 
-fn revoke(place: &Place, certificates: &[PathBuf]) -> Result<Vec<PathBuf>, Error> {
+fn revoke(options: &CertOptions, certificates: &[PathBuf]) -> Result<Vec<PathBuf>, Error> {
     let mut lists = Vec::new();
     for file in [CLIENTS, PEERS] {
-        let authority = Authority::open(&place.dir, file)?;
-        let path = place.dir.join(format!("{file}.crl"));
+        let authority = Authority::open(&options.dir, file)?;
+        let path = options.dir.join(format!("{file}.crl"));
         let mut revoked = authority::revoked(&path)?;
         let before = revoked.len();
         for certificate in certificates {
             revoked.extend(authority.revocation(certificate)?);
         }
         if revoked.len() > before {
-            files::replace(&path, &authority.list(revoked, place.days)?)?;
+            files::replace(&path, &authority.sign_crl(revoked, options.days)?)?;
             lists.push(path);
         }
     }
     match lists.is_empty() {
         true => Err(Error::Certificate(format!(
-            "none of them was signed by an authority in {}",
-            shown(&place.dir)
+            "none of the certificates was issued by a CA in {}",
+            display_path(&options.dir)
         ))),
         false => Ok(lists),
     }
 }
 
-fn shown(path: &Path) -> String {
+fn display_path(path: &Path) -> String {
     path.display().to_string()
 }
 

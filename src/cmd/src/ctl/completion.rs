@@ -1,4 +1,4 @@
-//! `placement-ctl completion`: what a shell needs to complete our commands.
+//! `placement-ctl completion`: generates shell completion scripts.
 
 use clap::{Args, CommandFactory, ValueEnum};
 use clap_complete::{generate, shells};
@@ -16,12 +16,12 @@ Examples:
 /// `completion`
 #[derive(Debug, Args)]
 pub struct Completion {
-    /// For which shell
+    /// Target shell
     #[arg(value_enum)]
     pub shell: Shell,
 }
 
-/// Shells that can complete.
+/// Supported shells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Shell {
     /// GNU Bash, 4.4 or later

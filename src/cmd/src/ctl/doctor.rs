@@ -1,4 +1,4 @@
-//! `placement-ctl doctor`: looks at everything that usually goes wrong, and says what to do about it.
+//! `placement-ctl doctor`: diagnoses common problems and suggests remedies.
 
 mod fleet;
 mod here;
@@ -23,41 +23,41 @@ Examples:
 /// `doctor`
 #[derive(Debug, Args)]
 pub struct Doctor {
-    /// Configuration of the member on this machine: checks it, the disk of its data, and its ports [default:
-    /// /etc/placement-center/placement-center.toml, if there is one]
+    /// Configuration of the local member; also checks its data disk and ports [default:
+    /// /etc/placement-center/placement-center.toml, if it exists]
     #[arg(long, value_name = "FILE")]
     pub conf: Option<PathBuf>,
-    /// Only this machine, no member is asked
+    /// Check only this machine, without contacting any member
     #[arg(long)]
     pub here: bool,
 }
 
-/// How bad it is.
+/// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Verdict {
-    /// As it should be.
+pub enum CheckResult {
+    /// No problem.
     Good,
-    /// Works, and will not for long, or not well.
+    /// Works, but is degraded or at risk.
     Warning,
     /// Does not work.
     Bad,
-    /// Could not be found out.
+    /// Could not be determined.
     Unknown,
 }
 
-/// One thing that was looked at.
+/// One check and its result.
 #[derive(Debug, Serialize)]
 pub struct Finding {
     what: &'static str,
-    verdict: Verdict,
+    verdict: CheckResult,
     found: String,
-    /// Empty when nothing is to be done.
+    /// The suggested remedy; empty if none is needed.
     todo: String,
 }
 
 impl Finding {
-    fn new(what: &'static str, verdict: Verdict, found: impl Into<String>) -> Finding {
+    fn new(what: &'static str, verdict: CheckResult, found: impl Into<String>) -> Finding {
         Finding {
             what,
             verdict,
@@ -67,44 +67,44 @@ impl Finding {
     }
 
     fn good(what: &'static str, found: impl Into<String>) -> Finding {
-        Finding::new(what, Verdict::Good, found)
+        Finding::new(what, CheckResult::Good, found)
     }
 
-    /// What to do about it.
+    /// Sets the remedy.
     fn advise(mut self, todo: impl Into<String>) -> Finding {
         self.todo = todo.into();
         self
     }
 }
 
-/// Looks at this machine, the members, and the clusters of brokers; exit code 1 when anything is bad.
+/// Checks this machine, the members and the broker clusters. Fails if any check is bad.
 pub async fn run(center: &Center, output: &Output, doctor: &Doctor) -> Result<(), Error> {
-    let mut findings = here::look(doctor.conf.as_deref(), !doctor.here);
+    let mut findings = here::check(doctor.conf.as_deref(), !doctor.here);
     if !doctor.here {
         let client = center.client()?.with_one_timeout();
-        // In parallel: a member that hangs uses up the time of whatever waits for it.
+        // In parallel, because a hung member uses up the timeout of every check behind it.
         let own = client.clone();
-        let fleet = tokio::task::spawn_blocking(move || fleet::look(&own));
-        findings.extend(members::look(&client).await);
+        let fleet = tokio::task::spawn_blocking(move || fleet::check(&own));
+        findings.extend(members::check(&client).await);
         findings.extend(fleet.await.map_err(|error| Error::Runtime(error.into()))?);
     }
     output.print(&findings, |findings| text(findings))?;
     let bad = findings
         .iter()
-        .filter(|finding| finding.verdict == Verdict::Bad);
+        .filter(|finding| finding.verdict == CheckResult::Bad);
     match bad.count() {
         0 => Ok(()),
-        count => Err(Error::Unwell(count)),
+        count => Err(Error::ChecksFailed(count)),
     }
 }
 
 fn text(findings: &[Finding]) -> String {
     let rows = findings.iter().map(|finding| {
         let verdict = match finding.verdict {
-            Verdict::Good => "good",
-            Verdict::Warning => "WARNING",
-            Verdict::Bad => "BAD",
-            Verdict::Unknown => "?",
+            CheckResult::Good => "good",
+            CheckResult::Warning => "WARNING",
+            CheckResult::Bad => "BAD",
+            CheckResult::Unknown => "?",
         };
         vec![
             verdict.to_owned(),
@@ -112,7 +112,7 @@ fn text(findings: &[Finding]) -> String {
             finding.found.clone(),
         ]
     });
-    let mut text = table(&["", "WHAT", "FOUND"], rows);
+    let mut text = table(&["", "CHECK", "RESULT"], rows);
     let advice = findings.iter().filter(|finding| !finding.todo.is_empty());
     for (number, finding) in (1..).zip(advice) {
         let before = if number == 1 { "\n\nWhat to do:" } else { "" };

@@ -1,4 +1,4 @@
-//! Where members listen: `host:port`, with `http://` or `https://` before it or without, several with commas between.
+//! Member addresses: comma-separated `host:port`, each with an optional `http://` or `https://`.
 
 use std::env;
 use std::fmt;
@@ -6,20 +6,20 @@ use std::str::FromStr;
 
 use super::trust::Trust;
 
-/// Names the endpoints when neither a flag nor a profile does.
+/// Environment variable for the gRPC endpoints, used if no flag or profile gives them.
 pub const VARIABLE: &str = "PLACEMENT_CTL_ENDPOINT";
 /// The same for the HTTP API.
 pub const HTTP_VARIABLE: &str = "PLACEMENT_CTL_HTTP_ENDPOINT";
 
-/// How far the HTTP port of a member is above its gRPC port, in our defaults and in config/cluster.
+/// Offset of the HTTP port from the gRPC port, in the defaults and in config/cluster.
 const HTTP_PORT_DISTANCE: u16 = 100;
 
-/// Endpoints a command line may name: more is a mistake.
+/// Maximum number of endpoints.
 const ENDPOINTS_MAX: usize = 100;
 
 const DEFAULT: &str = "127.0.0.1:8871";
 
-/// A checked `host:port`, and whether it speaks TLS.
+/// A validated `host:port`, and whether it uses TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     address: String,
@@ -31,31 +31,31 @@ pub struct Endpoint {
 pub struct Endpoints(Vec<Endpoint>);
 
 impl Endpoints {
-    /// Where a center is when nobody says.
-    pub fn usual() -> Endpoints {
+    /// The default endpoint.
+    pub fn localhost() -> Endpoints {
         Endpoints(vec![Endpoint {
             address: DEFAULT.to_owned(),
             encrypted: false,
         }])
     }
 
-    /// One alone.
+    /// A list with a single endpoint.
     pub fn one(endpoint: &Endpoint) -> Endpoints {
         Endpoints(vec![endpoint.clone()])
     }
 
-    /// Each in order.
+    /// Iterates in order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Endpoint> {
         self.0.iter()
     }
 
-    /// Where the HTTP listeners of the same members are by convention.
+    /// The conventional HTTP endpoints of the same members.
     pub fn http(&self) -> Endpoints {
         Endpoints(self.iter().map(Endpoint::http).collect())
     }
 }
 
-/// The text of an environment variable that is set and not empty.
+/// The value of an environment variable, unless it is unset or empty.
 pub fn variable(name: &str) -> Option<String> {
     env::var(name).ok().filter(|text| !text.is_empty())
 }
@@ -81,7 +81,7 @@ impl Endpoint {
         &self.address
     }
 
-    /// See [`Endpoints::http`]. A port too high for that stays, and nothing will answer there.
+    /// See [`Endpoints::http`]. A port that would overflow is left unchanged.
     fn http(&self) -> Endpoint {
         let raised = self.address.rsplit_once(':').and_then(|(host, port)| {
             let port: u16 = port.parse().ok()?;
@@ -93,16 +93,16 @@ impl Endpoint {
         }
     }
 
-    /// As a client library wants it. Whoever names an authority means TLS, whatever the endpoint says.
+    /// The URI of the endpoint. A configured CA implies TLS, whatever the scheme.
     ///
     /// # Errors
-    /// When the endpoint speaks TLS and nobody says whom to believe.
+    /// The scheme is `https` and no CA is configured.
     pub fn uri(&self, trust: Option<&Trust>) -> Result<String, String> {
         match (trust, self.encrypted) {
             (Some(_), _) => Ok(format!("https://{}", self.address)),
             (None, false) => Ok(format!("http://{}", self.address)),
             (None, true) => {
-                Err("https needs the authority of the other side: --cacert FILE".to_owned())
+                Err("https requires the server's CA certificate: pass --cacert FILE".to_owned())
             }
         }
     }

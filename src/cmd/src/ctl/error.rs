@@ -1,4 +1,4 @@
-//! Why a command failed, in words that say what to do next, and with what exit code.
+//! The errors of `placement-ctl`, with remedies and exit codes.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -12,138 +12,140 @@ use placement_center::backup::file::FileError;
 use thiserror::Error;
 use tonic::{Code, Status};
 
-/// Wrong usage; clap uses the same code.
+/// Exit code for invalid usage; the same as clap's.
 pub const USAGE: u8 = 2;
 const FAILED: u8 = 1;
 const NOT_FOUND: u8 = 3;
 
-/// Metadata of an error answer: whether the write may have been applied all the same.
+/// Error metadata that says whether a failed write may have been applied.
 const OUTCOME_METADATA: &str = "placement-outcome";
 
 /// Why a command failed.
 #[derive(Debug, Error)]
 pub enum Error {
-    /// Nothing answered there.
+    /// No connection could be made.
     #[error(
         "cannot reach {endpoint}: {reason}; is placement-center running there? --endpoint HOST:PORT or \
-         PLACEMENT_CTL_ENDPOINT names another member"
+         PLACEMENT_CTL_ENDPOINT selects another member"
     )]
     Unreachable {
-        /// What was tried.
+        /// The endpoint that was tried.
         endpoint: String,
-        /// The innermost cause.
+        /// The root cause.
         reason: String,
     },
-    /// No HTTP listener answered.
+    /// No HTTP endpoint is reachable.
     #[error(
-        "{0}; members are administered over HTTP, where the port is by default 100 above that of --endpoint: \
-         --http-endpoint HOST:PORT names another one"
+        "{0}; administration uses HTTP, by default on the port of --endpoint plus 100: \
+         --http-endpoint HOST:PORT selects another address"
     )]
     HttpUnreachable(Box<Error>),
-    /// The HTTP API refused or failed.
+    /// The HTTP API returned an error.
     #[error("{endpoint} answered: {message} ({code}){}{}", hinted(hint), unknown(*outcome_unknown))]
-    Declined {
-        /// Who answered.
+    Http {
+        /// The endpoint that responded.
         endpoint: String,
-        /// In the server's words.
+        /// The server's message.
         message: String,
-        /// The server's stable word for it.
+        /// The server's stable error code.
         code: String,
-        /// What to do, in the server's words.
+        /// The server's suggested remedy.
         hint: String,
         /// Whether the change may have been made.
         outcome_unknown: bool,
     },
-    /// What answered is no placement center, or one of another version.
-    #[error("{endpoint} does not answer as a placement center: {reason}; is that its HTTP port?")]
-    Strange {
-        /// Who answered.
+    /// The response is not from a placement center of a compatible version.
+    #[error(
+        "unexpected response from {endpoint}: {reason}; is that the HTTP port of a placement center?"
+    )]
+    UnexpectedResponse {
+        /// The endpoint that responded.
         endpoint: String,
-        /// What was not understood.
+        /// What was wrong with the response.
         reason: String,
     },
     /// A member should not be restarted now.
     #[error("member {member} should not be restarted now: {reasons}")]
     RestartUnsafe {
-        /// Which one.
+        /// The member's id.
         member: u64,
-        /// Why.
+        /// Why a restart is unsafe.
         reasons: String,
     },
-    /// No answer in time.
-    #[error("no answer from {endpoint} within {time:?}{}; --timeout waits longer", unknown(*write))]
+    /// The request timed out.
+    #[error("no response from {endpoint} within {time:?}{}; --timeout waits longer", unknown(*write))]
     Timeout {
-        /// Who was asked.
+        /// The endpoint that was called.
         endpoint: String,
-        /// How long was waited.
+        /// The timeout.
         time: Duration,
         /// Whether the request was a write, which may have been applied.
         write: bool,
     },
-    /// The server refused or failed.
+    /// The gRPC API returned an error.
     #[error("{endpoint} answered: {message} ({code}){}", unknown(*outcome_unknown))]
     Refused {
-        /// Who answered.
+        /// The endpoint that responded.
         endpoint: String,
-        /// In the server's words.
+        /// The server's message.
         message: String,
         /// The gRPC code.
         code: Code,
         /// Whether a write may have been applied.
         outcome_unknown: bool,
     },
-    /// There are several clusters of brokers, and none was named.
-    #[error("there are several clusters: name one with --cluster: {0}")]
+    /// There are several broker clusters, and none was selected.
+    #[error("there are several clusters: select one with --cluster: {0}")]
     WhichCluster(String),
-    /// A question about racks and zones at once.
-    #[error("name places of one kind: racks, zones or hosts")]
-    MixedPlaces,
-    /// There is no cluster of brokers.
-    #[error("there is no cluster yet: `placement-ctl cluster create KIND:NAME` makes one")]
+    /// A simulation mixes kinds of failure domain.
+    #[error("give failure domains of one kind only: racks, zones or hosts")]
+    MixedDomains,
+    /// There is no broker cluster.
+    #[error("there is no cluster yet: `placement-ctl cluster create KIND:NAME` creates one")]
     NoCluster,
-    /// What should be JSON is not.
-    #[error("the standard input is no JSON: {0}")]
+    /// Standard input is not valid JSON.
+    #[error("standard input is not valid JSON: {0}")]
     NoJson(String),
-    /// Changes do not come any more.
-    #[error("{reason}; `--from {next}` goes on where this ended")]
+    /// A watch stream ended.
+    #[error("{reason}; resume with `--from {next}`")]
     WatchEnded {
-        /// Why.
+        /// Why it ended.
         reason: String,
-        /// The first revision that was not told.
+        /// The first revision that was not delivered.
         next: i64,
     },
-    /// Changes that were asked for are gone.
-    #[error("changes before revision {0} are gone: read the keys, and go on from their revision")]
+    /// The requested revision is compacted.
+    #[error(
+        "history before revision {0} is compacted: read the keys, then watch from that read's revision"
+    )]
     Compacted(i64),
     /// No broker has this alias.
     #[error("there is no broker {0}{1}")]
     NoBroker(String, String),
-    /// Flags, profile or environment do not say which center is meant.
+    /// The connection flags, profile or environment are invalid.
     #[error("{0}")]
     Center(String),
-    /// The words of a command that stands in another one, or in a shell, are wrong.
+    /// The command line is invalid.
     #[error("{0}")]
     Usage(#[source] Box<clap::Error>),
     /// A quote is not closed.
-    #[error("a quote is not closed")]
+    #[error("unterminated quote")]
     Quotes,
     /// The terminal cannot be used.
     #[error("cannot read from the terminal: {0}")]
     Terminal(#[source] io::Error),
-    /// A command that may change something is not repeated.
-    #[error("only commands that change nothing are repeated, those that end in one of: {0}")]
+    /// `watch` was given a command that is not read-only.
+    #[error("only read-only commands can be watched; they end in one of: {0}")]
     NotWatched(String),
-    /// Nobody agreed that records are lost.
-    #[error(
-        "nothing was changed: somebody has to agree to the loss, with --accept-loss where there is no terminal"
-    )]
+    /// The operator did not confirm the data loss.
+    #[error("nothing was changed: confirm the data loss at the prompt, or pass --accept-loss")]
     LossNotAccepted,
     /// The operator declined to restrict access.
     #[error("access stays open")]
     RestrictionDeclined,
-    /// Something is wrong with the center.
-    #[error("bad things found: {0}")]
-    Unwell(usize),
+    /// This many `doctor` checks failed.
+    #[error("health checks failed: {0}")]
+    ChecksFailed(usize),
     /// A cluster is unhealthy, or work on it did not finish.
     #[error("{0}")]
     Unfinished(String),
@@ -157,43 +159,43 @@ pub enum Error {
     #[error("key {0} does not exist")]
     NotFound(String),
     /// The value cannot be read from the standard input.
-    #[error("cannot read the value from the standard input: {0}")]
+    #[error("cannot read the value from standard input: {0}")]
     Input(#[source] io::Error),
     /// The value on the standard input is too large for any server.
-    #[error("the value on the standard input is larger than {0} bytes")]
+    #[error("the value on standard input is larger than {0} bytes")]
     InputTooLarge(u64),
-    /// There is nobody to ask for a password.
+    /// A password is needed, and there is no terminal to prompt on.
     #[error(
-        "a password is needed, and there is no terminal to ask for it: name a file with --password-file or \
+        "a password is required and there is no terminal to prompt on: pass --password-file or \
          --new-password-file"
     )]
     NoPassword,
     /// The password cannot be read.
     #[error("cannot read a password from {}: {}", _0.display(), _1)]
     Password(PathBuf, #[source] io::Error),
-    /// The two passwords that were typed are not the same.
-    #[error("the two passwords differ")]
+    /// The password and its confirmation differ.
+    #[error("the passwords do not match")]
     PasswordsDiffer,
-    /// An empty password is none.
-    #[error("the password is empty; --no-password makes a user that cannot log in")]
+    /// The new password is empty.
+    #[error("the password is empty; --no-password creates a user that cannot log in")]
     EmptyPassword,
     /// The result cannot be printed.
     #[error("cannot write the result: {0}")]
     Output(#[from] io::Error),
-    /// A file of ours cannot be read or written.
+    /// A local file cannot be read or written.
     #[error("cannot {operation} {}: {source}", path.display())]
     File {
-        /// What was tried.
+        /// The failed operation.
         operation: &'static str,
-        /// Which one.
+        /// The file.
         path: PathBuf,
-        /// Why it failed.
+        /// The cause.
         source: io::Error,
     },
-    /// A file is no backup that can be used.
+    /// A file is not a usable backup.
     #[error("{}: {}", path.display(), chain(source))]
     Backup {
-        /// Which one.
+        /// The file.
         path: PathBuf,
         /// What is wrong with it.
         source: FileError,
@@ -201,39 +203,37 @@ pub enum Error {
     /// A backup was not restored.
     #[error("nothing was restored: {}", chain(.0))]
     Restore(#[from] RestoreError),
-    /// The center has keys of its own where an import would write.
+    /// The import's target range is not empty.
     #[error(
-        "the center has {0} keys there already, and an import would replace them: import into an empty center, or \
-         another --prefix"
+        "the center already has {0} keys in that range, which an import would replace: import into an empty center, or \
+         use another --prefix"
     )]
     ImportOccupied(i64),
-    /// The center holds the mark of another import.
+    /// The center holds the checkpoint of another import.
     #[error(
-        "the center holds an import of etcd cluster {cluster_id:016x} with the prefix {prefix:?}: go on with that one, \
+        "the center holds an import of etcd cluster {cluster_id:016x} with the prefix {prefix:?}: resume that one, \
          or delete the key placement-center/import/etcd when it is done"
     )]
     ImportOther {
-        /// Where its keys come from.
+        /// The source cluster of that import.
         cluster_id: u64,
-        /// Which keys they are.
+        /// Its prefix.
         prefix: String,
     },
-    /// What should be etcd is the center, or holds the mark of an import itself.
+    /// The source holds an import checkpoint, so it is probably the center itself.
     #[error(
         "the source holds the key placement-center/import/etcd: is --endpoints the center itself?"
     )]
     ImportMarked,
-    /// The mark of the last import is none.
-    #[error(
-        "the key placement-center/import/etcd of the center holds something else than an import wrote there"
-    )]
+    /// The import checkpoint cannot be parsed.
+    #[error("the key placement-center/import/etcd in the center is not a valid import checkpoint")]
     ImportUnreadable,
-    /// etcd is compacted faster than it can be copied, or leases end faster here than they are renewed.
+    /// Every attempt was invalidated by a compaction of etcd or an expired lease.
     #[error(
-        "etcd was compacted, or a lease ended here, under every copy: have etcd keep more history, then run this again"
+        "etcd was compacted or a lease expired during every copy attempt: make etcd keep more history, then run this again"
     )]
     ImportCompacted,
-    /// etcd refuses the login of an import, or needs one.
+    /// etcd rejected the credentials or requires some.
     #[error(
         "cannot read etcd: {0}; pass --etcd-user and --etcd-password-file of a user with the role root"
     )]
@@ -255,10 +255,10 @@ pub enum Error {
         /// The size of key and value.
         bytes: usize,
     },
-    /// The flags of TLS cannot be followed.
-    #[error("cannot speak TLS: {0}")]
+    /// The TLS flags or files are invalid.
+    #[error("cannot set up TLS: {0}")]
     Trust(String),
-    /// A certificate cannot be made or taken back.
+    /// A certificate cannot be issued or revoked.
     #[error("{0}")]
     Certificate(String),
     /// The runtime cannot start.
@@ -267,24 +267,24 @@ pub enum Error {
 }
 
 impl Error {
-    /// None of the endpoints that were tried, each with its reason.
-    pub fn unreachable(refusals: &[(&Endpoint, String)]) -> Error {
-        if let [(endpoint, reason)] = refusals {
+    /// Builds the error for endpoints that all failed, each with its reason.
+    pub fn unreachable(failures: &[(&Endpoint, String)]) -> Error {
+        if let [(endpoint, reason)] = failures {
             return Error::Unreachable {
                 endpoint: endpoint.to_string(),
                 reason: reason.clone(),
             };
         }
         let each = |(endpoint, reason): &(&Endpoint, String)| format!("{endpoint}: {reason}");
-        let reasons: Vec<String> = refusals.iter().map(each).collect();
+        let reasons: Vec<String> = failures.iter().map(each).collect();
         Error::Unreachable {
             endpoint: "any of the endpoints".to_owned(),
             reason: reasons.join(", "),
         }
     }
 
-    /// An error answer, or what the client library made of a broken connection.
-    pub fn of_status(endpoint: String, status: &Status, write: bool) -> Error {
+    /// Converts a gRPC status, which may come from the server or from a broken connection.
+    pub fn from_status(endpoint: String, status: &Status, write: bool) -> Error {
         let transport = std::error::Error::source(status).is_some();
         if transport && status.code() == Code::Unavailable {
             return Error::Unreachable {
@@ -292,7 +292,7 @@ impl Error {
                 reason: innermost(status),
             };
         }
-        let told = status
+        let reported_unknown = status
             .metadata()
             .get(OUTCOME_METADATA)
             .map(|outcome| outcome == "unknown");
@@ -301,12 +301,12 @@ impl Error {
         Error::Refused {
             endpoint,
             message: if status.message().is_empty() {
-                "no reason".to_owned()
+                "no message".to_owned()
             } else {
                 status.message().to_owned()
             },
             code: status.code(),
-            outcome_unknown: write && told.unwrap_or(broken_off),
+            outcome_unknown: write && reported_unknown.unwrap_or(broken_off),
         }
     }
 
@@ -314,9 +314,9 @@ impl Error {
     pub fn exit_code(&self) -> u8 {
         match self {
             Error::NotFound(_) | Error::NoCluster | Error::NoBroker(..) => NOT_FOUND,
-            // Help and version come this way too.
+            // Includes requests for help and the version.
             Error::Usage(error) => error.exit_code().try_into().unwrap_or(USAGE),
-            Error::Declined { code, .. } if code == "member_not_found" || code == "not_found" => {
+            Error::Http { code, .. } if code == "member_not_found" || code == "not_found" => {
                 NOT_FOUND
             }
             Error::InputTooLarge(_)
@@ -324,7 +324,7 @@ impl Error {
             | Error::NoPassword
             | Error::PasswordsDiffer
             | Error::EmptyPassword
-            | Error::MixedPlaces
+            | Error::MixedDomains
             | Error::LossNotAccepted
             | Error::WhichCluster(_)
             | Error::Center(_)
@@ -336,7 +336,7 @@ impl Error {
         }
     }
 
-    /// Whether trying again, or going on with something else, is of no use.
+    /// Whether retrying is pointless.
     pub fn is_final(&self) -> bool {
         matches!(self, Error::Output(_)) || self.exit_code() == USAGE
     }
@@ -351,8 +351,8 @@ impl Error {
         }
     }
 
-    /// Says it on the error output. A closed one leaves nobody to tell; the exit code still does.
-    pub fn tell(&self) {
+    /// Prints the error to stderr. If stderr is closed, only the exit code remains.
+    pub fn print(&self) {
         let _ = match self {
             Error::Usage(error) => error.print(),
             error => writeln!(io::stderr(), "placement-ctl: {}", error.printable()),
@@ -360,7 +360,7 @@ impl Error {
     }
 }
 
-/// The cause at the end of the chain: "connection refused", not "transport error".
+/// The root cause: "connection refused" instead of "transport error".
 pub fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
     let mut cause = error;
     while let Some(deeper) = cause.source() {
@@ -374,7 +374,7 @@ pub fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
     }
 }
 
-/// An error and what is behind it, in one line.
+/// An error and its causes, on one line.
 fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
@@ -395,7 +395,7 @@ fn hinted(hint: &str) -> String {
 
 fn unknown(unknown: bool) -> &'static str {
     if unknown {
-        "; the write may have been applied all the same: read before trying again"
+        "; the write may still have been applied: read before retrying"
     } else {
         ""
     }

@@ -1,5 +1,4 @@
-//! The HTTP API as the administration commands use it: which member is asked, for how long, and what an
-//! answer that is no success means.
+//! HTTP client of the administration commands: endpoint selection, timeouts and error responses.
 
 mod transport;
 
@@ -22,37 +21,37 @@ use super::login::Login;
 use super::session::connect_time;
 use super::trust::Trust;
 
-/// What became of a request that failed.
+/// Header that says whether a failed request may have taken effect.
 const OUTCOME_HEADER: &str = "placement-outcome";
 
-/// Longest response that is read, as over gRPC.
+/// Maximum response size, the same as over gRPC.
 const BODY_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// A client of the HTTP API.
 #[derive(Clone, Debug)]
 pub struct Client {
-    /// The cluster of brokers that `--cluster` names.
+    /// The value of `--cluster`.
     pub cluster: Option<String>,
     endpoints: Endpoints,
-    /// When all requests together have to be over.
+    /// Deadline shared by all requests, if any.
     deadline: Option<Instant>,
     tls: Option<Arc<ClientConfig>>,
     time: Duration,
-    /// How the URL of every endpoint begins.
+    /// Base URL of each endpoint.
     bases: Vec<String>,
     login: Option<Login>,
 }
 
-/// How the server words a failure.
+/// The body of an error response.
 #[derive(Debug, Deserialize)]
-struct Failure {
+struct ErrorBody {
     code: String,
     message: String,
     hint: String,
 }
 
 impl Client {
-    /// Talks to the first of these endpoints that answers, and waits this long for each answer.
+    /// Creates a client that uses the first reachable endpoint, with `time` as the request timeout.
     pub fn new(
         endpoints: Endpoints,
         trust: Option<&Trust>,
@@ -73,8 +72,8 @@ impl Client {
         })
     }
 
-    /// The same, with one timeout for all of its requests together, at the first endpoint that responds. A member
-    /// that hangs still accepts connections.
+    /// Pins the client to the first responsive endpoint, and applies one timeout to all of its requests together.
+    /// Endpoints are probed because a hung member still accepts connections.
     pub fn with_one_timeout(mut self) -> Client {
         self.deadline = Some(Instant::now() + self.time);
         if self.bases.len() == 1 {
@@ -100,7 +99,7 @@ impl Client {
         responsive.unwrap_or(self)
     }
 
-    /// Whether less than half of the one timeout is left.
+    /// Whether less than half of the shared timeout is left.
     pub fn is_late(&self) -> bool {
         self.time_left() < self.time / 2
     }
@@ -110,7 +109,7 @@ impl Client {
         let left = self
             .deadline
             .map(|it| it.saturating_duration_since(Instant::now()));
-        // Sockets refuse a timeout of zero.
+        // Sockets reject a zero timeout.
         let left = left.map(|left| left.max(Duration::from_millis(1)));
         left.unwrap_or(self.time).min(self.time)
     }
@@ -120,18 +119,18 @@ impl Client {
             .timeout_global(Some(self.time_left()))
             .http_status_as_error(false)
             .max_redirects(0)
-            // A proxy of the environment is for the outside, not for this machine and its neighbours.
+            // Ignore proxy variables: members are on the local network.
             .proxy(None)
             .max_idle_connections(0)
             .build()
     }
 
-    /// Reads.
+    /// Sends a GET request.
     pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
-        self.ask(&Method::GET, path, None)
+        self.request(&Method::GET, path, None)
     }
 
-    /// The text at a path, and when the server thinks that it answered.
+    /// Fetches a path as text, with the response's `Date` header.
     pub fn text(&self, path: &str) -> Result<(String, Option<SystemTime>), Error> {
         let (endpoint, base, agent) = self.reachable()?;
         let failed = |error| self.failed(endpoint, &Method::GET, error);
@@ -149,7 +148,7 @@ impl Client {
         Ok((text, date))
     }
 
-    /// A client of another member, for the same user. Members tell where each of them is.
+    /// A client for another member's advertised URL, with the same credentials.
     pub fn of_member(&self, url: &str) -> Option<Client> {
         Some(Client {
             endpoints: url.parse().ok()?,
@@ -158,28 +157,28 @@ impl Client {
         })
     }
 
-    /// Changes something, with or without a body.
+    /// Sends a POST request.
     pub fn post<T: DeserializeOwned>(&self, path: &str, body: Option<&Value>) -> Result<T, Error> {
-        self.ask(&Method::POST, path, body)
+        self.request(&Method::POST, path, body)
     }
 
-    /// Sets something, with or without a body.
+    /// Sends a PUT request.
     pub fn put<T: DeserializeOwned>(&self, path: &str, body: Option<&Value>) -> Result<T, Error> {
-        self.ask(&Method::PUT, path, body)
+        self.request(&Method::PUT, path, body)
     }
 
-    /// Changes what the body names.
+    /// Sends a PATCH request.
     pub fn patch<T: DeserializeOwned>(&self, path: &str, body: &Value) -> Result<T, Error> {
-        self.ask(&Method::PATCH, path, Some(body))
+        self.request(&Method::PATCH, path, Some(body))
     }
 
-    /// Removes.
+    /// Sends a DELETE request.
     pub fn delete<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
-        self.ask(&Method::DELETE, path, None)
+        self.request(&Method::DELETE, path, None)
     }
 
-    /// Any request.
-    pub fn ask<T: DeserializeOwned>(
+    /// Sends a request and decodes the JSON response.
+    pub fn request<T: DeserializeOwned>(
         &self,
         method: &Method,
         path: &str,
@@ -209,28 +208,28 @@ impl Client {
             return Err(declined(endpoint, &mut response));
         }
         let text = read_text(&mut response).map_err(failed)?;
-        serde_json::from_str(&text).map_err(|error| Error::Strange {
+        serde_json::from_str(&text).map_err(|error| Error::UnexpectedResponse {
             endpoint: endpoint.to_string(),
             reason: error.to_string(),
         })
     }
 
-    /// The first endpoint that accepts a connection. Whatever fails later may have reached the server, so
-    /// no other is tried then.
+    /// The first endpoint that accepts a connection. There is no failover after that, because the request may have
+    /// reached the server.
     fn reachable(&self) -> Result<(&Endpoint, &str, Agent), Error> {
         let time = connect_time(&self.endpoints, self.time_left());
-        let mut refusals = Vec::new();
+        let mut failures = Vec::new();
         for (endpoint, base) in self.endpoints.iter().zip(&self.bases) {
             match connect(endpoint, time) {
                 Ok(address) => {
                     let agent = transport::agent(self.config(), address, self.tls.clone());
                     return Ok((endpoint, base, agent));
                 }
-                Err(reason) => refusals.push((endpoint, reason)),
+                Err(reason) => failures.push((endpoint, reason)),
             }
         }
         Err(Error::HttpUnreachable(Box::new(Error::unreachable(
-            &refusals,
+            &failures,
         ))))
     }
 
@@ -248,13 +247,13 @@ impl Client {
                     reason: reason.to_string(),
                 }
             }
-            ureq::Error::Protocol(reason) if self.tls.is_none() => Error::Strange {
+            ureq::Error::Protocol(reason) if self.tls.is_none() => Error::UnexpectedResponse {
                 endpoint,
                 reason: format!("{reason}; if the server requires TLS, give --cacert"),
             },
-            other => Error::Declined {
+            other => Error::Http {
                 endpoint,
-                message: "the connection broke off".to_owned(),
+                message: "the connection was lost".to_owned(),
                 code: other.to_string(),
                 hint: String::new(),
                 outcome_unknown: method != Method::GET,
@@ -284,7 +283,7 @@ fn connect(endpoint: &Endpoint, time: Duration) -> Result<SocketAddr, String> {
     Err(reason)
 }
 
-/// The body of a response. ureq's own limit of 10 MiB is less than one value may have.
+/// Reads a response body. ureq's default limit of 10 MiB is below the maximum value size.
 fn read_text(response: &mut Response<Body>) -> Result<String, ureq::Error> {
     let body = response.body_mut().with_config().limit(BODY_BYTES_MAX);
     body.lossy_utf8(true).read_to_string()
@@ -295,15 +294,15 @@ fn declined(endpoint: &Endpoint, response: &mut Response<Body>) -> Error {
     let outcome_unknown = outcome.is_some_and(|outcome| outcome == "unknown");
     let status = response.status();
     let text = response.body_mut().read_to_string().unwrap_or_default();
-    match serde_json::from_str::<Failure>(&text) {
-        Ok(failure) => Error::Declined {
+    match serde_json::from_str::<ErrorBody>(&text) {
+        Ok(failure) => Error::Http {
             endpoint: endpoint.to_string(),
             message: failure.message,
             code: failure.code,
             hint: failure.hint,
             outcome_unknown,
         },
-        Err(_) => Error::Strange {
+        Err(_) => Error::UnexpectedResponse {
             endpoint: endpoint.to_string(),
             reason: format!("status {status}"),
         },

@@ -1,15 +1,15 @@
-//! `import etcd`: copies the keys and leases of a running etcd, and follows its changes until told to stop.
+//! `import etcd`: copies the keys and leases of a running etcd, then follows its changes until stopped.
 //!
-//! The copy is made in pages of one revision, then changes are taken from a watch from that revision on. A mark in
-//! the center says how far it is, in the same transaction as what it speaks of, so that the command goes on where it
-//! was interrupted. The copy writes only what differs, so it is made again whenever something may be missing.
+//! Keys are copied in pages at one revision, and a watch continues from there. A checkpoint in the center, written in
+//! the same transaction as the data it covers, lets an interrupted import resume. A copy writes only differences, so it
+//! is simply repeated whenever something may be missing.
 
 pub mod arguments;
 mod batch;
+mod checkpoint;
 mod copy;
 mod follow;
 mod leases;
-mod mark;
 mod revision;
 
 use placement_center::backup::Bump;
@@ -26,25 +26,25 @@ use super::session::{Effect, Session};
 use super::trust::Trust;
 use arguments::ImportEtcd;
 use batch::Writer;
+use checkpoint::Checkpoint;
 use leases::Leases;
-use mark::Mark;
 
-/// Copies made from the beginning because history was compacted, or leases ended, under the last one. The next is
-/// faster each time, because it writes only what differs; whoever compacts faster than that must be told.
+/// Maximum number of full copies after a compaction or an expired lease. Each is faster than the last, as it writes
+/// only differences; if that is still too slow, the import fails.
 const COPIES_MAX: usize = 10;
 
-/// Why keys may be missing when a lease was not renewed in time.
-const LOST: &str = "a lease has ended here that lives at etcd";
+/// The reason for a new copy when a lease was not renewed in time.
+const LOST: &str = "a lease that is live in etcd expired in the center";
 
 /// The keys that are imported.
 #[derive(Clone, Debug)]
-struct Span(RangeRequest);
+struct KeyRange(RangeRequest);
 
-impl Span {
+impl KeyRange {
     /// All keys with a prefix.
-    fn new(prefix: bytes::Bytes) -> Span {
+    fn new(prefix: bytes::Bytes) -> KeyRange {
         let mut end = prefix.to_vec();
-        // The first key behind all that begin with the prefix; without one the span has no end.
+        // The range end is the first key after the prefix; `[0]` means unbounded.
         while end.last() == Some(&u8::MAX) {
             end.pop();
         }
@@ -52,7 +52,7 @@ impl Span {
             Some(last) => *last += 1,
             None => end.push(0),
         }
-        Span(RangeRequest {
+        KeyRange(RangeRequest {
             key: if prefix.is_empty() {
                 bytes::Bytes::from_static(&[0])
             } else {
@@ -63,14 +63,14 @@ impl Span {
         })
     }
 
-    /// Whether a key is one of them.
-    fn holds(&self, key: &[u8]) -> bool {
+    /// Whether the range contains a key.
+    fn contains(&self, key: &[u8]) -> bool {
         let (start, end) = (&self.0.key[..], &self.0.range_end[..]);
         start <= key && (end == [0] || key < end)
     }
 }
 
-/// What was done.
+/// The printed result.
 #[derive(Debug, Default, Serialize)]
 struct Summary {
     revision: i64,
@@ -79,12 +79,12 @@ struct Summary {
     leases: usize,
 }
 
-/// The two stores, and what is known of the way between them.
+/// The source, the target and the import's progress.
 struct Import {
     source: Session,
     target: Session,
-    span: Span,
-    mark: Mark,
+    key_range: KeyRange,
+    checkpoint: Checkpoint,
     bump: Bump,
     leases: Leases,
     written: u64,
@@ -92,14 +92,14 @@ struct Import {
 }
 
 /// How a stage ended.
-enum Ended {
+enum StageResult {
     /// Everything up to this revision of etcd is in the center.
     At(i64),
-    /// Something may be missing, for this reason: everything has to be compared.
-    Again(&'static str),
+    /// Something may be missing for this reason, so a full copy is needed.
+    Recopy(&'static str),
 }
 
-/// Imports until told to stop, or until caught up.
+/// Imports until stopped or, with `--once`, until caught up.
 pub async fn run(target: Session, output: &Output, arguments: &ImportEtcd) -> Result<(), Error> {
     let trust = Trust::of(
         arguments.etcd_cacert.clone(),
@@ -129,9 +129,9 @@ pub async fn run(target: Session, output: &Output, arguments: &ImportEtcd) -> Re
         _ = terminated.recv() => Ok(()),
     };
     result?;
-    import.stay_ahead(import.mark.revision).await?;
+    import.stay_ahead(import.checkpoint.revision).await?;
     let summary = Summary {
-        revision: import.mark.revision,
+        revision: import.checkpoint.revision,
         written: import.written,
         deleted: import.deleted,
         leases: leases.len(),
@@ -149,43 +149,43 @@ pub async fn run(target: Session, output: &Output, arguments: &ImportEtcd) -> Re
 }
 
 impl Import {
-    /// Makes sure that the center is empty where the keys go, or that they came from the same etcd.
+    /// Checks that the target range is empty or was imported from the same etcd.
     async fn begin(
         source: Session,
         target: Session,
         arguments: &ImportEtcd,
     ) -> Result<Import, Error> {
         let prefix = bytes(&arguments.prefix);
-        let span = Span::new(prefix.clone());
-        let (header, is_marked) = look(&source).await.map_err(explain_denial)?;
-        if is_marked {
+        let key_range = KeyRange::new(prefix.clone());
+        let (header, has_checkpoint) = inspect_source(&source).await.map_err(explain_denial)?;
+        if has_checkpoint {
             return Err(Error::ImportMarked);
         }
-        let stored = mark::read(&target).await?;
+        let stored = checkpoint::read(&target).await?;
         let is_resumed = stored.is_some();
-        let mark = match stored {
-            Some(mark) => mark.of_same(header.cluster_id, &prefix)?,
+        let checkpoint = match stored {
+            Some(checkpoint) => checkpoint.verify_source(header.cluster_id, &prefix)?,
             None => {
                 let count = RangeRequest {
                     count_only: true,
-                    ..span.0.clone()
+                    ..key_range.0.clone()
                 };
                 let count = range(&target, count).await?.count;
                 if count > 0 {
                     return Err(Error::ImportOccupied(count));
                 }
-                Mark::new(header.cluster_id, &prefix)
+                Checkpoint::new(header.cluster_id, &prefix)
             }
         };
         let leases = Leases::new(source.clone(), target.clone());
-        if mark.revision > 0 {
+        if checkpoint.revision > 0 {
             leases.find().await?;
         }
         let import = Import {
             source,
             target,
-            span,
-            mark,
+            key_range,
+            checkpoint,
             bump: arguments.bump.into(),
             leases,
             written: 0,
@@ -201,11 +201,11 @@ impl Import {
     async fn run(&mut self, once: bool) -> Result<(), Error> {
         for _ in 0..COPIES_MAX {
             let ended = match self.pass(once).await {
-                // A key was to go with it.
+                // A key referred to a lease that has expired.
                 Err(Error::Refused {
                     code: Code::NotFound,
                     ..
-                }) => Ended::Again(LOST),
+                }) => StageResult::Recopy(LOST),
                 // The watch would deliver the same change again, even after the key is deleted in etcd.
                 Err(error @ Error::ImportTooLarge { .. }) => {
                     self.writer().reached(0).await?;
@@ -214,21 +214,21 @@ impl Import {
                 ended => ended?,
             };
             let reason = match (ended, self.leases.settle().await?) {
-                (Ended::At(_), true) => return Ok(()),
-                (Ended::At(_), false) => LOST,
-                (Ended::Again(reason), _) => reason,
+                (StageResult::At(_), true) => return Ok(()),
+                (StageResult::At(_), false) => LOST,
+                (StageResult::Recopy(reason), _) => reason,
             };
-            say(&format!("{reason}; comparing everything again"));
-            self.mark.revision = 0;
+            report(&format!("{reason}; comparing everything again"));
+            self.checkpoint.revision = 0;
         }
         Err(Error::ImportCompacted)
     }
 
-    /// Copies everything unless that was done, then takes over what has changed since.
-    async fn pass(&mut self, once: bool) -> Result<Ended, Error> {
-        if self.mark.revision == 0 {
+    /// Does the full copy if it is still needed, then follows changes.
+    async fn pass(&mut self, once: bool) -> Result<StageResult, Error> {
+        if self.checkpoint.revision == 0 {
             match self.copy().await? {
-                Ended::At(revision) => say(&format!("copied as of revision {revision}")),
+                StageResult::At(revision) => report(&format!("copied as of revision {revision}")),
                 again => return Ok(again),
             }
         }
@@ -252,22 +252,21 @@ fn explain_denial(error: Error) -> Error {
     }
 }
 
-/// For people; the result alone goes to the standard output.
-fn say(text: &str) {
+/// Prints progress to stderr; stdout carries only the result.
+fn report(text: &str) {
     super::output::notify(&super::output::printable(text));
 }
 
-/// Where the source stands, after everything that was acknowledged before, and whether it holds the mark of an import
-/// itself.
-async fn look(source: &Session) -> Result<(ResponseHeader, bool), Error> {
-    let mark = RangeRequest {
-        key: mark::KEY.into(),
+/// Reads the source's current revision linearizably, and whether it holds an import checkpoint itself.
+async fn inspect_source(source: &Session) -> Result<(ResponseHeader, bool), Error> {
+    let checkpoint = RangeRequest {
+        key: checkpoint::KEY.into(),
         ..RangeRequest::default()
     };
-    let reply = range(source, mark).await?;
-    let header = reply.header.ok_or_else(|| Error::Strange {
+    let reply = range(source, checkpoint).await?;
+    let header = reply.header.ok_or_else(|| Error::UnexpectedResponse {
         endpoint: source.endpoint().to_string(),
-        reason: "an answer without a header".to_owned(),
+        reason: "the response has no header".to_owned(),
     })?;
     Ok((header, !reply.kvs.is_empty()))
 }

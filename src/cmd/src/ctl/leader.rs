@@ -1,4 +1,4 @@
-//! `placement-ctl leader`: who leads, and handing that over.
+//! `placement-ctl leader`: shows the leader and transfers leadership.
 
 use placement_center::admin::{MemberRef, MemberView};
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ struct Transferred {
     leader: u64,
 }
 
-/// Performs one of the commands.
+/// Runs a `leader` subcommand.
 pub fn run(client: &Client, output: &Output, command: &LeaderCommand) -> Result<(), Error> {
     match command {
         LeaderCommand::Show => show(client, output),

@@ -1,4 +1,4 @@
-//! `placement-ctl lease`: time limits of keys.
+//! `placement-ctl lease`: grants, renews, shows and revokes leases.
 
 use clap::Subcommand;
 use serde_json::{Value, json};
@@ -14,47 +14,47 @@ Examples:
   placement-ctl lease list
   placement-ctl lease revoke 37adc1257c12754d";
 
-/// What to do with leases.
+/// Subcommands of `lease`.
 #[derive(Debug, Subcommand)]
 pub enum LeaseCommand {
-    /// Creates a lease; `kv put --lease` attaches keys to it
+    /// Create a lease; attach keys to it with `kv put --lease`
     #[command(
         after_help = "Example:\n  placement-ctl lease grant 5m",
         visible_alias = "create"
     )]
     Grant {
-        /// How long it lasts unless it is renewed: seconds, or such as 90s or 5m
+        /// Time to live: seconds, or a duration such as 90s or 5m
         #[arg(value_parser = ttl)]
         ttl: i64,
     },
-    /// Restarts the TTL of a lease, once; fails when it has expired
+    /// Renew a lease once; fails if it has expired
     #[command(after_help = "Example:\n  placement-ctl lease renew 37adc1257c12754d")]
     Renew {
-        /// As `lease grant` prints it
+        /// Lease id in hexadecimal
         #[arg(value_parser = id)]
         id: i64,
     },
-    /// Lists the leases with the number of their keys
+    /// List leases and their key counts
     #[command(
         after_help = "Example:\n  placement-ctl lease list --limit 10",
         visible_alias = "ls"
     )]
     List {
-        /// Leases at most
+        /// Maximum number of leases
         #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=10_000))]
         limit: u32,
     },
-    /// Shows what is left of a lease, and its keys
+    /// Show the remaining TTL and the keys of a lease
     #[command(after_help = "Example:\n  placement-ctl lease show 37adc1257c12754d", aliases = ["get", "timetolive"])]
     Show {
-        /// As `lease list` and etcdctl print it
+        /// Lease id in hexadecimal
         #[arg(value_parser = id)]
         id: i64,
     },
-    /// Ends a lease and deletes its keys
+    /// Revoke a lease and delete its keys
     #[command(after_help = "Example:\n  placement-ctl lease revoke 37adc1257c12754d", visible_aliases = ["delete", "rm"], alias = "del")]
     Revoke {
-        /// As `lease list` and etcdctl print it
+        /// Lease id in hexadecimal
         #[arg(value_parser = id)]
         id: i64,
     },
@@ -83,7 +83,7 @@ fn granted(lease: &Value) -> String {
     listed(&json!([lease]), &[("ID", "/id"), ("SECONDS", "/ttl")])
 }
 
-/// Performs one of the commands.
+/// Runs a `lease` subcommand.
 pub fn run(client: &Client, output: &Output, command: &LeaseCommand) -> Result<(), Error> {
     match command {
         LeaseCommand::Grant { ttl } => {

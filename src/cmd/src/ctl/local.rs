@@ -1,5 +1,5 @@
-//! `placement-ctl cluster start|join|members|stop`: members of a center on this machine, in the background. For trying
-//! things out: where others depend on it, a supervisor starts each member on a machine of its own.
+//! `placement-ctl cluster start|join|members|stop`: runs members in the background on this machine, for testing. In
+//! production, a supervisor runs each member on its own machine.
 
 mod member;
 
@@ -19,50 +19,52 @@ use super::http::Client;
 use super::output::{Output, table};
 use member::{Member, Ports};
 
-/// Longest wait for a member to serve, or to end.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for a member to start serving or to exit.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Members that anybody needs on one machine; their ports are ten apart.
+/// Maximum value of `--members`. The members' ports are ten apart.
 const MEMBERS_MAX: u64 = 9;
 
-/// Why a member on this machine was not started or stopped.
+/// Why a local member could not be started or stopped.
 #[derive(Debug, ThisError)]
 pub enum LocalError {
-    /// Its ports would be beyond the last one.
-    #[error("member {0} has no ports here: numbers go up to some thousands")]
+    /// The id is too high to derive ports from.
+    #[error("member id {0} is too high to derive local ports from")]
     NoPorts(u64),
-    /// It was started before.
-    #[error("member {0} runs already; `placement-ctl cluster stop` ends it")]
+    /// The member is already running.
+    #[error("member {0} is already running; stop it with `placement-ctl cluster stop`")]
     AlreadyRuns(u64),
-    /// It ended at once.
-    #[error("member {0} did not start; it said: {1}")]
+    /// The process exited during startup.
+    #[error("member {0} did not start; its output: {1}")]
     DidNotStart(u64, String),
-    /// It runs, and waits for something.
-    #[error("member {} runs and does not serve yet: see {}", _0, _1.display())]
+    /// The process runs but did not start serving in time.
+    #[error("member {} is running but not serving yet: see {}", _0, _1.display())]
     DoesNotServe(u64, PathBuf),
-    /// It was asked to stop, and has not.
-    #[error("member {0} still runs; another `placement-ctl cluster stop` ends it at once")]
+    /// The process did not exit in time.
+    #[error(
+        "member {0} is still running; repeat `placement-ctl cluster stop` to stop it immediately"
+    )]
     StillRuns(u64),
     /// There is nothing to stop.
-    #[error("no member runs that was started in {}", _0.display())]
+    #[error("no running member found in {}", _0.display())]
     NoneRuns(PathBuf),
 }
 
-/// What to do with members on this machine.
+/// Subcommands for local members.
 #[derive(Debug, Subcommand)]
 pub enum LocalCommand {
-    /// Starts a placement center on this machine, to try things out
+    /// Start a placement center on this machine, for testing
     #[command(
         after_help = "Examples:\n  placement-ctl cluster start\n  placement-ctl cluster start --members 1"
     )]
     Start(Start),
-    /// Starts one more member on this machine, which joins a placement center
+    /// Start another local member and join it to a placement center
     #[command(after_help = "Example:\n  placement-ctl cluster join 127.0.0.1:8872")]
     Join(Join),
-    /// Lists the members of the placement center, as `member list` does
+    /// List the members of the placement center; same as `member list`
     #[command(after_help = "Example:\n  placement-ctl cluster members")]
     Members,
-    /// Stops the members that were started on this machine; their data stays
+    /// Stop the local members, keeping their data
     #[command(
         after_help = "Examples:\n  placement-ctl cluster stop\n  placement-ctl cluster stop --member 2"
     )]
@@ -72,11 +74,11 @@ pub enum LocalCommand {
 /// `cluster start`
 #[derive(Debug, Args)]
 pub struct Start {
-    /// How many; the same as the last time in this folder
+    /// Number of members; must match earlier starts in the same --folder
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=MEMBERS_MAX))]
     members: u64,
     #[command(flatten)]
-    place: Place,
+    launch: LaunchOptions,
 }
 
 /// `cluster join`
@@ -85,45 +87,45 @@ pub struct Join {
     /// Peer address of any member
     #[arg(value_name = "HOST:PORT")]
     peer: String,
-    /// Its number, never used before in this center [default: one above the highest]
+    /// Id of the new member; must never have been used [default: the highest id plus 1]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=i64::MAX as u64))]
     member: Option<u64>,
     #[command(flatten)]
-    place: Place,
+    launch: LaunchOptions,
 }
 
 /// `cluster stop`
 #[derive(Debug, Args)]
 pub struct Stop {
-    /// Only this one
+    /// Stop only this member
     #[arg(long, value_name = "N")]
     member: Option<u64>,
-    /// Where their data is
-    #[arg(long, value_name = "DIRECTORY", default_value_os_t = usual_folder())]
+    /// Directory that the members were started in
+    #[arg(long, value_name = "DIRECTORY", default_value_os_t = default_dir())]
     folder: PathBuf,
 }
 
-/// Where and how members are started.
+/// Options for starting members.
 #[derive(Debug, Args)]
-pub struct Place {
-    /// Where data and logs go, a folder for each member
-    #[arg(long, value_name = "DIRECTORY", default_value_os_t = usual_folder())]
+pub struct LaunchOptions {
+    /// Directory for data and logs, with a subdirectory per member
+    #[arg(long, value_name = "DIRECTORY", default_value_os_t = default_dir())]
     folder: PathBuf,
-    /// Flags for placement-center, behind --
+    /// Extra flags for placement-center, after --
     #[arg(last = true, value_name = "FLAG")]
     flags: Vec<OsString>,
 }
 
-/// Where programs keep what they need between two runs; nothing where nobody has a home.
-pub fn state_folder() -> Option<PathBuf> {
+/// The XDG state directory of `placement-ctl`; `None` without a home directory.
+pub fn state_dir() -> Option<PathBuf> {
     let folder = |name: &str| env::var_os(name).filter(|path| !path.is_empty());
     let state = folder("XDG_STATE_HOME").map(PathBuf::from);
     let state = state.or_else(|| Some(PathBuf::from(folder("HOME")?).join(".local/state")));
     Some(state?.join("placement-ctl"))
 }
 
-fn usual_folder() -> PathBuf {
-    state_folder().unwrap_or_default().join("cluster")
+fn default_dir() -> PathBuf {
+    state_dir().unwrap_or_default().join("cluster")
 }
 
 /// A member that was started or stopped.
@@ -136,37 +138,35 @@ struct Row {
     folder: String,
 }
 
-/// Performs one of the commands.
+/// Runs a local `cluster` subcommand.
 pub async fn run(client: &Client, output: &Output, command: &LocalCommand) -> Result<(), Error> {
     match command {
         LocalCommand::Start(start) => {
-            let founders: Vec<u64> = (1..=start.members).collect();
-            let nodes = founders
+            let ids: Vec<u64> = (1..=start.members).collect();
+            let nodes = ids
                 .iter()
                 .map(|id| Ok(format!("{id}={}", Ports::of(*id)?.peer())));
             let nodes: Result<Vec<String>, Error> = nodes.collect();
             let flags = [OsString::from("--nodes"), nodes?.join(",").into()];
-            let members = founders
-                .iter()
-                .map(|id| Member::new(*id, &start.place.folder));
+            let members = ids.iter().map(|id| Member::new(*id, &start.launch.folder));
             let members = members.collect::<Result<Vec<_>, _>>()?;
-            started(output, members, &flags, &start.place.flags).await
+            start_members(output, members, &flags, &start.launch.flags).await
         }
         LocalCommand::Join(join) => {
             let id = match join.member {
                 Some(id) => id,
-                None => next_id(client, &join.place.folder)?,
+                None => next_id(client, &join.launch.folder)?,
             };
             let flags = [OsString::from("--join"), OsString::from(&join.peer)];
-            let member = Member::new(id, &join.place.folder)?;
-            started(output, vec![member], &flags, &join.place.flags).await
+            let member = Member::new(id, &join.launch.folder)?;
+            start_members(output, vec![member], &flags, &join.launch.flags).await
         }
         LocalCommand::Members => super::member::run(client, output, &MemberCommand::List),
-        LocalCommand::Stop(stop) => stopped(output, stop).await,
+        LocalCommand::Stop(stop) => stop_members(output, stop).await,
     }
 }
 
-/// One above the highest that the center or this machine has used.
+/// The highest id known to the center or used locally, plus 1.
 fn next_id(client: &Client, folder: &std::path::Path) -> Result<u64, Error> {
     let view: MembersView = client.get("/v1/members")?;
     let members = view.members.iter().map(|member| member.id);
@@ -178,8 +178,8 @@ fn next_id(client: &Client, folder: &std::path::Path) -> Result<u64, Error> {
         + 1)
 }
 
-/// Starts those that do not run side by side, for none serves before a majority runs, and waits until all serve.
-async fn started(
+/// Starts all members that are not running before waiting for any, because none serves without a quorum.
+async fn start_members(
     output: &Output,
     members: Vec<Member>,
     flags: &[OsString],
@@ -197,19 +197,19 @@ async fn started(
         children.push(member.spawn(&flags)?);
     }
     for (member, child) in members.iter().zip(&mut children) {
-        member.until_serving(child, PATIENCE).await?;
+        member.until_serving(child, TIMEOUT).await?;
     }
     let rows: Vec<Row> = members.iter().map(Member::row).collect();
     output.print(&rows, |rows| {
         format!(
-            "{}\n\nThey serve in the background; `placement-ctl cluster stop` ends them.",
+            "{}\n\nRunning in the background; stop with `placement-ctl cluster stop`.",
             rows_table(rows)
         )
     })?;
     Ok(())
 }
 
-async fn stopped(output: &Output, stop: &Stop) -> Result<(), Error> {
+async fn stop_members(output: &Output, stop: &Stop) -> Result<(), Error> {
     let mut members = member::found(&stop.folder)?;
     members.retain(|member| member.pid().is_some());
     members.retain(|member| stop.member.is_none_or(|id| id == member.id()));
@@ -217,10 +217,10 @@ async fn stopped(output: &Output, stop: &Stop) -> Result<(), Error> {
         return Err(LocalError::NoneRuns(stop.folder.clone()).into());
     }
     for member in &members {
-        member.ask_to_stop()?;
+        member.terminate()?;
     }
     for member in &members {
-        member.until_stopped(PATIENCE).await?;
+        member.until_stopped(TIMEOUT).await?;
     }
     let rows: Vec<Row> = members.iter().map(Member::row).collect();
     output.print(&rows, |rows| {

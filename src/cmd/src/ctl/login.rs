@@ -1,5 +1,5 @@
-//! Who the command line client is to the server: `--user`, and where its password comes from. Not from the command
-//! line, if it can be helped: what stands there can be seen by everybody on the machine.
+//! Credentials: `--user` and the sources of its password. A prompt or a file is preferred, because other users of the
+//! machine can see a command line.
 
 use std::fmt;
 use std::fs::File;
@@ -14,17 +14,16 @@ use clap::Args;
 use super::Error;
 use super::center::GLOBAL;
 
-/// No password is longer; the limit keeps an endless input from being read for ever.
+/// Bounds the read of a password.
 const PASSWORD_BYTES_MAX: u64 = 4096;
 
-/// Who asks.
+/// Credential flags.
 #[derive(Clone, Debug, Default, Args)]
 pub struct LoginArguments {
-    /// Who asks, where access is restricted. Better without the password, which is asked for then: what stands in
-    /// a command line can be seen by others
+    /// User to authenticate as. Omit the password to be prompted for it: other users can see a command line
     #[arg(long = "user", value_name = "NAME[:PASSWORD]", global = true, help_heading = GLOBAL)]
     pub login: Option<User>,
-    /// The user's password is the first line of this file; - is the standard input
+    /// Read the password from the first line of this file; - is standard input
     #[arg(long, value_name = "FILE", global = true, help_heading = GLOBAL)]
     pub password_file: Option<PathBuf>,
 }
@@ -35,8 +34,7 @@ impl LoginArguments {
         self.login.is_none() && self.password_file.is_none()
     }
 
-    /// These, and where one is missing that of `outer`. A password belongs to its user: whoever names another one
-    /// does not mean the file of the first.
+    /// Fills missing flags from `outer`. The password file is not inherited if these flags name a user.
     pub fn or(self, outer: LoginArguments) -> LoginArguments {
         let other_user = self.login.is_some();
         LoginArguments {
@@ -48,7 +46,7 @@ impl LoginArguments {
     }
 }
 
-/// The value of `--user`. Prints without the password.
+/// The value of `--user`. `Debug` omits the password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct User {
     name: String,
@@ -79,7 +77,7 @@ impl FromStr for User {
     }
 }
 
-/// Name and password, complete. Does not print.
+/// Resolved credentials. `Debug` omits the password.
 #[derive(Clone)]
 pub struct Login {
     /// The user's name.
@@ -95,7 +93,7 @@ impl fmt::Debug for Login {
 }
 
 impl Login {
-    /// Completes what the command line says, from a file or by asking.
+    /// Resolves the credentials, reading the password from a file or a prompt if needed.
     pub fn of(arguments: &LoginArguments) -> Result<Option<Login>, Error> {
         let file = arguments.password_file.as_deref();
         let user = arguments.login.as_ref();
@@ -113,16 +111,16 @@ impl Login {
         })
     }
 
-    /// The header that says it to the HTTP API.
+    /// The value of the HTTP `Authorization` header.
     pub fn header(&self) -> String {
         let pair = format!("{}:{}", self.name, self.password);
         format!("Basic {}", STANDARD.encode(pair))
     }
 }
 
-/// A password: the first line of a file (`-` is the standard input), or what somebody types at the terminal.
+/// Reads a password from the first line of a file (`-` is standard input), or prompts for it.
 pub fn password(file: Option<&Path>, prompt: &str) -> Result<String, Error> {
-    let failed = |source| Error::Password(place(file), source);
+    let failed = |source| Error::Password(source_name(file), source);
     match file {
         Some(path) if path == Path::new("-") => first_line(io::stdin().lock()).map_err(failed),
         Some(path) => File::open(path)
@@ -133,7 +131,7 @@ pub fn password(file: Option<&Path>, prompt: &str) -> Result<String, Error> {
     }
 }
 
-fn place(file: Option<&Path>) -> PathBuf {
+fn source_name(file: Option<&Path>) -> PathBuf {
     file.unwrap_or_else(|| Path::new("the terminal"))
         .to_path_buf()
 }
@@ -149,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_user_is_a_name_and_perhaps_a_password() {
+    fn user_parses_name_and_optional_password() {
         let user = |text: &str| text.parse::<User>().map(|user| (user.name, user.password));
         let some = |text: &str| Some(text.to_owned());
         assert_eq!(user("ann"), Ok(("ann".to_owned(), None)));
@@ -163,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_one_line() {
+    fn password_is_the_first_line() {
         for (text, expected) in [("a b\nc", "a b"), ("a\r\n", "a"), ("a", "a"), ("", "")] {
             assert_eq!(first_line(text.as_bytes()).expect("text"), expected);
         }

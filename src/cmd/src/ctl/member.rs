@@ -1,4 +1,4 @@
-//! `placement-ctl member`: the members of the cluster, and changes of them.
+//! `placement-ctl member`: lists and changes the membership.
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use placement_center::admin::{
@@ -11,7 +11,7 @@ use super::arguments::{AddMember, MemberCommand};
 use super::http::Client;
 use super::output::{Output, printable, table};
 
-/// Performs one of the commands.
+/// Runs a `member` subcommand.
 pub fn run(client: &Client, output: &Output, command: &MemberCommand) -> Result<(), Error> {
     match command {
         MemberCommand::List => list(client, output),
@@ -37,7 +37,7 @@ fn list(client: &Client, output: &Output) -> Result<(), Error> {
     Ok(())
 }
 
-/// What stands below the table of a member to whom the leader has no connection.
+/// The note below the table for a member that the leader cannot reach.
 fn unreachable(member: &MemberView) -> Option<String> {
     let reason = printable(member.unreachable.as_ref()?);
     Some(format!("member {}: no connection: {reason}", member.id))
@@ -62,7 +62,7 @@ fn changed(client: &Client, output: &Output, path: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Prints the verdict, and fails when it is no, so that a script can go by the exit code.
+/// Prints whether a restart is safe, and fails if not, for scripts.
 fn check(client: &Client, output: &Output, member: &MemberRef) -> Result<(), Error> {
     let check: RestartCheck = client.get(&path(member, "/check"))?;
     output.print(&check, |check| {
@@ -80,7 +80,7 @@ fn check(client: &Client, output: &Output, member: &MemberRef) -> Result<(), Err
     })
 }
 
-/// The path of a member. An alias may hold what has a meaning in a path.
+/// The API path of a member, with the alias percent-encoded.
 fn path(member: &MemberRef, rest: &str) -> String {
     let name = member.to_string();
     let name = utf8_percent_encode(&name, NON_ALPHANUMERIC);
@@ -108,7 +108,7 @@ fn members_table(members: &[MemberView]) -> String {
     )
 }
 
-/// What stands where nothing is known.
+/// The placeholder for an unknown value.
 pub fn dash() -> String {
     "-".to_owned()
 }
@@ -130,7 +130,7 @@ pub fn lag(progress: &ProgressView) -> String {
     }
 }
 
-/// When a member was heard of last.
+/// Time since the last contact with a member.
 pub fn contact(progress: &ProgressView) -> String {
     match progress.last_contact_ms {
         None => "never".to_owned(),
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_is_one_segment_of_the_path() {
+    fn member_name_is_one_path_segment() {
         for (name, expected) in [
             ("2", "/v1/members/2/check"),
             ("a/b?c", "/v1/members/a%2Fb%3Fc/check"),
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_is_told_in_words() {
+    fn progress_is_formatted() {
         let progress = |state, last_contact_ms| ProgressView {
             matched: 1,
             lag_entries: 30,

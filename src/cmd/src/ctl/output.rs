@@ -1,6 +1,6 @@
-//! Printing: columns for people, JSON for programs, bare bytes for pipes.
+//! Output formatting: tables, JSON, and raw bytes for pipes.
 //!
-//! Everything except [`Output::bytes`] escapes the characters that a terminal would act on.
+//! Everything except [`Output::bytes`] escapes terminal control characters.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -14,13 +14,13 @@ use serde::de::IgnoredAny;
 
 use super::arguments::Format;
 
-/// Characters of a value that a table shows; the rest is for `kv get` and JSON.
+/// Maximum characters of a value in a listing. `kv get` and JSON show all of it.
 const VALUE_CHARACTERS_MAX: usize = 64;
 
 /// Characters between two columns of a table.
 const GAP: u16 = 2;
 
-/// What makes a terminal forget what it shows, and write from its first line on.
+/// Moves the cursor home and clears the screen.
 const CLEAR_SCREEN: &[u8] = b"\x1b[H\x1b[2J";
 
 /// Where and how a command prints.
@@ -28,12 +28,12 @@ const CLEAR_SCREEN: &[u8] = b"\x1b[H\x1b[2J";
 pub struct Output {
     format: Option<Format>,
     terminal: bool,
-    /// Stands above every result, which takes the place of the last one.
+    /// Set by `watch`: each result replaces the previous one, under this title.
     title: Option<String>,
 }
 
 impl Output {
-    /// The standard output, in the given format or in the one that fits it.
+    /// Standard output in the given format, or the default one.
     pub fn new(format: Option<Format>) -> Output {
         Output {
             format,
@@ -42,7 +42,7 @@ impl Output {
         }
     }
 
-    /// The same, in this format if one is given.
+    /// A copy with the format overridden, if one is given.
     pub fn with_format(&self, format: Option<Format>) -> Output {
         Output {
             format: format.or(self.format),
@@ -50,7 +50,7 @@ impl Output {
         }
     }
 
-    /// The same, with every result in the place of the last one.
+    /// A copy that draws each result over the previous one.
     pub fn framed(self, title: String) -> Output {
         Output {
             title: Some(printable(&title)),
@@ -58,17 +58,17 @@ impl Output {
         }
     }
 
-    /// The format, where one was asked for.
+    /// The explicitly requested format.
     pub fn format(&self) -> Option<Format> {
         self.format
     }
 
-    /// Whether a single value is printed as it is, byte for byte.
+    /// Whether a single value is printed as raw bytes.
     pub fn bare(&self) -> bool {
         self.format.is_none() && !self.terminal && self.title.is_none()
     }
 
-    /// Prints a result: as JSON, or as the table that is made of it.
+    /// Prints a result as JSON, or as the text that `table` returns.
     pub fn print<T: Serialize>(
         &self,
         result: &T,
@@ -83,7 +83,7 @@ impl Output {
         }
     }
 
-    /// Prints a result: as JSON, or as a message of one line, whatever the names in it contain.
+    /// Prints a result as JSON, or as a message escaped onto one line.
     pub fn message<T: Serialize>(&self, result: &T, message: &str) -> io::Result<()> {
         self.print(result, |_| printable(message))
     }
@@ -100,7 +100,7 @@ impl Output {
         }
     }
 
-    /// Prints something for people. Line feeds are kept: pass user text through [`printable`] or [`table`] first.
+    /// Prints human-readable text. Line feeds are kept: pass user text through [`printable`] or [`table`] first.
     pub fn text(&self, text: &str) -> io::Result<()> {
         let text = &printable_lines(text);
         match &self.title {
@@ -108,13 +108,13 @@ impl Output {
                 let (rows, _) = Term::stdout().size();
                 self.bytes(frame(title, text, rows.into()).as_bytes())
             }
-            // Who reads a pipe tells one result from the next by an empty line.
+            // In a pipe, results are separated by an empty line.
             Some(_) => self.bytes(format!("{text}\n\n").as_bytes()),
             None => self.bytes(format!("{text}\n").as_bytes()),
         }
     }
 
-    /// Before a result that takes the place of the last one: on a terminal, nothing of that stays.
+    /// Clears the screen before a refresh, if printing tables to a terminal.
     pub fn begin_frame(&self) -> io::Result<()> {
         if self.terminal && self.format != Some(Format::Json) {
             self.bytes(CLEAR_SCREEN)?;
@@ -130,11 +130,11 @@ impl Output {
     }
 }
 
-/// A text over the last one: each line takes the rest of the old one away, so that nothing flickers. What does not
-/// fit on the screen would push the begin out of it.
+/// Draws text over the previous frame, erasing line by line to avoid flicker. Lines beyond the screen are dropped, so
+/// that the top stays visible.
 fn frame(title: &str, text: &str, rows: usize) -> String {
     let mut shown = format!("\x1b[H{title}\x1b[K\n\x1b[K");
-    // The title, an empty line, and the one on which the cursor stays.
+    // Reserve the title, an empty line and the cursor's line.
     let room = rows.saturating_sub(3).max(1);
     let all = text.lines().count();
     let kept = if all > room { room - 1 } else { all };
@@ -148,13 +148,13 @@ fn frame(title: &str, text: &str, rows: usize) -> String {
     shown
 }
 
-/// Columns without lines, so that a script can take them apart too. On a terminal, what is too long goes on below.
+/// Formats a borderless table, which scripts can split. On a terminal, long cells wrap.
 pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let size = Term::stdout().size_checked();
     fitted(header, rows, size.map(|(_, columns)| columns))
 }
 
-/// The same with lines of at most `width` characters; none: one line for each row, however long.
+/// Formats a table that wraps at `width`, or not at all.
 fn fitted(
     header: &[&str],
     rows: impl IntoIterator<Item = Vec<String>>,
@@ -171,13 +171,13 @@ fn fitted(
     }
     if let Some(width) = width {
         table.set_content_arrangement(ContentArrangement::Dynamic);
-        // The gap behind the last column is cut off.
+        // The gap after the last column is trimmed.
         table.set_width(width.saturating_add(GAP));
     }
     table.trim_fmt()
 }
 
-/// A key and its value for JSON. Text is given as text where it is text, and always in base64.
+/// The JSON form of a key and value: always base64, and also text if valid UTF-8.
 #[derive(Debug, Serialize)]
 pub struct ItemView {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -193,7 +193,7 @@ pub struct ItemView {
 }
 
 impl ItemView {
-    /// With its value, or without when only keys were asked for.
+    /// Converts an item, with or without its value.
     pub fn new(item: &Item, with_value: bool) -> ItemView {
         ItemView {
             key: text(&item.key),
@@ -258,13 +258,13 @@ pub fn printable_json(json: &str) -> String {
     shown
 }
 
-/// Prints a message on the error output; line feeds are kept.
+/// Prints a message to stderr; line feeds are kept.
 pub fn notify(text: &str) {
-    // A closed error output is no reason to fail the command.
+    // A closed stderr is no reason to fail the command.
     let _ = writeln!(io::stderr(), "{}", printable_lines(text));
 }
 
-/// Bytes on one line: text as it is, everything else (and the backslash) as escapes.
+/// Escapes bytes onto one line. Printable text other than the backslash is kept.
 pub fn escaped(bytes: &[u8]) -> String {
     let mut shown = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -276,7 +276,7 @@ pub fn escaped(bytes: &[u8]) -> String {
     shown
 }
 
-/// The beginning of a value for a row among others.
+/// A value escaped and truncated for a listing.
 pub fn shortened(bytes: &[u8]) -> String {
     // No character takes more than four bytes, so the rest cannot matter.
     let beginning = &bytes[..bytes.len().min(VALUE_CHARACTERS_MAX * 4 + 4)];
@@ -292,7 +292,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cell_stays_on_its_line_and_is_escaped_once() {
+    fn cell_is_escaped_once_onto_one_line() {
         for (name, shown) in [
             ("a\nFAKE\u{1b}[31m", r"a\nFAKE\u{1b}[31m"),
             ("a\r\t\u{7}\u{7f}\u{9b}2J", r"a\r\t\u{7}\u{7f}\u{9b}2J"),
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_fits_on_the_terminal_and_stays_whole_in_a_pipe() {
+    fn table_wraps_on_terminal_but_not_in_pipe() {
         let why = "cannot get a copy: its rack, zone or host has enough copies";
         let row = || [vec!["1".to_owned(), why.to_owned()]];
         let whole = format!("NODE  WHY\n1     {why}");

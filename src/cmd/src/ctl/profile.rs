@@ -1,5 +1,5 @@
-//! Profiles: which center a person works with, by name, in a file of theirs. Owns the file's format and where it
-//! lies; what a value means is known where the flag of the same name is.
+//! Connection profiles: the format and location of the profile file. Values are validated like the flags of the same
+//! name.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -13,24 +13,24 @@ use super::Error;
 use super::suggest;
 use crate::settings::spelling;
 
-/// Names the file when no flag does.
+/// Environment variable for the path of the profile file.
 const VARIABLE: &str = "PLACEMENT_CTL_CONFIG";
 
-/// No list of profiles is longer; the limit keeps an endless input from being read for ever.
+/// Bounds the read of the profile file.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// What the file holds.
+/// The contents of the profile file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Profiles {
-    /// Counts when nothing else says which center is meant.
+    /// The profile to use if no flag or variable selects a center.
     pub default: Option<String>,
     /// By name.
     #[serde(default)]
     pub profiles: BTreeMap<String, Profile>,
 }
 
-/// One center and how to reach it. Every value is what the flag of the same name takes.
+/// The connection settings of one center. Each field corresponds to the flag of the same name.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Profile {
@@ -38,17 +38,17 @@ pub struct Profile {
     pub endpoint: Option<Listed>,
     /// HTTP addresses.
     pub http_endpoint: Option<Listed>,
-    /// Authorities that sign for the members.
+    /// CA certificates.
     pub cacert: Option<PathBuf>,
-    /// Certificate to show.
+    /// Client certificate.
     pub cert: Option<PathBuf>,
     /// Its key.
     pub key: Option<PathBuf>,
-    /// Who asks; without a password, which does not belong into this file.
+    /// User name. The password belongs in `password_file`.
     pub user: Option<String>,
-    /// Where the password is.
+    /// File with the password.
     pub password_file: Option<PathBuf>,
-    /// Seconds to wait for each answer.
+    /// Request timeout in seconds.
     #[serde(default, deserialize_with = "seconds")]
     pub timeout: Option<f64>,
 }
@@ -64,18 +64,18 @@ fn seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D:
     }
 }
 
-/// One address with or without commas, or a list.
+/// Addresses, as a comma-separated string or a list.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(untagged)]
 pub enum Listed {
-    /// As in a flag.
+    /// Comma-separated.
     Text(String),
-    /// As TOML has it.
+    /// A TOML array.
     List(Vec<String>),
 }
 
 impl Listed {
-    /// As a flag takes it.
+    /// The comma-separated form.
     pub fn text(&self) -> String {
         match self {
             Listed::Text(text) => text.clone(),
@@ -85,12 +85,12 @@ impl Listed {
 }
 
 impl Profiles {
-    /// Reads the file that is named, or the usual one, which need not exist.
+    /// Reads the given file, or the default one, which may be missing.
     pub fn read(named: Option<&Path>) -> Result<(Profiles, PathBuf), Error> {
         let variable = || env::var_os(VARIABLE).filter(|path| !path.is_empty());
         let named = named.map(Path::to_path_buf);
         let named = named.or_else(|| variable().map(PathBuf::from));
-        let path = match named.clone().or_else(usual_place) {
+        let path = match named.clone().or_else(default_path) {
             Some(path) => path,
             None => return Ok((Profiles::default(), PathBuf::new())),
         };
@@ -108,7 +108,7 @@ impl Profiles {
             let reason = error.to_string();
             Error::Center(format!("{}: {}", path.display(), reason.trim_end()))
         })?;
-        // A path is meant as seen from the file: the command is called from anywhere.
+        // Relative paths are relative to the file, not to the working directory.
         let folder = path.parent().unwrap_or(Path::new(""));
         for profile in profiles.profiles.values_mut() {
             let paths = [
@@ -138,8 +138,8 @@ impl Profiles {
     }
 }
 
-/// `~/.config/placement-ctl/config.toml`, or where the environment has such files.
-fn usual_place() -> Option<PathBuf> {
+/// `placement-ctl/config.toml` under `$XDG_CONFIG_HOME` or `~/.config`.
+fn default_path() -> Option<PathBuf> {
     let folder = |name: &str| env::var_os(name).filter(|path| !path.is_empty());
     let configuration = folder("XDG_CONFIG_HOME").map(PathBuf::from);
     let configuration =
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timeout_may_have_a_unit_and_a_path_may_begin_with_a_tilde() {
+    fn timeout_units_and_tilde_paths_are_accepted() {
         let path = Path::new("/etc/c.toml");
         let home = env::home_dir().expect("the user has a home directory");
         for timeout in ["2", "2.0", "'2'", "'2s'", "'2000ms'"] {
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn errors_name_the_problem() {
         let path = Path::new("c.toml");
         for (text, expected) in [
             ("profiles.a.endpont = 'x'", "unknown field `endpont`"),
@@ -213,8 +213,8 @@ mod tests {
             assert!(error.to_string().contains(expected), "{error}");
         }
         let profiles = Profiles::parse(FILE, path).expect("it is right");
-        let told = |name: &str| profiles.named(name, path).expect_err(name).to_string();
-        assert!(told("prd").ends_with("did you mean prod?"));
-        assert!(told("zzzzz").ends_with("it has prod, test"));
+        let message = |name: &str| profiles.named(name, path).expect_err(name).to_string();
+        assert!(message("prd").ends_with("did you mean prod?"));
+        assert!(message("zzzzz").ends_with("it has prod, test"));
     }
 }

@@ -1,4 +1,4 @@
-//! A connection to one member, and the deadline of each request on it.
+//! A gRPC connection to one member, with authentication and request timeouts.
 
 use std::fmt;
 use std::future::Future;
@@ -25,13 +25,13 @@ use super::error::innermost;
 use super::login::Login;
 use super::trust::Trust;
 
-/// Largest answer taken: a full page of the largest values.
-const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// Maximum response size: a full page of the largest values.
+const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Longest wait for one endpoint when there are others to try.
+/// Maximum connect timeout when there are several endpoints.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// How long a connection to one of the endpoints may take.
+/// The connect timeout for each endpoint.
 pub fn connect_time(endpoints: &Endpoints, time: Duration) -> Duration {
     if endpoints.iter().len() > 1 {
         time.min(CONNECT_TIME_MAX)
@@ -61,7 +61,7 @@ async fn connect(connector: &Connector) -> Result<Channel, String> {
     connected.map_err(|error| innermost(&error))
 }
 
-/// Whether a request changes anything, which decides what a lost answer means.
+/// Whether a request writes, in which case a lost response leaves its outcome unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// It reads.
@@ -82,7 +82,7 @@ pub struct Session {
     token: Arc<Mutex<Option<Token>>>,
 }
 
-/// What the server gave for name and password. Does not print.
+/// An authentication token. `Debug` hides it.
 #[derive(Clone)]
 struct Token(MetadataValue<Ascii>);
 
@@ -93,13 +93,13 @@ impl fmt::Debug for Token {
 }
 
 impl Session {
-    /// Connects to the first endpoint that answers.
+    /// Connects to the first reachable endpoint.
     pub async fn open(
         endpoints: &Endpoints,
         trust: Option<&Trust>,
         time: Duration,
     ) -> Result<Session, Error> {
-        let mut refusals = Vec::new();
+        let mut failures = Vec::new();
         for endpoint in endpoints.iter() {
             let connector = connector(endpoint, trust, connect_time(endpoints, time))?;
             match connect(&connector).await {
@@ -113,14 +113,13 @@ impl Session {
                         token: Arc::default(),
                     });
                 }
-                Err(reason) => refusals.push((endpoint, reason)),
+                Err(reason) => failures.push((endpoint, reason)),
             }
         }
-        Err(Error::unreachable(&refusals))
+        Err(Error::unreachable(&failures))
     }
 
-    /// Makes all requests those of a user. Where access is not restricted there is nothing to log in to, and
-    /// everybody is served.
+    /// Authenticates all further requests. Succeeds without a token if authentication is disabled.
     pub async fn log_in(&mut self, login: Login) -> Result<(), Error> {
         self.login = Some(login.clone());
         self.authenticate(login).await
@@ -136,75 +135,75 @@ impl Session {
             password: login.password,
         };
         let mut client = AuthClient::new(self.channel.clone());
-        // Without the old token: etcd refuses a login that carries an expired one.
+        // Without the old token: etcd rejects a login that carries an expired one.
         let mut request = Request::new(request);
         request.set_timeout(self.time);
         let logging_in = client.authenticate(request);
-        let token = match self.answer(Effect::Read, logging_in).await {
-            Ok(answer) => answer.token,
+        let token = match self.wait(Effect::Read, logging_in).await {
+            Ok(result) => result.token,
             Err(Error::Refused {
                 code: Code::FailedPrecondition,
                 ..
             }) => return Ok(()),
             Err(error) => return Err(error),
         };
-        let token = token.parse().map_err(|_| Error::Strange {
+        let token = token.parse().map_err(|_| Error::UnexpectedResponse {
             endpoint: self.endpoint.to_string(),
-            reason: "its token is no text".to_owned(),
+            reason: "the token is not valid metadata".to_owned(),
         })?;
         *self.token() = Some(Token(token));
         Ok(())
     }
 
-    /// Whom this session talks to.
+    /// The connected endpoint.
     pub fn endpoint(&self) -> &Endpoint {
         &self.endpoint
     }
 
-    /// How long each answer may take.
+    /// The request timeout.
     pub fn time(&self) -> Duration {
         self.time
     }
 
     /// The key-value service of etcd.
     pub fn etcd(&self) -> KvClient<Channel> {
-        KvClient::new(self.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+        KvClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// The leases.
+    /// The lease service.
     pub fn leases(&self) -> LeaseClient<Channel> {
-        LeaseClient::new(self.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+        LeaseClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// Changes of keys.
+    /// The watch service.
     pub fn watch(&self) -> WatchClient<Channel> {
-        WatchClient::new(self.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+        WatchClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
     /// The native key-value service.
     pub fn kv(&self) -> KvServiceClient<Channel> {
-        KvServiceClient::new(self.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+        KvServiceClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
-    /// The status of a member.
+    /// The maintenance service.
     pub fn maintenance(&self) -> MaintenanceClient<Channel> {
         MaintenanceClient::new(self.channel.clone())
     }
 
-    /// The members.
+    /// The cluster service.
     pub fn cluster(&self) -> ClusterClient<Channel> {
         ClusterClient::new(self.channel.clone())
     }
 
-    /// A request that tells the server how long anyone waits for its answer.
+    /// Builds a request with the token and a deadline.
     pub fn request<T>(&self, message: T) -> Request<T> {
-        let mut request = self.request_without_end(message);
+        let mut request = self.streaming_request(message);
         request.set_timeout(self.time);
         request
     }
 
-    /// A request whose answers go on for as long as anybody wants them.
-    pub fn request_without_end<T>(&self, message: T) -> Request<T> {
+    /// Builds a request with the token and no deadline, for streams.
+    pub fn streaming_request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(Token(token)) = &*self.token() {
             request.metadata_mut().insert("token", token.clone());
@@ -212,39 +211,39 @@ impl Session {
         request
     }
 
-    /// Like [`Session::answer`], for commands that outlive a token: when it is refused, logs in and sends again.
+    /// Like [`Session::wait`], for commands that outlive a token: if the token is rejected, logs in and retries once.
     pub async fn call<T>(
         &self,
         effect: Effect,
         send: impl AsyncFn() -> Result<Response<T>, Status>,
     ) -> Result<T, Error> {
-        match (self.answer(effect, send()).await, &self.login) {
+        match (self.wait(effect, send()).await, &self.login) {
             (Err(Error::Refused { code, message, .. }), Some(login))
                 if code == Code::Unauthenticated
                     || message.contains("revision of auth store is old")
                     || message.contains("user name is empty") =>
             {
                 self.authenticate(login.clone()).await?;
-                self.answer(effect, send()).await
+                self.wait(effect, send()).await
             }
-            (answer, _) => answer,
+            (result, _) => result,
         }
     }
 
-    /// Waits for an answer, but not for ever.
-    pub async fn answer<T>(
+    /// Awaits a response within the request timeout.
+    pub async fn wait<T>(
         &self,
         effect: Effect,
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, Error> {
         let write = effect == Effect::Write;
         let endpoint = self.endpoint.to_string();
-        let answer = timeout(self.time, call).await;
-        match answer.map(|answer| answer.map_err(|status| self.connector.explain(status))) {
+        let result = timeout(self.time, call).await;
+        match result.map(|result| result.map_err(|status| self.connector.explain(status))) {
             Ok(Ok(response)) => Ok(response.into_inner()),
-            // The client library keeps the deadline of `request` too, and may be first by a hair.
+            // tonic also enforces the request's deadline, and reports `Cancelled` if it fires first.
             Ok(Err(status)) if status.code() != Code::Cancelled => {
-                Err(Error::of_status(endpoint, &status, write))
+                Err(Error::from_status(endpoint, &status, write))
             }
             Ok(Err(_)) | Err(_) => Err(Error::Timeout {
                 endpoint,

@@ -1,5 +1,5 @@
-//! `placement-ctl shell`: an interactive prompt. A line is what would stand behind `placement-ctl`; the center, the user
-//! and the password are named once.
+//! `placement-ctl shell`: an interactive prompt. Each line holds the arguments of one `placement-ctl` command;
+//! connection options and the password are given once.
 
 mod complete;
 mod line;
@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use super::center::{Center, CenterArguments};
 use super::output::Output;
 use super::{Error, dispatch, parse};
-use complete::Words;
+use complete::Completions;
 use prompt::Prompt;
 
 pub const EXAMPLES: &str = "\
@@ -21,13 +21,13 @@ Examples:
 
 In the shell:
   cluster start                  three members on this machine
-  cluster join 127.0.0.1:8872    one more, by the peer address of any
+  cluster join 127.0.0.1:8872    add one, through any member's peer address
   cluster members
   member check node-2            members and brokers by alias or id; Tab completes them
-  use 10.0.0.4:8871              from now on another center, or the profile of this name
+  use 10.0.0.4:8871              switch to another address or profile
   exit";
 
-/// Whether to read on.
+/// Whether to read another line.
 enum Next {
     Read,
     End,
@@ -36,23 +36,22 @@ enum Next {
 struct Shell<'a> {
     center: Center,
     output: &'a Output,
-    words: Words,
+    words: Completions,
 }
 
-/// Reads and performs lines until `exit` or the end of the input. A command that fails does not end it when somebody
-/// types, but does when a script is read.
+/// Runs commands until `exit` or EOF. A failed command ends a script, but not an interactive session.
 pub async fn run(center: &Center, output: &Output) -> Result<(), Error> {
     let mut prompt = Prompt::new(history_file());
     let mut shell = Shell {
         center: Center::new(center.arguments().clone()),
         output,
-        words: Words::new(center.arguments().clone()),
+        words: Completions::new(center.arguments().clone()),
     };
     if prompt.is_typed() {
-        output.text("help lists the commands, Tab completes them, exit ends")?;
+        output.text("help lists the commands, Tab completes them, exit quits")?;
     }
     let ended = shell.read(&mut prompt).await;
-    // A shell without a memory is still a shell.
+    // Failing to save the history is not an error.
     let _ = prompt.save();
     ended
 }
@@ -60,60 +59,59 @@ pub async fn run(center: &Center, output: &Output) -> Result<(), Error> {
 impl Shell<'_> {
     async fn read(&mut self, prompt: &mut Prompt) -> Result<(), Error> {
         while let Some(line) = prompt.read(&self.words).map_err(Error::Terminal)? {
-            if keeps(&line) {
+            if is_safe_for_history(&line) {
                 prompt.remember(&line);
             }
-            match self.perform(&line).await {
+            match self.execute(&line).await {
                 Ok(Next::Read) => {}
                 Ok(Next::End) => return Ok(()),
-                Err(error) if prompt.is_typed() => error.tell(),
+                Err(error) if prompt.is_typed() => error.print(),
                 Err(error) => return Err(error),
             }
         }
         Ok(())
     }
 
-    async fn perform(&mut self, line: &str) -> Result<Next, Error> {
+    async fn execute(&mut self, line: &str) -> Result<Next, Error> {
         let words = shlex::split(line).ok_or(Error::Quotes)?;
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         match words[..] {
             [] => return Ok(Next::Read),
             [first, ..] if first.starts_with('#') => return Ok(Next::Read),
             ["exit" | "quit"] => return Ok(Next::End),
-            ["use", place] => {
-                self.turn_to(place)?;
+            ["use", target] => {
+                self.switch_to(target)?;
                 return Ok(Next::Read);
             }
             _ => {}
         }
-        // Who copies a line from a document copies the name of the program too.
+        // Accept lines pasted with the binary name.
         let words = words.iter().skip(usize::from(words[0] == "placement-ctl"));
         let words: Vec<OsString> = words.map(OsString::from).collect();
         let (parsed, name) = parse(&words)?;
         if name == "shell" {
             return Ok(Next::Read);
         }
-        let own = self.center.unless(parsed.center);
+        let own = self.center.with_overrides(parsed.center);
         let center = own.as_ref().unwrap_or(&self.center);
         let output = self.output.with_format(parsed.output);
         tokio::select! {
             done = Box::pin(dispatch(center, &output, &parsed.command)) => done.map(|()| Next::Read),
-            // Ends the command, not the shell.
+            // Cancels the command, not the shell.
             _ = tokio::signal::ctrl_c() => Ok(Next::Read),
         }
     }
 
-    /// The center of this address or profile, as the same user only where that is asked for: a password is for one
-    /// center.
-    fn turn_to(&mut self, place: &str) -> Result<(), Error> {
-        let arguments = match place.parse() {
+    /// Switches to another address or profile. Credentials are not carried over: a password belongs to one center.
+    fn switch_to(&mut self, target: &str) -> Result<(), Error> {
+        let arguments = match target.parse() {
             Ok(endpoint) => CenterArguments {
                 endpoint: Some(endpoint),
                 trust: self.center.arguments().trust.clone(),
                 ..CenterArguments::default()
             },
             Err(_) => CenterArguments {
-                profile: Some(place.to_owned()),
+                profile: Some(target.to_owned()),
                 config: self.center.arguments().config.clone(),
                 ..CenterArguments::default()
             },
@@ -121,30 +119,30 @@ impl Shell<'_> {
         let center = Center::new(arguments.clone());
         center.client()?;
         self.center = center;
-        self.words = Words::new(arguments);
+        self.words = Completions::new(arguments);
         Ok(())
     }
 }
 
-/// Whether a line may be remembered. Passwords may not.
-fn keeps(line: &str) -> bool {
+/// Whether a line may be saved in the history: not if it may contain a password.
+fn is_safe_for_history(line: &str) -> bool {
     !line.trim().is_empty() && !line.contains("--user")
 }
 
-/// Beside what else programs remember of a person's work.
+/// The history file, in the XDG state directory.
 fn history_file() -> Option<PathBuf> {
-    let folder = super::local::state_folder()?;
+    let folder = super::local::state_dir()?;
     Some(folder.join("history"))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::keeps;
+    use super::is_safe_for_history;
 
     #[test]
-    fn passwords_are_not_remembered() {
-        assert!(keeps("member list"));
-        assert!(!keeps("--user ann:secret kv list"));
-        assert!(!keeps("  "));
+    fn passwords_stay_out_of_history() {
+        assert!(is_safe_for_history("member list"));
+        assert!(!is_safe_for_history("--user ann:secret kv list"));
+        assert!(!is_safe_for_history("  "));
     }
 }

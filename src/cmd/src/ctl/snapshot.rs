@@ -1,4 +1,4 @@
-//! `snapshot`: backups of a running center, and what becomes of them.
+//! `placement-ctl snapshot`: saves, verifies and restores backups.
 
 mod restore;
 mod save;
@@ -18,18 +18,18 @@ use super::progress::Progress;
 
 pub use save::run as save;
 
-/// What does without a server.
+/// Runs the subcommands that need no server.
 pub fn run(output: &Output, command: &SnapshotCommand) -> Result<(), Error> {
     match command {
         SnapshotCommand::Status { file } => status::run(output, file),
         SnapshotCommand::Restore(restore) => restore::run(output, restore),
         SnapshotCommand::Save { .. } => {
-            unreachable!("it needs a server, and gets one from the caller")
+            unreachable!("the caller dispatches `snapshot save`")
         }
     }
 }
 
-/// A backup for people and programs.
+/// The printed summary of a backup.
 #[derive(Debug, Serialize)]
 struct View {
     revision: i64,

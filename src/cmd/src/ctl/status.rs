@@ -36,16 +36,16 @@ struct MemberView {
     peer_urls: Vec<String>,
 }
 
-/// Shows the member that answers and all members it knows.
+/// Shows the status of the contacted member and its member list.
 pub async fn run(session: Session, output: &Output) -> Result<(), Error> {
     let (mut maintenance, mut cluster) = (session.maintenance(), session.cluster());
     let status = maintenance.status(session.request(StatusRequest {}));
-    let status = session.answer(Effect::Read, status).await?;
-    // Any member's own list: a cluster that lost its majority must still show who should be there.
+    let status = session.wait(Effect::Read, status).await?;
+    // Read the list locally, so that it is available without a quorum.
     let members = cluster.member_list(session.request(MemberListRequest {
         linearizable: false,
     }));
-    let members = session.answer(Effect::Read, members).await?.members;
+    let members = session.wait(Effect::Read, members).await?.members;
     let view = view(session.endpoint().to_string(), status, &members);
     output.print(&view, tables)?;
     Ok(())

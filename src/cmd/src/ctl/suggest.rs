@@ -1,5 +1,5 @@
-//! "Did you mean ...": the nearest of the words that exist, and for commands also those that stand elsewhere or have
-//! another name here (`put` is `kv put`, `rm` is `remove`).
+//! "Did you mean" hints: the nearest known word and, for commands, matches under another parent or synonym (`put` is
+//! `kv put`, `rm` is `remove`).
 
 use std::ffi::OsString;
 
@@ -7,13 +7,13 @@ use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, Error};
 
-/// A word is taken for a misspelt one when no more than this share of its letters differs.
+/// A word counts as a typo if at most one in this many characters differs.
 const EDITS_SHARE: usize = 3;
 
-/// More would be a list to search, not a hint.
+/// Maximum number of suggestions.
 const SUGGESTIONS_MAX: usize = 3;
 
-/// Words that mean the same to somebody who comes from another program.
+/// Command names that are synonyms in other tools.
 const SYNONYMS: [&[&str]; 8] = [
     &["put", "set", "write"],
     &["get", "read", "cat"],
@@ -25,14 +25,14 @@ const SYNONYMS: [&[&str]; 8] = [
     &["renew", "keep-alive", "keepalive", "refresh"],
 ];
 
-/// The candidate that the word was probably meant to be.
+/// The closest candidate, if it is close enough to be a typo.
 pub fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let edits = candidates.map(|known| (strsim::damerau_levenshtein(word, known), known));
     let (edits, known) = edits.min_by_key(|(edits, _)| *edits)?;
     (edits <= word.chars().count().div_ceil(EDITS_SHARE)).then_some(known)
 }
 
-/// Adds to clap's complaint about a wrong command where the right one is.
+/// Adds command suggestions to clap's error for an unknown subcommand.
 pub fn improve(mut error: Error, root: &Command, words: &[OsString]) -> Error {
     if error.kind() != ErrorKind::InvalidSubcommand {
         return error;
@@ -40,19 +40,19 @@ pub fn improve(mut error: Error, root: &Command, words: &[OsString]) -> Error {
     let Some(ContextValue::String(wrong)) = error.get(ContextKind::InvalidSubcommand) else {
         return error;
     };
-    let found = elsewhere(root, words, wrong);
+    let found = matching_commands(root, words, wrong);
     if !found.is_empty() {
         let tip = format!("did you mean '{}'?", found.join("' or '"));
         let tip = vec![StyledStr::from(tip)];
-        // Clap's own goes by letters alone, and takes `set` for `get`.
+        // clap's own suggestion goes by spelling only, and offers `get` for `set`.
         error.remove(ContextKind::SuggestedSubcommand);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tip));
     }
     error
 }
 
-/// Commands that end in this word or in one that means the same; those beside the wrong word alone, if there are any.
-fn elsewhere(root: &Command, words: &[OsString], wrong: &str) -> Vec<String> {
+/// Commands that end in this word or a synonym. Prefers those under the typed parent.
+fn matching_commands(root: &Command, words: &[OsString], wrong: &str) -> Vec<String> {
     let group = SYNONYMS.iter().find(|group| group.contains(&wrong));
     let means = |name: &str| name == wrong || group.is_some_and(|group| group.contains(&name));
     let mut paths = Vec::new();
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
     use crate::ctl::parse;
 
-    fn told(line: &str) -> String {
+    fn error_for(line: &str) -> String {
         let words: Vec<OsString> = line.split(' ').skip(1).map(OsString::from).collect();
         let error = parse(&words).expect_err("the command is wrong");
         assert_eq!(error.exit_code(), 2, "{line}");
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_command_leads_to_the_right_one() {
+    fn unknown_command_suggests_the_right_one() {
         for (line, expected) in [
             ("placement-ctl put color blue", "'placement-ctl kv put'"),
             ("placement-ctl kv set color blue", "'placement-ctl kv put'"),
@@ -126,14 +126,14 @@ mod tests {
             ("placement-ctl status --al", "'--all'"),
             ("placement-ctl --endpoints a:1 status", "'--endpoint'"),
         ] {
-            let told = told(line);
-            assert!(told.contains(expected), "{line}: {told}");
+            let error_for = error_for(line);
+            assert!(error_for.contains(expected), "{line}: {error_for}");
         }
-        assert!(!told("placement-ctl xyzzy").contains("tip"));
+        assert!(!error_for("placement-ctl xyzzy").contains("tip"));
     }
 
     #[test]
-    fn a_word_has_to_be_near() {
+    fn only_close_words_are_suggested() {
         let known = ["node-1", "node-2", "prod"];
         assert_eq!(nearest("nod-2", known.into_iter()), Some("node-2"));
         assert_eq!(nearest("porduction", known.into_iter()), None);

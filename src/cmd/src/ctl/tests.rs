@@ -1,4 +1,4 @@
-//! Rendering, endpoints and the words for errors.
+//! Tests of formatting, endpoint parsing, help examples and error messages.
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -51,12 +51,7 @@ fn endpoints_are_host_and_port() {
         assert_eq!(endpoint.uri(None).as_deref(), Ok(expected));
     }
     let secure = "https://a:1".parse::<Endpoint>().expect("an endpoint");
-    assert!(
-        secure
-            .uri(None)
-            .expect_err("whom to believe?")
-            .contains("--cacert")
-    );
+    assert!(secure.uri(None).expect_err("no CA").contains("--cacert"));
     for bad in [
         "",
         "host",
@@ -74,7 +69,7 @@ fn endpoints_are_host_and_port() {
 }
 
 #[test]
-fn several_endpoints_stand_in_one_list() {
+fn endpoint_lists_are_comma_separated() {
     let listed = |text: &str| -> Vec<String> {
         let endpoints: Endpoints = text.parse().expect(text);
         endpoints.iter().map(Endpoint::to_string).collect()
@@ -98,7 +93,7 @@ fn http_endpoints_are_a_hundred_ports_above() {
     assert_eq!(http, ["127.0.0.1:8971", "[::1]:8981", "a:65500"]);
 }
 
-/// The commands of ours in a line of an example, without what a shell does with them.
+/// Extracts the `placement-ctl` commands from an example line, without shell syntax.
 fn examples(line: &str) -> impl Iterator<Item = Vec<OsString>> {
     let parts = line.split(['&', ';', '|', '<', '>', '(', ')']);
     let ours = parts.filter_map(|part| part.trim().strip_prefix("placement-ctl "));
@@ -109,7 +104,7 @@ fn examples(line: &str) -> impl Iterator<Item = Vec<OsString>> {
 }
 
 #[test]
-fn every_command_is_explained_with_examples_that_are_right() {
+fn every_command_has_help_and_valid_examples() {
     let mut root = Arguments::command();
     root.build();
     let mut wrong = Vec::new();
@@ -140,26 +135,26 @@ fn every_command_is_explained_with_examples_that_are_right() {
 #[test]
 fn every_endpoint_that_was_tried_is_named() {
     let (a, b) = ("a:1".parse().expect("one"), "b:2".parse().expect("one"));
-    let told = Error::unreachable(&[(&a, "connection refused".to_owned())]).to_string();
+    let message = Error::unreachable(&[(&a, "connection refused".to_owned())]).to_string();
     assert!(
-        told.starts_with("cannot reach a:1: connection refused; "),
-        "{told}"
+        message.starts_with("cannot reach a:1: connection refused; "),
+        "{message}"
     );
     let both = [
         (&a, "connection refused".to_owned()),
         (&b, "no connection within 2s".to_owned()),
     ];
-    let told = Error::unreachable(&both).to_string();
+    let message = Error::unreachable(&both).to_string();
     assert!(
-        told.starts_with(
+        message.starts_with(
             "cannot reach any of the endpoints: a:1: connection refused, b:2: no connection within 2s; "
         ),
-        "{told}"
+        "{message}"
     );
 }
 
 #[test]
-fn a_failed_write_tells_whether_it_may_have_been_applied() {
+fn failed_write_reports_whether_it_may_have_been_applied() {
     let with_outcome = |outcome: &str| {
         let mut status = Status::unavailable("stopping");
         status
@@ -176,23 +171,28 @@ fn a_failed_write_tells_whether_it_may_have_been_applied() {
         (Status::invalid_argument("no"), true, false),
     ];
     for (status, write, expected) in table {
-        let told = Error::of_status("a:1".to_owned(), &status, write).to_string();
-        assert_eq!(told.contains("may have been applied"), expected, "{told}");
+        let message = Error::from_status("a:1".to_owned(), &status, write).to_string();
+        assert_eq!(
+            message.contains("may still have been applied"),
+            expected,
+            "{message}"
+        );
     }
-    let told = Error::Timeout {
+    let message = Error::Timeout {
         endpoint: "a:1".to_owned(),
         time: Duration::from_secs(5),
         write: true,
     };
     assert!(
-        told.to_string()
-            .contains("no answer from a:1 within 5s; the write may"),
-        "{told}"
+        message
+            .to_string()
+            .contains("no response from a:1 within 5s; the write may"),
+        "{message}"
     );
 }
 
 #[test]
-fn an_endless_input_is_refused() {
+fn endless_input_is_rejected() {
     let error = read_value(std::io::repeat(0)).expect_err("it never ends");
     assert_eq!(error.exit_code(), 2);
     assert_eq!(

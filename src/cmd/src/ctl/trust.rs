@@ -1,4 +1,4 @@
-//! Whom the client believes, and what it shows of itself, when endpoints speak TLS.
+//! TLS options: trusted CAs and the client certificate.
 
 use std::env;
 use std::fs;
@@ -10,14 +10,13 @@ use rustls::ClientConfig;
 use super::Error;
 use super::center::GLOBAL;
 
-/// The flags of TLS.
+/// TLS flags.
 #[derive(Clone, Debug, Default, Args)]
 pub struct TrustArguments {
-    /// Authorities that sign for the members, PEM; every endpoint is https then [default:
-    /// $PLACEMENT_CTL_CACERT]
+    /// CA certificates of the members (PEM); enables TLS for all endpoints [default: $PLACEMENT_CTL_CACERT]
     #[arg(long, value_name = "FILE", global = true, help_heading = GLOBAL)]
     pub cacert: Option<PathBuf>,
-    /// Certificate to show to members that ask for one, PEM [default: $PLACEMENT_CTL_CERT]
+    /// Client certificate (PEM) [default: $PLACEMENT_CTL_CERT]
     #[arg(long, value_name = "FILE", global = true, help_heading = GLOBAL)]
     pub cert: Option<PathBuf>,
     /// Private key of --cert [default: $PLACEMENT_CTL_KEY]
@@ -31,7 +30,7 @@ impl TrustArguments {
         self.cacert.is_none() && self.cert.is_none() && self.key.is_none()
     }
 
-    /// These, and where one is missing that of `outer`.
+    /// Fills missing flags from `outer`.
     pub fn or(self, outer: TrustArguments) -> TrustArguments {
         TrustArguments {
             cacert: self.cacert.or(outer.cacert),
@@ -41,7 +40,7 @@ impl TrustArguments {
     }
 }
 
-/// What the files hold.
+/// The contents of the TLS files.
 #[derive(Debug)]
 pub struct Trust {
     authorities: Vec<u8>,
@@ -50,8 +49,7 @@ pub struct Trust {
 }
 
 impl Trust {
-    /// Reads the files that flags or the environment name; `None` when no authority is named, and endpoints are
-    /// plain.
+    /// Reads the files given by flags or the environment; `None` without a CA, which means plaintext.
     pub fn read(arguments: &TrustArguments) -> Result<Option<Trust>, Error> {
         let file = |flag: &Option<PathBuf>, variable: &str| {
             let variable = || env::var_os(variable).filter(|path| !path.is_empty());
@@ -64,7 +62,7 @@ impl Trust {
         )
     }
 
-    /// Reads these files: authorities, a certificate, its key.
+    /// Reads a CA file, a client certificate and its key.
     pub fn of(
         cacert: Option<PathBuf>,
         cert: Option<PathBuf>,
@@ -78,7 +76,7 @@ impl Trust {
             (None, None) => None,
             _ => {
                 return Err(Error::Trust(
-                    "a certificate and its key go together".to_owned(),
+                    "a certificate and its key must be given together".to_owned(),
                 ));
             }
         };
@@ -88,8 +86,7 @@ impl Trust {
                 identity,
             })),
             None if identity.is_some() => {
-                let reason =
-                    "a certificate is shown to nobody without an authority of the other side";
+                let reason = "a client certificate requires the server's CA certificate";
                 Err(Error::Trust(reason.to_owned()))
             }
             None => Ok(None),

@@ -1,4 +1,4 @@
-//! `placement-ctl user` and `role`: who may come in, and what for.
+//! `placement-ctl user` and `role`: users, roles and permissions.
 
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use super::login::password;
 use super::output::{Output, table};
 use arguments::{Keys, NewPassword, RoleCommand, UserCommand};
 
-/// Performs one of the commands on users.
+/// Runs a `user` subcommand.
 pub fn users(client: &Client, output: &Output, command: &UserCommand) -> Result<(), Error> {
     match command {
         UserCommand::List => {
@@ -34,13 +34,13 @@ pub fn users(client: &Client, output: &Output, command: &UserCommand) -> Result<
             Ok(())
         }
         UserCommand::Add { user, new_password } => {
-            let password = chosen(user, new_password)?;
+            let password = read_new_password(user, new_password)?;
             let body = json!({ "name": user, "password": password });
             let added = client.post("/v1/users", Some(&body))?;
             done(output, &added, format!("user {user} added"))
         }
         UserCommand::Password { user, new_password } => {
-            let body = json!({ "password": chosen(user, new_password)? });
+            let body = json!({ "password": read_new_password(user, new_password)? });
             let path = format!("/v1/users/{}/password", segment(user));
             let set = client.put(&path, Some(&body))?;
             done(output, &set, format!("password of user {user} set"))
@@ -60,7 +60,7 @@ pub fn users(client: &Client, output: &Output, command: &UserCommand) -> Result<
     }
 }
 
-/// Performs one of the commands on roles.
+/// Runs a `role` subcommand.
 pub fn roles(client: &Client, output: &Output, command: &RoleCommand) -> Result<(), Error> {
     match command {
         RoleCommand::List => {
@@ -96,20 +96,20 @@ pub fn roles(client: &Client, output: &Output, command: &RoleCommand) -> Result<
     }
 }
 
-fn done(output: &Output, answer: &Value, text: String) -> Result<(), Error> {
-    output.message(answer, &text)?;
+fn done(output: &Output, response: &Value, text: String) -> Result<(), Error> {
+    output.message(response, &text)?;
     Ok(())
 }
 
-/// The password that a user is to have; empty when it is to have none.
-fn chosen(user: &str, new: &NewPassword) -> Result<String, Error> {
+/// Reads a user's new password; empty with `--no-password`.
+fn read_new_password(user: &str, new: &NewPassword) -> Result<String, Error> {
     if new.no_password {
         return Ok(String::new());
     }
     let file = new.new_password_file.as_deref();
     let first = password(file, &format!("New password of {user}: "))?;
-    // What is typed unseen is typed twice.
-    if file.is_none() && password(None, "Once more: ")? != first {
+    // A password typed at the prompt must be confirmed.
+    if file.is_none() && password(None, "Repeat the password: ")? != first {
         return Err(Error::PasswordsDiffer);
     }
     match first.is_empty() {
@@ -127,8 +127,8 @@ fn permissions(role: &Value) -> Vec<Vec<String>> {
             vec![
                 name.clone(),
                 text(&permission["access"]),
-                shown(permission),
-                shown(&permission["range_end"]),
+                key_text(permission),
+                key_text(&permission["range_end"]),
             ]
         })
         .collect();
@@ -138,8 +138,8 @@ fn permissions(role: &Value) -> Vec<Vec<String>> {
     }
 }
 
-/// A key of the API: as text if it is text.
-fn shown(key: &Value) -> String {
+/// Formats a key from the API as text if possible, otherwise as base64.
+fn key_text(key: &Value) -> String {
     let text = key["key"].as_str().or_else(|| key["key_base64"].as_str());
     super::output::escaped(text.unwrap_or_default().as_bytes())
 }
@@ -168,7 +168,7 @@ fn permission(role: &str, keys: &Keys) -> String {
     let keys = match (&keys.prefix, &keys.key, &keys.range_end) {
         (Some(prefix), ..) => format!("prefix={}", encoded(prefix)),
         (None, Some(key), Some(end)) => format!("key={}&range_end={}", encoded(key), encoded(end)),
-        // One of the two is given, says the command line.
+        // The parser requires a prefix or a key.
         (None, key, _) => format!("key={}", key.as_ref().map(encoded).unwrap_or_default()),
     };
     format!("/v1/roles/{}/permissions?{keys}", segment(role))

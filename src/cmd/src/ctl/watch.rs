@@ -1,4 +1,4 @@
-//! `placement-ctl watch`: a command that looks at something, again and again on the same screen.
+//! `placement-ctl watch`: repeats a read-only command on the same screen.
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -16,19 +16,18 @@ Examples:
   placement-ctl watch --interval 1 node list
   placement-ctl watch operator list --running";
 
-/// Last words of the commands that change nothing. Another one is not repeated: who types `watch member remove`
-/// means something else.
-const LOOKS: [&str; 7] = [
+/// Final words of the read-only commands. Others are rejected: `watch member remove` is surely a mistake.
+const READ_ONLY: [&str; 7] = [
     "status", "list", "members", "show", "get", "health", "explain",
 ];
 
 /// `watch`
 #[derive(Debug, Args)]
 pub struct Watch {
-    /// Seconds between two looks
+    /// Refresh interval
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = seconds)]
     pub interval: Duration,
-    /// A command that looks at something, with its options
+    /// A read-only command and its arguments
     #[arg(
         required = true,
         trailing_var_arg = true,
@@ -38,13 +37,13 @@ pub struct Watch {
     pub words: Vec<OsString>,
 }
 
-/// Repeats it until somebody interrupts. A look that fails is shown and tried again, unless it is the first.
+/// Repeats the command until interrupted. Failures after the first run are shown and retried.
 pub async fn run(center: &Center, output: &Output, watch: &Watch) -> Result<(), Error> {
     let (inner, name) = parse(&watch.words)?;
-    if !LOOKS.contains(&name.as_str()) {
-        return Err(Error::NotWatched(LOOKS.join(", ")));
+    if !READ_ONLY.contains(&name.as_str()) {
+        return Err(Error::NotWatched(READ_ONLY.join(", ")));
     }
-    let own = center.unless(inner.center);
+    let own = center.with_overrides(inner.center);
     let center = own.as_ref().unwrap_or(center);
     let words: Vec<_> = watch
         .words

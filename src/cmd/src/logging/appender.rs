@@ -1,5 +1,5 @@
-//! The file appenders: they put the log directory into their paths, and can be checked without
-//! creating a file or a directory.
+//! File appenders that substitute the log directory into their paths, and can be validated without creating files or
+//! directories.
 
 use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
@@ -23,19 +23,19 @@ use super::pattern::{self, CheckedPattern};
 use super::trigger::SizeOrTimeDeserializer;
 use crate::settings::{check_writable, spelling};
 
-/// Stands for the configured log directory.
+/// Placeholder for the configured log directory.
 const PATH_PLACEHOLDER: &str = "${log_path}";
 
 /// Whether files are opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Only find out whether they could be.
+    /// Only check that they could be opened.
     Check,
     /// Create directories and files.
     Open,
 }
 
-/// Every component a log4rs.yaml may name.
+/// Deserializers for every component that log4rs.yaml may use.
 pub fn deserializers(log_path: &Path, mode: Mode) -> Deserializers {
     let files = Files {
         log_path: log_path.to_owned(),
@@ -66,7 +66,7 @@ impl Files {
         Ok(expanded.display().to_string())
     }
 
-    /// Finds out whether a log file could be written.
+    /// Checks that a log file is writable.
     fn check(&self, path: &str) -> anyhow::Result<()> {
         let path = Path::new(path);
         if path.exists() {
@@ -79,13 +79,13 @@ impl Files {
     }
 }
 
-/// Where an appender writes, if that is a file.
+/// The files of an appender, if it writes to any.
 pub fn file(entry: &AppenderConfig, log_path: &Path) -> Option<LogFile> {
     let files = Files {
         log_path: log_path.to_owned(),
         mode: Mode::Check,
     };
-    let config: Written = entry.config.clone().deserialize_into().ok()?;
+    let config: FileConfig = entry.config.clone().deserialize_into().ok()?;
     let roller = config.policy.and_then(|policy| policy.roller);
     let rolled = roller.and_then(|roller| {
         let base = roller.base.as_u64().or_else(|| quoted_number(&roller.base));
@@ -98,26 +98,26 @@ pub fn file(entry: &AppenderConfig, log_path: &Path) -> Option<LogFile> {
     })
 }
 
-/// What the configuration of an appender says of its files.
+/// The file-related part of an appender's configuration.
 #[derive(Deserialize)]
-struct Written {
+struct FileConfig {
     path: String,
-    policy: Option<WrittenPolicy>,
+    policy: Option<PolicyConfig>,
 }
 
 #[derive(Deserialize)]
-struct WrittenPolicy {
-    roller: Option<WrittenRoller>,
+struct PolicyConfig {
+    roller: Option<RollerConfig>,
 }
 
 #[derive(Deserialize)]
-struct WrittenRoller {
+struct RollerConfig {
     pattern: Option<String>,
     #[serde(default)]
     base: Value,
 }
 
-/// A number that was written in quotes.
+/// Parses a quoted number.
 fn quoted_number(value: &Value) -> Option<u64> {
     value.as_str()?.trim().parse().ok()
 }
@@ -139,13 +139,13 @@ impl Build for PlainFile {
     fn deserialize(
         &self,
         config: PlainFileConfig,
-        parts: &Deserializers,
+        deserializers: &Deserializers,
     ) -> anyhow::Result<Box<dyn Append>> {
         let path = self.0.resolve(&config.path)?;
-        let encoder = encoder(config.encoder, parts)?;
+        let encoder = encoder(config.encoder, deserializers)?;
         if self.0.mode == Mode::Check {
             self.0.check(&path)?;
-            return Ok(Box::new(Nowhere));
+            return Ok(Box::new(NullAppender));
         }
         let builder = FileAppender::builder()
             .append(config.append.unwrap_or(true))
@@ -173,7 +173,7 @@ impl RollingFile {
     fn policy(
         &self,
         mut policy: Map<String, Value>,
-        parts: &Deserializers,
+        deserializers: &Deserializers,
     ) -> anyhow::Result<Box<dyn Policy>> {
         if let Some(kind) = policy.remove("kind") {
             ensure!(
@@ -195,7 +195,7 @@ impl RollingFile {
             }
         }
         let config: CompoundPolicyConfig = serde_json::from_value(Value::Object(policy))?;
-        CompoundPolicyDeserializer.deserialize(config, parts)
+        CompoundPolicyDeserializer.deserialize(config, deserializers)
     }
 }
 
@@ -206,14 +206,16 @@ impl Build for RollingFile {
     fn deserialize(
         &self,
         config: RollingFileConfig,
-        parts: &Deserializers,
+        deserializers: &Deserializers,
     ) -> anyhow::Result<Box<dyn Append>> {
         let path = self.0.resolve(&config.path)?;
-        let encoder = encoder(config.encoder, parts)?;
-        let policy = self.policy(config.policy, parts).context("policy")?;
+        let encoder = encoder(config.encoder, deserializers)?;
+        let policy = self
+            .policy(config.policy, deserializers)
+            .context("policy")?;
         if self.0.mode == Mode::Check {
             self.0.check(&path)?;
-            return Ok(Box::new(Nowhere));
+            return Ok(Box::new(NullAppender));
         }
         let builder = RollingFileAppender::builder()
             .append(config.append.unwrap_or(true))
@@ -228,21 +230,21 @@ impl Build for RollingFile {
 
 fn encoder(
     config: Option<EncoderConfig>,
-    parts: &Deserializers,
+    deserializers: &Deserializers,
 ) -> anyhow::Result<Box<dyn Encode>> {
     match config {
         None => Ok(pattern::default()),
-        Some(config) => parts
+        Some(config) => deserializers
             .deserialize(&config.kind, config.config)
             .context("encoder"),
     }
 }
 
-/// Takes the place of a file that a check must not open.
+/// Stands in for a file appender in [`Mode::Check`].
 #[derive(Debug)]
-struct Nowhere;
+struct NullAppender;
 
-impl Append for Nowhere {
+impl Append for NullAppender {
     fn append(&self, _record: &Record<'_>) -> anyhow::Result<()> {
         Ok(())
     }

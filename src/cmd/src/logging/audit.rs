@@ -1,29 +1,29 @@
-//! Reads the newest lines of the audit log back, across the files that it was rolled into.
+//! Reads the newest lines of the audit log, across rotated files.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-/// Read of each file at most; a line has some hundred bytes.
+/// Maximum bytes read from each file; a line has a few hundred.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Files that are looked into at most, so that a log of few lines and many days costs little.
+/// Maximum number of rotated files to read.
 const FILES_MAX: u32 = 10;
 
 /// Where a log is written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogFile {
-    /// The file that grows.
+    /// The active file.
     pub path: PathBuf,
-    /// Where it goes when it is full: `{}` stands for a number, counted from this one, the newest first.
+    /// The rotation pattern and its base: `{}` stands for a number from the base up, newest first.
     pub rolled: Option<(String, u32)>,
 }
 
 impl LogFile {
-    /// The newest lines, the oldest first.
+    /// The last `count` lines, oldest first.
     ///
     /// # Errors
-    /// When a file that exists cannot be read.
+    /// An existing file cannot be read.
     pub fn newest(&self, count: usize) -> io::Result<Vec<String>> {
         let mut found = last_lines(&self.path, count)?.unwrap_or_default();
         let rolled = self.rolled.iter().flat_map(|(pattern, base)| {
@@ -31,11 +31,11 @@ impl LogFile {
             numbers.map(move |number| pattern.replace("{}", &number.to_string()))
         });
         for path in rolled {
-            let wanted = count - found.len();
-            if wanted == 0 {
+            let missing = count - found.len();
+            if missing == 0 {
                 break;
             }
-            let Some(mut older) = last_lines(Path::new(&path), wanted)? else {
+            let Some(mut older) = last_lines(Path::new(&path), missing)? else {
                 break;
             };
             older.append(&mut found);
@@ -45,7 +45,7 @@ impl LogFile {
     }
 }
 
-/// The last lines of a file; none if there is no such file.
+/// The last lines of a file; `None` if it does not exist.
 fn last_lines(path: &Path, count: usize) -> io::Result<Option<Vec<String>>> {
     let mut file = match File::open(path) {
         Ok(file) => file,
@@ -57,7 +57,7 @@ fn last_lines(path: &Path, count: usize) -> io::Result<Option<Vec<String>>> {
     let mut bytes = Vec::new();
     file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
-    // The first line is a part of one, unless the file begins there. The last may still be being written.
+    // Skip the first line if the read started mid-file, and the last if it is still being written.
     let whole = text.rfind('\n').map_or("", |end| &text[..end]);
     let cut = usize::from(start > 0);
     let lines: Vec<&str> = whole.lines().skip(cut).collect();
@@ -71,9 +71,9 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn the_newest_lines_are_found_across_files() -> io::Result<()> {
-        let folder = tempfile::tempdir()?;
-        let path = |name: &str| folder.path().join(name);
+    fn newest_lines_span_rotated_files() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let path = |name: &str| dir.path().join(name);
         let log = LogFile {
             path: path("audit.log"),
             rolled: Some((path("audit.{}.log").display().to_string(), 1)),

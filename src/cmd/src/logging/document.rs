@@ -1,5 +1,4 @@
-//! The content of log4rs.yaml, read strictly: an unknown field or a component that cannot be built is
-//! an error, where log4rs alone would drop it and go on.
+//! Strict parsing of log4rs.yaml: an unknown field or an invalid component is an error, where log4rs would ignore it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,21 +14,21 @@ use serde::de::{Deserializer, Error as _};
 use super::appender::{self, Mode};
 use super::audit::LogFile;
 use super::shared::SharedAppender;
-use super::{BUILT_IN, Error, Wanted};
+use super::{BUILT_IN, Error, LogOptions};
 use crate::settings::encoding;
 
-/// Stands for the configured level.
+/// Placeholder for the configured level.
 const LEVEL_PLACEHOLDER: &str = "${log_level}";
 
-/// No log configuration is larger; the limit keeps a wrong path from being read for ever.
+/// Bounds the read of the file.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// The content of log4rs.yaml.
 #[derive(Debug)]
 pub struct Document {
-    /// For messages.
+    /// The file name, for messages.
     name: String,
-    /// Where records go that no logger claims.
+    /// The root logger.
     pub root: RootEntry,
     /// By target prefix.
     pub loggers: BTreeMap<String, LoggerEntry>,
@@ -76,9 +75,9 @@ fn additive_by_default() -> bool {
 /// A level in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// The placeholder: whatever the configuration, or the operator, says.
+    /// The placeholder: follows the configured level and runtime changes.
     Follow,
-    /// This one, always.
+    /// A fixed level.
     Fixed(LevelFilter),
 }
 
@@ -98,16 +97,15 @@ impl<'de> Deserialize<'de> for Level {
 }
 
 impl Document {
-    /// Reads the configured file, or the built-in copy when nobody named a file and the default one
-    /// does not exist.
-    pub fn read(wanted: &Wanted) -> Result<Document, Error> {
-        match encoding::read(&wanted.file, FILE_BYTES_MAX) {
-            Ok(text) => Document::parse(&wanted.file.display().to_string(), &text),
-            Err(error) if error.kind() == io::ErrorKind::NotFound && !wanted.file_named => {
+    /// Reads the configured file, or the built-in copy if the default file is missing.
+    pub fn read(options: &LogOptions) -> Result<Document, Error> {
+        match encoding::read(&options.file, FILE_BYTES_MAX) {
+            Ok(text) => Document::parse(&options.file.display().to_string(), &text),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !options.is_file_explicit => {
                 Document::parse("(built in)", BUILT_IN)
             }
             Err(reason) => Err(Error::Unreadable {
-                path: wanted.file.clone(),
+                path: options.file.clone(),
                 reason,
             }),
         }
@@ -126,10 +124,10 @@ impl Document {
         })
     }
 
-    /// The level of root: the configured one, unless the file fixes root's and nobody asked for another.
-    pub fn root_level(&self, configured: LevelFilter, named: bool) -> LevelFilter {
+    /// The root level: the configured one, unless the file fixes it and none was set explicitly.
+    pub fn root_level(&self, configured: LevelFilter, explicit: bool) -> LevelFilter {
         match self.root.level {
-            Level::Fixed(fixed) if !named => fixed,
+            Level::Fixed(fixed) if !explicit => fixed,
             _ => configured,
         }
     }
@@ -152,8 +150,12 @@ impl Document {
     }
 
     /// Builds all appenders.
-    pub fn appenders(&self, wanted: &Wanted, mode: Mode) -> Result<Vec<SharedAppender>, Error> {
-        let deserializers = appender::deserializers(&wanted.path, mode);
+    pub fn appenders(
+        &self,
+        options: &LogOptions,
+        mode: Mode,
+    ) -> Result<Vec<SharedAppender>, Error> {
+        let deserializers = appender::deserializers(&options.path, mode);
         self.appenders
             .iter()
             .map(|(name, entry)| {
@@ -166,7 +168,7 @@ impl Document {
             .collect()
     }
 
-    /// The error for loggers that name appenders which do not exist and the like.
+    /// The error for an inconsistent configuration, such as a logger with an unknown appender.
     pub fn inconsistent(&self, errors: &ConfigErrors) -> Error {
         let reasons: Vec<String> = errors.errors().iter().map(ToString::to_string).collect();
         Error::Invalid {
@@ -189,7 +191,7 @@ fn build(
     Ok(SharedAppender::new(builder.build(name, append)))
 }
 
-/// Reads a document that a fuzzer writes.
+/// Fuzz entry point for the logging configuration.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn fuzz_document(text: &str) {
     if let Ok(document) = Document::parse("fuzzed.yaml", text) {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-/// Why logging cannot start. Each message stands alone.
+/// Why logging cannot start. Each message is self-contained.
 #[derive(Debug, Error)]
 pub enum Error {
     /// The file cannot be opened or read.
@@ -13,28 +13,28 @@ pub enum Error {
     Unreadable {
         /// As configured.
         path: PathBuf,
-        /// The operating system's reason; part of the message, hence not a source.
+        /// The I/O error. Not a `source`, because the message includes it.
         reason: io::Error,
     },
     /// The file is not YAML, or not a log4rs configuration.
     #[error("the log configuration {name} is not valid: {reason}")]
     Invalid {
-        /// The file, or that it is the built-in copy.
+        /// The file name, or "(built in)".
         name: String,
-        /// What is wrong, with its place.
+        /// What is wrong, and where.
         reason: String,
     },
-    /// An appender cannot be made.
+    /// An appender cannot be built.
     #[error("the log configuration {name} is not valid: appender {appender}: {reason}")]
     Appender {
-        /// The file, or that it is the built-in copy.
+        /// The file name, or "(built in)".
         name: String,
-        /// Which appender.
+        /// The appender's name.
         appender: String,
         /// What is wrong with it.
         reason: String,
     },
-    /// Another logger was there first: a bug of the caller.
-    #[error("this process has a logger already")]
+    /// A logger is already installed: a bug in the caller.
+    #[error("a logger is already installed")]
     Installed,
 }

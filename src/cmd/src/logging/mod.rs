@@ -1,9 +1,7 @@
-//! Logging: reads log4rs.yaml, puts the directory and the level of the configuration into it, opens
-//! the files, and changes the level while the server runs.
+//! Logging: loads log4rs.yaml with the configured directory and level, and changes the level at runtime.
 //!
-//! log4rs does the writing. What it has no answer for is added here: a trigger that knows both size
-//! and time ([`trigger`]), a check that touches nothing ([`appender`]), appenders that outlive a
-//! change of level ([`shared`]).
+//! Adds three things to log4rs: a trigger on size or time ([`trigger`]), validation without side effects
+//! ([`appender`]), and appenders that survive a level change ([`shared`]).
 
 mod appender;
 mod audit;
@@ -32,39 +30,39 @@ use shared::SharedAppender;
 pub(crate) use document::fuzz_document;
 pub use error::Error;
 
-/// The copy of config/log4rs.yaml that serves when the default file does not exist.
+/// Built-in copy of config/log4rs.yaml, used if the default file is missing.
 const BUILT_IN: &str = include_str!("../../../../config/log4rs.yaml");
 
-/// The logger of changes that people make.
+/// Name of the audit logger.
 const AUDIT: &str = "audit";
 
-/// What the configuration says about logging.
+/// The logging settings.
 #[derive(Clone, Debug)]
-pub struct Wanted {
+pub struct LogOptions {
     /// The log4rs file.
     pub file: PathBuf,
-    /// Whether a person named that file; then it must exist.
-    pub file_named: bool,
+    /// Whether the file was set explicitly, in which case it must exist.
+    pub is_file_explicit: bool,
     /// Directory of the logs.
     pub path: PathBuf,
     /// The level of root and of the loggers that follow it.
     pub level: LevelFilter,
-    /// Whether a person set the level; then it holds against a fixed level of root in the file.
-    pub level_named: bool,
+    /// Whether the level was set explicitly, in which case it overrides a fixed root level in the file.
+    pub is_level_explicit: bool,
 }
 
-impl Wanted {
+impl LogOptions {
     /// The logging part of the settings.
-    pub fn from_settings(effective: &Effective) -> Wanted {
+    pub fn from_settings(effective: &Effective) -> LogOptions {
         let log = &effective.settings.log;
-        Wanted {
+        LogOptions {
             file: log.config.clone(),
-            // The shipped configuration spells the defaults out; that names nothing.
-            file_named: *effective.origin("log.log_config") != Origin::Default
+            // The shipped configuration lists the default path, which does not count as explicit.
+            is_file_explicit: *effective.origin("log.log_config") != Origin::Default
                 && log.config != crate::settings::LogSettings::default().config,
             path: log.path.clone(),
             level: log.level,
-            level_named: *effective.origin("log.level") != Origin::Default,
+            is_level_explicit: *effective.origin("log.level") != Origin::Default,
         }
     }
 }
@@ -73,14 +71,14 @@ impl Wanted {
 ///
 /// # Errors
 /// What is wrong with the file or with a path in it.
-pub fn check(wanted: &Wanted) -> Result<(), Error> {
-    let document = Document::read(wanted)?;
-    let appenders = document.appenders(wanted, Mode::Check)?;
-    let level = document.root_level(wanted.level, wanted.level_named);
+pub fn check(options: &LogOptions) -> Result<(), Error> {
+    let document = Document::read(options)?;
+    let appenders = document.appenders(options, Mode::Check)?;
+    let level = document.root_level(options.level, options.is_level_explicit);
     configuration(&document, &appenders, level).map(drop)
 }
 
-/// Logging that runs: lets the level be changed.
+/// The installed logger, whose level can be changed.
 #[derive(Debug)]
 pub struct Logging {
     document: Document,
@@ -95,19 +93,19 @@ impl Logging {
     ///
     /// # Errors
     /// What is wrong with the file or with a path in it.
-    pub fn install(wanted: &Wanted) -> Result<Logging, Error> {
-        let (logger, logging) = Logging::open(wanted)?;
+    pub fn install(options: &LogOptions) -> Result<Logging, Error> {
+        let (logger, logging) = Logging::open(options)?;
         log::set_max_level(logger.max_log_level());
         log::set_boxed_logger(Box::new(logger)).map_err(|_| Error::Installed)?;
         Ok(logging)
     }
 
-    /// Opens the log files behind a logger of the caller's.
-    fn open(wanted: &Wanted) -> Result<(log4rs::Logger, Logging), Error> {
-        let document = Document::read(wanted)?;
-        let appenders = document.appenders(wanted, Mode::Open)?;
-        let level = document.root_level(wanted.level, wanted.level_named);
-        let audit = document.file_of(AUDIT, &wanted.path);
+    /// Opens the log files and returns the logger without installing it.
+    fn open(options: &LogOptions) -> Result<(log4rs::Logger, Logging), Error> {
+        let document = Document::read(options)?;
+        let appenders = document.appenders(options, Mode::Open)?;
+        let level = document.root_level(options.level, options.is_level_explicit);
+        let audit = document.file_of(AUDIT, &options.path);
         let logger = log4rs::Logger::new(configuration(&document, &appenders, level)?);
         let handle = logger.handle();
         Ok((
@@ -122,7 +120,7 @@ impl Logging {
         ))
     }
 
-    /// Whether errors that are logged reach the terminal; if not, the process has to say them itself.
+    /// Whether logged errors reach the console. If not, the caller must print them itself.
     pub fn reaches_console(&self) -> bool {
         self.document.root_reaches_console()
     }
@@ -139,7 +137,7 @@ impl AuditLog for Logging {
 
 impl LogLevel for Logging {
     fn level(&self) -> LevelFilter {
-        // The guarded value is a plain copy: a panic elsewhere cannot have left it half written.
+        // A panic cannot leave the guarded value inconsistent.
         *self.level.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -153,7 +151,7 @@ impl LogLevel for Logging {
     }
 }
 
-/// A log4rs configuration in which root, and each logger that follows it, has this level.
+/// Builds a log4rs configuration with this level for root and the loggers that follow it.
 fn configuration(
     document: &Document,
     appenders: &[SharedAppender],

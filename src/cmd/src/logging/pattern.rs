@@ -1,5 +1,5 @@
-//! The pattern encoder, checked: log4rs writes "{ERROR: ...}" into every line of a pattern that it
-//! does not understand, here such a pattern is refused before the first line.
+//! A pattern encoder that rejects invalid patterns at startup. log4rs itself would write "{ERROR: ...}" into every
+//! line.
 
 use std::fmt;
 use std::io;
@@ -10,8 +10,8 @@ use log4rs::config::{Deserialize as Build, Deserializers};
 use log4rs::encode::pattern::{PatternEncoder, PatternEncoderConfig, PatternEncoderDeserializer};
 use log4rs::encode::{self, Encode};
 
-/// What log4rs puts in place of a part it does not understand.
-const COMPLAINT: &str = "{ERROR: ";
+/// What log4rs writes in place of an invalid part.
+const ERROR_MARKER: &str = "{ERROR: ";
 
 /// Builds the pattern encoder from log4rs.yaml.
 pub struct CheckedPattern;
@@ -23,15 +23,15 @@ impl Build for CheckedPattern {
     fn deserialize(
         &self,
         config: PatternEncoderConfig,
-        parts: &Deserializers,
+        deserializers: &Deserializers,
     ) -> anyhow::Result<Box<dyn Encode>> {
-        let encoder = PatternEncoderDeserializer.deserialize(config, parts)?;
+        let encoder = PatternEncoderDeserializer.deserialize(config, deserializers)?;
         probe(&*encoder)?;
         Ok(encoder)
     }
 }
 
-/// An encoder for an appender that names none.
+/// The default encoder.
 pub fn default() -> Box<dyn Encode> {
     Box::new(PatternEncoder::default())
 }
@@ -48,7 +48,7 @@ fn probe(encoder: &dyn Encode) -> anyhow::Result<()> {
     );
     encoded.context("pattern")?;
     let line = String::from_utf8_lossy(&line.0);
-    match line.split_once(COMPLAINT) {
+    match line.split_once(ERROR_MARKER) {
         None => Ok(()),
         Some((_, reason)) => bail!("pattern: {}", reason.split('}').next().unwrap_or(reason)),
     }
@@ -62,8 +62,7 @@ impl io::Write for Line {
         Ok(bytes.len())
     }
 
-    /// The provided method panics when a format itself fails, as that of a wrong date does; a probe
-    /// is there to find that out.
+    /// The default method panics if formatting fails, as with an invalid date format; the probe needs an error.
     fn write_fmt(&mut self, arguments: fmt::Arguments<'_>) -> io::Result<()> {
         let mut text = String::new();
         fmt::write(&mut text, arguments)

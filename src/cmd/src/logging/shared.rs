@@ -1,7 +1,7 @@
-//! An appender that several log4rs configurations share.
+//! An appender shared between log4rs configurations.
 //!
-//! A change of level means a new log4rs configuration. Building its appenders anew would open each
-//! file a second time while the first still writes and rolls it; so they are kept and lent out.
+//! A level change needs a new configuration. Rebuilding the appenders would open each file a second time while the
+//! first handle still writes and rotates it.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -14,18 +14,18 @@ use log4rs::filter::Response;
 
 /// A handle to one appender and its filters.
 #[derive(Clone, Debug)]
-pub struct SharedAppender(Arc<Kept>);
+pub struct SharedAppender(Arc<Inner>);
 
 #[derive(Debug)]
-struct Kept {
+struct Inner {
     appender: Appender,
     lines_lost: AtomicU64,
 }
 
 impl SharedAppender {
-    /// Takes an appender into keeping.
+    /// Wraps an appender.
     pub fn new(appender: Appender) -> SharedAppender {
-        SharedAppender(Arc::new(Kept {
+        SharedAppender(Arc::new(Inner {
             appender,
             lines_lost: AtomicU64::new(0),
         }))
@@ -55,8 +55,7 @@ impl SharedAppender {
 }
 
 impl Append for SharedAppender {
-    /// Never fails. A full disk would otherwise put one complaint per line on the standard error
-    /// output: it is told at the 1st, 2nd, 4th, 8th lost line and so on.
+    /// Never fails. Reports only the 1st, 2nd, 4th, 8th, ... lost line, so that a full disk does not flood stderr.
     fn append(&self, record: &Record<'_>) -> anyhow::Result<()> {
         if !self.passes_filters(record) {
             return Ok(());
@@ -65,7 +64,7 @@ impl Append for SharedAppender {
             let lost = self.0.lines_lost.fetch_add(1, Ordering::Relaxed) + 1;
             if lost.is_power_of_two() {
                 let name = self.0.appender.name();
-                // When the standard error output is gone too, nobody is left to tell.
+                // Nothing can be done if stderr fails too.
                 let _ = writeln!(
                     std::io::stderr(),
                     "placement-center: cannot write the {name} log ({lost} lines lost): {error:#}"

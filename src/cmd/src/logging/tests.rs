@@ -1,4 +1,4 @@
-//! The four needs (levels, rolling, own format, a file for each kind) and every kind of wrong file.
+//! Tests of levels, rotation, line format, per-logger files and invalid configurations.
 
 use std::fs;
 use std::path::Path;
@@ -9,13 +9,13 @@ use tempfile::TempDir;
 use super::*;
 use crate::clock;
 
-struct Scene {
+struct Fixture {
     directory: TempDir,
-    wanted: Wanted,
+    options: LogOptions,
 }
 
-/// Logs into a fresh directory by the shipped log4rs.yaml, or by the given one.
-fn scene(yaml: Option<&str>) -> Scene {
+/// A fixture that logs to a new directory, with the given log4rs.yaml or the shipped one.
+fn fixture(yaml: Option<&str>) -> Fixture {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let file = match yaml {
         None => Path::new(env!("CARGO_MANIFEST_DIR")).join("../../config/log4rs.yaml"),
@@ -26,28 +26,28 @@ fn scene(yaml: Option<&str>) -> Scene {
         }
     };
     let path = directory.path().join("logs");
-    let wanted = Wanted {
+    let options = LogOptions {
         file,
-        file_named: true,
+        is_file_explicit: true,
         path,
         level: LevelFilter::Info,
-        level_named: false,
+        is_level_explicit: false,
     };
-    Scene { directory, wanted }
+    Fixture { directory, options }
 }
 
-impl Scene {
+impl Fixture {
     fn open(&self) -> (log4rs::Logger, Logging) {
-        check(&self.wanted).expect("the check passes what can be opened");
-        Logging::open(&self.wanted).expect("the configuration is valid")
+        check(&self.options).expect("the check passes what can be opened");
+        Logging::open(&self.options).expect("the configuration is valid")
     }
 
     fn text(&self, file: &str) -> String {
-        fs::read_to_string(self.wanted.path.join(file)).expect("the log file exists")
+        fs::read_to_string(self.options.path.join(file)).expect("the log file exists")
     }
 
     fn files(&self) -> Vec<String> {
-        let entries = fs::read_dir(&self.wanted.path).expect("the log directory exists");
+        let entries = fs::read_dir(&self.options.path).expect("the log directory exists");
         let name = |entry: fs::DirEntry| entry.file_name().into_string().expect("names are UTF-8");
         let mut names: Vec<String> = entries
             .map(|entry| name(entry.expect("it can be listed")))
@@ -56,17 +56,17 @@ impl Scene {
         names
     }
 
-    fn refusal(&self) -> String {
-        let told = check(&self.wanted)
+    fn check_error(&self) -> String {
+        let message = check(&self.options)
             .expect_err("this must be refused")
             .to_string();
-        assert!(!told.contains('\n'), "one line: {told}");
-        assert!(!self.wanted.path.exists(), "a check creates nothing");
-        told
+        assert!(!message.contains('\n'), "one line: {message}");
+        assert!(!self.options.path.exists(), "a check creates nothing");
+        message
     }
 }
 
-fn say(logger: &log4rs::Logger, target: &str, level: Severity, message: &str) {
+fn emit(logger: &log4rs::Logger, target: &str, level: Severity, message: &str) {
     logger.log(
         &Record::builder()
             .target(target)
@@ -77,9 +77,9 @@ fn say(logger: &log4rs::Logger, target: &str, level: Severity, message: &str) {
 }
 
 #[test]
-fn each_kind_goes_to_its_own_file() {
-    let scene = scene(None);
-    let (logger, _logging) = scene.open();
+fn each_logger_has_its_own_file() {
+    let fixture = fixture(None);
+    let (logger, _logging) = fixture.open();
     let kinds = [
         ("server.log", "placement_center::node", "serving"),
         ("raft.log", "consensus::driver", "elected"),
@@ -88,14 +88,14 @@ fn each_kind_goes_to_its_own_file() {
         ("slow.log", "slow", "range took 2 s"),
     ];
     for (_, target, message) in kinds {
-        say(&logger, target, Severity::Info, message);
+        emit(&logger, target, Severity::Info, message);
     }
     for file in ["server.log", "raft.log", "audit.log", "slow.log"] {
-        let text = scene.text(file);
-        for (home, _, message) in kinds {
+        let text = fixture.text(file);
+        for (expected_file, _, message) in kinds {
             assert_eq!(
                 text.contains(message),
-                home == file,
+                expected_file == file,
                 "{message:?} in {file}"
             );
         }
@@ -103,29 +103,29 @@ fn each_kind_goes_to_its_own_file() {
 }
 
 #[test]
-fn the_log_directory_alone_moves_every_file() {
-    let mut scene = scene(None);
-    scene.wanted.path = scene.directory.path().join("else \"where\": #1/deep");
-    let (logger, _logging) = scene.open();
-    say(&logger, "x", Severity::Info, "hello");
+fn log_path_moves_every_file() {
+    let mut fixture = fixture(None);
+    fixture.options.path = fixture.directory.path().join("else \"where\": #1/deep");
+    let (logger, _logging) = fixture.open();
+    emit(&logger, "x", Severity::Info, "hello");
     assert_eq!(
-        scene.files(),
+        fixture.files(),
         ["audit.log", "raft.log", "server.log", "slow.log"]
     );
-    assert!(scene.text("server.log").contains("hello"));
+    assert!(fixture.text("server.log").contains("hello"));
 }
 
 #[test]
 fn lines_have_the_shipped_format() {
-    let scene = scene(None);
-    let (logger, _logging) = scene.open();
-    say(
+    let fixture = fixture(None);
+    let (logger, _logging) = fixture.open();
+    emit(
         &logger,
         "placement_center::node",
         Severity::Info,
         "a message",
     );
-    let text = scene.text("server.log");
+    let text = fixture.text("server.log");
     let (time, rest) = text.split_once(' ').expect("the time comes first");
     assert_eq!(rest, "INFO  placement_center::node - a message\n");
     assert_eq!(time.len(), "2026-01-02T03:04:05.678Z".len(), "{time}");
@@ -133,37 +133,37 @@ fn lines_have_the_shipped_format() {
 }
 
 #[test]
-fn the_level_holds_and_can_be_changed() {
-    let scene = scene(None);
-    let (logger, logging) = scene.open();
+fn level_applies_and_can_be_changed() {
+    let fixture = fixture(None);
+    let (logger, logging) = fixture.open();
     assert_eq!(logging.level(), LevelFilter::Info);
-    say(&logger, "x", Severity::Debug, "one");
-    say(&logger, "consensus", Severity::Debug, "one");
+    emit(&logger, "x", Severity::Debug, "one");
+    emit(&logger, "consensus", Severity::Debug, "one");
     logging
         .set_level(LevelFilter::Debug)
         .expect("the level can be changed");
     assert_eq!(logging.level(), LevelFilter::Debug);
-    say(&logger, "x", Severity::Debug, "two");
-    say(&logger, "consensus", Severity::Debug, "two");
+    emit(&logger, "x", Severity::Debug, "two");
+    emit(&logger, "consensus", Severity::Debug, "two");
     logging
         .set_level(LevelFilter::Error)
         .expect("the level can be changed");
-    say(&logger, "x", Severity::Warn, "three");
-    say(&logger, "audit", Severity::Info, "audited");
+    emit(&logger, "x", Severity::Warn, "three");
+    emit(&logger, "audit", Severity::Info, "audited");
     for file in ["server.log", "raft.log"] {
-        let text = scene.text(file);
+        let text = fixture.text(file);
         assert!(
             !text.contains("one") && text.contains("two") && !text.contains("three"),
             "{file}: {text}"
         );
     }
     assert!(
-        scene.text("audit.log").contains("audited"),
+        fixture.text("audit.log").contains("audited"),
         "a fixed level does not follow"
     );
 }
 
-/// Rolling at 100 bytes, or after the given interval.
+/// A configuration with one rolling file and the given trigger.
 fn rolling(trigger: &str) -> String {
     format!(
         "appenders:\n  server:\n    kind: rolling_file\n    path: \"${{log_path}}/server.log\"\n    \
@@ -174,33 +174,33 @@ fn rolling(trigger: &str) -> String {
 }
 
 #[test]
-fn files_roll_by_size_and_the_oldest_go() {
-    let scene = scene(Some(&rolling(
+fn files_rotate_by_size_and_oldest_are_deleted() {
+    let fixture = fixture(Some(&rolling(
         "{ kind: size_or_time, size: 100 b, interval: 1000 weeks }",
     )));
-    let (logger, _logging) = scene.open();
+    let (logger, _logging) = fixture.open();
     for line in 0..12 {
-        say(&logger, "x", Severity::Info, &format!("{line:040}"));
+        emit(&logger, "x", Severity::Info, &format!("{line:040}"));
     }
     assert_eq!(
-        scene.files(),
+        fixture.files(),
         ["server.1.log", "server.2.log", "server.log"]
     );
-    assert_eq!(scene.text("server.log").lines().count(), 3);
+    assert_eq!(fixture.text("server.log").lines().count(), 3);
     assert!(
-        scene.text("server.log").contains("11>"),
+        fixture.text("server.log").contains("11>"),
         "the newest line is in the open file"
     );
-    assert!(scene.text("server.1.log").contains("08>"));
+    assert!(fixture.text("server.1.log").contains("08>"));
 }
 
 #[test]
-fn a_file_of_an_earlier_interval_rolls_at_the_first_line() {
-    let scene = scene(Some(&rolling(
+fn file_of_earlier_interval_rotates_on_first_write() {
+    let fixture = fixture(Some(&rolling(
         "{ kind: size_or_time, size: 1 gb, interval: 1 day }",
     )));
-    fs::create_dir(&scene.wanted.path).expect("the log directory can be made");
-    let old = scene.wanted.path.join("server.log");
+    fs::create_dir(&fixture.options.path).expect("the log directory can be made");
+    let old = fixture.options.path.join("server.log");
     fs::write(&old, "<yesterday>\n").expect("the log file can be written");
     let now = clock_time(clock::unix_seconds() - 2 * 86_400);
     fs::File::options()
@@ -208,11 +208,11 @@ fn a_file_of_an_earlier_interval_rolls_at_the_first_line() {
         .open(&old)
         .and_then(|file| file.set_modified(now))
         .expect("its time can be set");
-    let (logger, _logging) = scene.open();
-    say(&logger, "x", Severity::Info, "today");
-    say(&logger, "x", Severity::Info, "today again");
-    assert_eq!(scene.text("server.1.log"), "<yesterday>\n");
-    assert_eq!(scene.text("server.log"), "<today>\n<today again>\n");
+    let (logger, _logging) = fixture.open();
+    emit(&logger, "x", Severity::Info, "today");
+    emit(&logger, "x", Severity::Info, "today again");
+    assert_eq!(fixture.text("server.1.log"), "<yesterday>\n");
+    assert_eq!(fixture.text("server.log"), "<today>\n<today again>\n");
 }
 
 fn clock_time(seconds: u64) -> std::time::SystemTime {
@@ -220,71 +220,71 @@ fn clock_time(seconds: u64) -> std::time::SystemTime {
 }
 
 #[test]
-fn the_triggers_of_log4rs_still_work() {
-    let scene = scene(Some(&rolling("{ kind: size, limit: 100 b }")));
-    let (logger, _logging) = scene.open();
+fn builtin_triggers_still_work() {
+    let fixture = fixture(Some(&rolling("{ kind: size, limit: 100 b }")));
+    let (logger, _logging) = fixture.open();
     for line in 0..6 {
-        say(&logger, "x", Severity::Info, &format!("{line:040}"));
+        emit(&logger, "x", Severity::Info, &format!("{line:040}"));
     }
     assert!(
-        scene.files().contains(&"server.1.log".to_owned()),
+        fixture.files().contains(&"server.1.log".to_owned()),
         "{:?}",
-        scene.files()
+        fixture.files()
     );
 }
 
 #[test]
-fn a_change_of_level_does_not_disturb_rolling() {
-    let scene = scene(Some(&rolling(
+fn level_change_does_not_disturb_rotation() {
+    let fixture = fixture(Some(&rolling(
         "{ kind: size_or_time, size: 100 b, interval: 1 day }",
     )));
-    let (logger, logging) = scene.open();
+    let (logger, logging) = fixture.open();
     for line in 0..6 {
-        say(&logger, "x", Severity::Info, &format!("{line:040}"));
+        emit(&logger, "x", Severity::Info, &format!("{line:040}"));
         logging
             .set_level(LevelFilter::Debug)
             .expect("the level can be changed");
     }
-    let lines: usize = scene
+    let lines: usize = fixture
         .files()
         .iter()
-        .map(|file| scene.text(file).lines().count())
+        .map(|file| fixture.text(file).lines().count())
         .sum();
     assert_eq!(lines, 6, "no line is lost");
 }
 
 #[test]
-fn a_fixed_level_of_root_yields_only_to_a_named_one() {
+fn only_explicit_level_overrides_fixed_root_level() {
     let fixed = rolling("{ kind: size, limit: 1 mb }").replace("\"${log_level}\"", "warn");
-    let mut scene = scene(Some(&fixed));
-    assert_eq!(scene.open().1.level(), LevelFilter::Warn);
-    scene.wanted.level_named = true;
-    let (logger, logging) = scene.open();
+    let mut fixture = fixture(Some(&fixed));
+    assert_eq!(fixture.open().1.level(), LevelFilter::Warn);
+    fixture.options.is_level_explicit = true;
+    let (logger, logging) = fixture.open();
     assert_eq!(logging.level(), LevelFilter::Info);
     logging
         .set_level(LevelFilter::Trace)
         .expect("the level can be changed");
-    say(&logger, "x", Severity::Trace, "detail");
-    assert!(scene.text("server.log").contains("detail"));
+    emit(&logger, "x", Severity::Trace, "detail");
+    assert!(fixture.text("server.log").contains("detail"));
 }
 
 #[test]
-fn only_an_unnamed_file_may_be_absent() {
-    let mut scene = scene(None);
-    scene.wanted.file = scene.directory.path().join("absent.yaml");
-    let told = scene.refusal();
+fn only_default_file_may_be_missing() {
+    let mut fixture = fixture(None);
+    fixture.options.file = fixture.directory.path().join("absent.yaml");
+    let message = fixture.check_error();
     assert!(
-        told.contains("absent.yaml") && told.contains("No such file"),
-        "{told}"
+        message.contains("absent.yaml") && message.contains("No such file"),
+        "{message}"
     );
-    scene.wanted.file_named = false;
-    let (logger, _logging) = scene.open();
-    say(&logger, "x", Severity::Info, "hello");
-    assert!(scene.text("server.log").contains("hello"));
+    fixture.options.is_file_explicit = false;
+    let (logger, _logging) = fixture.open();
+    emit(&logger, "x", Severity::Info, "hello");
+    assert!(fixture.text("server.log").contains("hello"));
 }
 
 #[test]
-fn wrong_files_are_refused_with_the_place() {
+fn invalid_files_are_rejected_with_location() {
     let good = rolling("{ kind: size, limit: 1 mb }");
     let table = [
         ("root:\n  level: [".to_owned(), "line 2"),
@@ -349,33 +349,33 @@ fn wrong_files_are_refused_with_the_place() {
         ),
     ];
     for (yaml, expected) in table {
-        let told = scene(Some(&yaml)).refusal();
+        let message = fixture(Some(&yaml)).check_error();
         assert!(
-            told.contains(expected),
-            "expected {expected:?}, told: {told}"
+            message.contains(expected),
+            "expected {expected:?}, got: {message}"
         );
-        assert!(told.contains("log4rs.yaml"), "{told}");
+        assert!(message.contains("log4rs.yaml"), "{message}");
     }
 }
 
 #[test]
-fn lost_lines_do_not_stop_the_program() {
-    let scene = scene(Some(
+fn write_errors_are_counted_and_ignored() {
+    let fixture = fixture(Some(
         &rolling("{ kind: size, limit: 1 mb }").replace("${log_path}/server.log", "/dev/full"),
     ));
-    let (logger, logging) = scene.open();
+    let (logger, logging) = fixture.open();
     for _ in 0..5 {
-        say(&logger, "x", Severity::Info, "into the void");
+        emit(&logger, "x", Severity::Info, "into the void");
     }
     let lost = logging.appenders[0].lines_lost();
     assert_eq!(lost, 5);
 }
 
 #[test]
-fn the_console_is_recognised() {
-    assert!(scene(None).open().1.reaches_console());
+fn console_appender_is_detected() {
+    assert!(fixture(None).open().1.reaches_console());
     assert!(
-        !scene(Some(&rolling("{ kind: size, limit: 1 mb }")))
+        !fixture(Some(&rolling("{ kind: size, limit: 1 mb }")))
             .open()
             .1
             .reaches_console()

@@ -1,9 +1,7 @@
-//! The trigger `size_or_time`: rolls a log file when it is large enough or when its interval has
-//! passed, whichever comes first.
+//! The `size_or_time` trigger: rotates a log file by size or by interval, whichever comes first.
 //!
-//! Intervals are counted from 1970 in UTC, and the interval of a file that was there before the
-//! process started is that of its last line. So a server that is restarted every evening still rolls
-//! once a day.
+//! Intervals are aligned to the Unix epoch, and an existing file belongs to the interval of its last write. So a server
+//! that restarts every evening still rotates once a day.
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
@@ -62,7 +60,7 @@ impl SizeOrTime {
         }
     }
 
-    /// Interval of the last line of a file that this process has not written to yet.
+    /// The interval of an existing file's last write.
     fn interval_of_existing(&self, file: &LogFile<'_>) -> anyhow::Result<u64> {
         let changed = file.path().metadata()?.modified()?;
         Ok(clock::seconds_since_epoch(changed) / self.interval_seconds)
@@ -71,7 +69,7 @@ impl SizeOrTime {
 
 impl Trigger for SizeOrTime {
     fn trigger(&self, file: &LogFile<'_>) -> anyhow::Result<bool> {
-        // The guarded value is a plain copy: a panic elsewhere cannot have left it half written.
+        // A panic cannot leave the guarded value inconsistent.
         let mut interval = self.interval.lock().unwrap_or_else(PoisonError::into_inner);
         let current = (self.now)() / self.interval_seconds;
         if file.len_estimate() == 0 {
@@ -82,12 +80,12 @@ impl Trigger for SizeOrTime {
             Some(known) => known,
             None => self.interval_of_existing(file)?,
         };
-        // A clock that was set back rolls nothing: the file stays in its later interval.
+        // If the clock goes back, the file stays in its later interval.
         *interval = Some(of_file.max(current));
         Ok(current > of_file || file.len_estimate() >= self.size_bytes)
     }
 
-    /// Before a line is written, so that each line is in the file of its own interval.
+    /// Rotate before writing, so that each line lands in the file of its own interval.
     fn is_pre_process(&self) -> bool {
         true
     }
@@ -105,7 +103,7 @@ impl fmt::Debug for SizeOrTime {
 /// Builds the trigger from log4rs.yaml.
 pub struct SizeOrTimeDeserializer;
 
-/// Both limits are required: a file without one would not need this trigger.
+/// Both limits are required; log4rs has triggers for either alone.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SizeOrTimeConfig {

@@ -1,4 +1,4 @@
-//! The two signals that stop the server, and the one that has it read its certificates again.
+//! SIGINT and SIGTERM, which stop the server, and SIGHUP, which reloads its certificates.
 
 use std::fmt;
 use std::io;
@@ -41,10 +41,10 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// From now on the signals no longer end the process by themselves.
+    /// Installs the handlers, replacing the default action.
     ///
     /// # Errors
-    /// When the system refuses a handler.
+    /// A handler cannot be installed.
     pub fn watch() -> io::Result<Signals> {
         Ok(Signals {
             interrupt: unix::signal(SignalKind::interrupt())?,
@@ -52,7 +52,7 @@ impl Signals {
         })
     }
 
-    /// The next signal. Cancel-safe: a signal that is not taken is kept.
+    /// Waits for the next signal. Cancel-safe.
     pub async fn next(&mut self) -> Signal {
         tokio::select! {
             _ = self.interrupt.recv() => Signal::Interrupt,
@@ -66,15 +66,15 @@ impl Signals {
 pub struct Hangups(unix::Signal);
 
 impl Hangups {
-    /// From now on the signal no longer ends the process.
+    /// Installs the handler, replacing the default action.
     ///
     /// # Errors
-    /// When the system refuses a handler.
+    /// The handler cannot be installed.
     pub fn watch() -> io::Result<Hangups> {
         Ok(Hangups(unix::signal(SignalKind::hangup())?))
     }
 
-    /// The next one. Cancel-safe.
+    /// Waits for the next SIGHUP. Cancel-safe.
     pub async fn next(&mut self) {
         self.0.recv().await;
     }
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exit_codes_are_those_of_a_shell() {
+    fn exit_codes_follow_shell_convention() {
         assert_eq!(
             (Signal::Interrupt.exit_code(), Signal::Terminate.exit_code()),
             (130, 143)

@@ -1,7 +1,7 @@
 use super::*;
 
-/// The value of a line of the systemd unit.
-fn of_unit(key: &str) -> String {
+/// The value of a setting in the systemd unit.
+fn unit_setting(key: &str) -> String {
     let path = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../../packaging/placement-center.service"
@@ -12,14 +12,14 @@ fn of_unit(key: &str) -> String {
 }
 
 #[test]
-fn systemd_does_not_start_again_what_cannot_serve() {
+fn systemd_does_not_restart_after_permanent_failures() {
     let expected = format!("{} {}", code::WRONG_CONFIGURATION, code::NO_MEMBER);
-    assert_eq!(of_unit("RestartPreventExitStatus="), expected);
+    assert_eq!(unit_setting("RestartPreventExitStatus="), expected);
 }
 
 #[test]
-fn systemd_waits_longer_for_the_end_than_the_server_itself() {
-    let patience = of_unit("TimeoutStopSec=").parse().expect("seconds");
+fn systemd_stop_timeout_exceeds_the_servers() {
+    let stop_timeout = unit_setting("TimeoutStopSec=").parse().expect("seconds");
     let own = Config::default().limits.shutdown_timeout + STOP_MARGIN;
-    assert!(own < Duration::from_secs(patience), "{own:?}");
+    assert!(own < Duration::from_secs(stop_timeout), "{own:?}");
 }

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// The text of a file.
+/// Decodes the contents of a file.
 ///
 /// # Errors
 /// The offset of the first byte that is not text.
@@ -24,7 +24,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, usize> {
     text.filter(|_| rest.is_empty()).ok_or(0)
 }
 
-/// The text in the first `bytes_max` bytes of a file.
+/// Reads and decodes the first `bytes_max` bytes of a file.
 ///
 /// # Errors
 /// When the file cannot be read or is not text. The message shows none of its contents.
@@ -37,8 +37,8 @@ pub fn read(path: &Path, bytes_max: u64) -> io::Result<String> {
     })
 }
 
-/// What to add to a syntax error if the text has a character that looks like a space or a quote and is none, as text
-/// copied from a web page does; empty otherwise. Comments may have them.
+/// A hint for a syntax error if the text has a Unicode lookalike of a space or quote outside comments, as text pasted
+/// from the web often does. Empty otherwise.
 pub fn lookalike_hint(text: &str) -> String {
     const LOOKALIKES: [char; 8] = [
         '\u{a0}', '\u{200b}', '\u{202f}', '\u{3000}', '\u{2018}', '\u{2019}', '\u{201c}',

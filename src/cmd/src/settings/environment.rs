@@ -1,25 +1,24 @@
 //! Reads `PLACEMENT_CENTER_*` variables.
 //!
-//! A variable that looks like a mistyped key is refused. Other foreign ones are skipped, because the
-//! prefix is not ours alone: an orchestrator announces a service called placement-center to its
-//! neighbours as PLACEMENT_CENTER_SERVICE_HOST, PLACEMENT_CENTER_PORT and so on.
+//! A variable that looks like a mistyped key is rejected. Other unknown ones are skipped, because Kubernetes sets
+//! PLACEMENT_CENTER_SERVICE_HOST, PLACEMENT_CENTER_PORT and more for a service named placement-center.
 
 use std::ffi::OsString;
 
 use super::raw::Raw;
 use super::{Error, KEYS, Key, Origin};
 
-/// What every variable of ours begins with.
+/// Prefix of all variables.
 pub const PREFIX: &str = "PLACEMENT_CENTER_";
 
-/// How the value of a port begins that an orchestrator announces: a service called placement-center-http makes it
-/// PLACEMENT_CENTER_HTTP_PORT. No value of ours looks like that.
+/// Prefixes of the service addresses that Kubernetes injects, for example as PLACEMENT_CENTER_HTTP_PORT for a service
+/// named placement-center-http. No valid setting starts like that.
 const SERVICE_ADDRESSES: [&str; 3] = ["tcp://", "udp://", "sctp://"];
 
-/// Edits between a mistyped name and the real one: a transposed pair, a missing or a doubled letter.
+/// Maximum edit distance at which an unknown name counts as a typo.
 const TYPING_ERRORS_MAX: usize = 2;
 
-/// The settings among all variables, in a stable order.
+/// Extracts the settings from the variables, in a stable order.
 pub fn read(variables: &[(OsString, OsString)]) -> Result<Vec<(&'static Key, Raw, Origin)>, Error> {
     let mut entries = Vec::new();
     let mut variables: Vec<_> = variables.iter().collect();
@@ -34,7 +33,7 @@ pub fn read(variables: &[(OsString, OsString)]) -> Result<Vec<(&'static Key, Raw
         let origin = Origin::Environment(name.to_owned());
         match KEYS.iter().find(|key| key.variable() == name) {
             Some(key) => entries.push((key, raw(key, value, &origin)?, origin)),
-            None => refuse_typing_error(name, origin)?,
+            None => reject_typo(name, origin)?,
         }
     }
     Ok(entries)
@@ -54,7 +53,7 @@ fn raw(key: &'static Key, value: &OsString, origin: &Origin) -> Result<Raw, Erro
     })
 }
 
-fn refuse_typing_error(name: &str, origin: Origin) -> Result<(), Error> {
+fn reject_typo(name: &str, origin: Origin) -> Result<(), Error> {
     let near = KEYS
         .iter()
         .map(|key| (strsim::damerau_levenshtein(name, &key.variable()), key))

@@ -1,5 +1,4 @@
-//! What a user has to correct before the server starts. Each message stands alone: key, value, what
-//! is allowed, where it was set.
+//! Configuration errors. Each message gives the key, the value, what is allowed and where it was set.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,7 +6,7 @@ use std::path::PathBuf;
 use super::Origin;
 use thiserror::Error;
 
-/// A configuration the server refuses to start with.
+/// A configuration error that prevents startup.
 #[derive(Debug, Error)]
 pub enum Error {
     /// The configuration file cannot be opened or read.
@@ -23,7 +22,7 @@ pub enum Error {
     NotUtf8 {
         /// As given by `--conf`.
         path: PathBuf,
-        /// Position of the first wrong byte.
+        /// Offset of the first invalid byte.
         offset: usize,
     },
     /// The configuration file is far larger than any configuration.
@@ -31,7 +30,7 @@ pub enum Error {
     TooLarge {
         /// As given by `--conf`.
         path: PathBuf,
-        /// Bytes that are read at most.
+        /// The size limit in bytes.
         limit: u64,
     },
     /// The configuration file is not TOML.
@@ -41,7 +40,7 @@ pub enum Error {
         path: PathBuf,
         /// Counted from 1.
         line: usize,
-        /// The parser's words.
+        /// The parser's message.
         message: String,
     },
     /// A key or variable that does not exist.
@@ -51,7 +50,7 @@ pub enum Error {
         what: &'static str,
         /// As it was written.
         name: String,
-        /// The known name that looks most like it.
+        /// The closest known name.
         nearest: Option<String>,
         /// Where it was written.
         origin: Origin,

@@ -1,4 +1,4 @@
-//! Reads the TOML file into (key, value, line). Knows which keys exist, not what they may hold.
+//! Parses the TOML file into keys, raw values and line numbers. Values are validated elsewhere.
 
 use std::fs::File;
 use std::io::Read;
@@ -12,7 +12,7 @@ use super::keys::{self, Kind};
 use super::raw::{Form, Raw};
 use super::{Error, KEYS, Key, Origin, encoding};
 
-/// No configuration is larger; the limit keeps a mistyped `--conf=/dev/zero` from reading for ever.
+/// Bounds the read, in case of `--conf=/dev/zero`.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// One setting of the file.
@@ -64,8 +64,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Walks one table; sections are the only nesting, so the recursion is as deep as the table of
-    /// keys and no deeper.
+    /// Collects the settings of one table. Recurses only into known sections, so the depth is bounded.
     fn collect(
         &self,
         section: &str,
@@ -115,7 +114,7 @@ impl Reader<'_> {
             }
             _ => Form::Other,
         };
-        // A section header spans no value; the key's own name is what the message shows then.
+        // A section header has no value span, so messages show the key's name instead.
         let text = self
             .text
             .get(value.span())

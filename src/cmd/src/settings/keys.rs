@@ -1,5 +1,5 @@
-//! The table of all keys. One row defines a key's name, type, range, help and the field it sets; its
-//! flag, environment variable, default, place in `--help` and line in `--check-config` follow from it.
+//! Configuration keys. One row defines a key's name, type, range, help and field; its flag, environment variable,
+//! `--help` entry and `--check-config` line are derived from that.
 
 mod table;
 
@@ -16,10 +16,10 @@ use super::{Settings, environment, spelling};
 
 pub use table::KEYS;
 
-/// A mistyped name within this share of its length of a known one is worth a suggestion.
+/// An unknown name gets a suggestion if about one in this many characters differs.
 const SUGGESTION_EDITS_SHARE: usize = 3;
 
-/// What stands for a secret wherever a value is shown.
+/// Shown in place of a secret.
 pub(crate) const SECRET: &str = "(not shown)";
 
 /// One key of the configuration.
@@ -33,8 +33,7 @@ pub struct Key {
     pub help: &'static str,
 }
 
-/// The type of a key: how a value is read, what is allowed, which field it sets. Every `set` receives
-/// a value that was checked already.
+/// The type of a key: how it is parsed, its range and its field. `set` receives only validated values.
 #[derive(Debug)]
 pub(crate) enum Kind {
     /// A number in a range; the field may hold it in another unit.
@@ -44,7 +43,7 @@ pub(crate) enum Kind {
         get: fn(&Settings) -> u64,
         set: fn(&mut Settings, u64),
     },
-    /// Text whose rules are the node's.
+    /// Text, validated by the node.
     Text {
         field: fn(&mut Settings) -> &mut String,
     },
@@ -68,23 +67,23 @@ pub(crate) enum Kind {
     Members {
         field: fn(&mut Settings) -> &mut BTreeMap<u64, String>,
     },
-    /// Any number of `host:port`, whose rules are the node's.
+    /// A list of `host:port`, validated by the node.
     Addresses {
         field: fn(&mut Settings) -> &mut Vec<String>,
     },
-    /// Any number of origins, whose rules are the node's.
+    /// A list of origins, validated by the node.
     Origins {
         field: fn(&mut Settings) -> &mut Vec<String>,
     },
-    /// One `host:port`, or nothing.
+    /// An optional `host:port`.
     Target {
         field: fn(&mut Settings) -> &mut Option<String>,
     },
-    /// A file, or nothing.
+    /// An optional file.
     File {
         field: fn(&mut Settings) -> &mut Option<PathBuf>,
     },
-    /// What no message and no output may show.
+    /// A secret, never shown in messages or output.
     Token {
         field: fn(&mut Settings) -> &mut ClusterToken,
     },
@@ -133,13 +132,13 @@ impl Key {
         matches!(self.kind, Kind::Token { .. })
     }
 
-    /// What a message shows of a value that was given for this key.
+    /// The given value as messages show it, with secrets hidden.
     pub fn shown(&self, given: &str) -> String {
         let shown = if self.is_secret() { SECRET } else { given };
         shown.to_owned()
     }
 
-    /// What the value looks like in `--help`.
+    /// The value placeholder in `--help`.
     pub fn value_name(&self) -> &'static str {
         match self.kind {
             Kind::Whole { .. } => "N",
@@ -157,7 +156,7 @@ impl Key {
         }
     }
 
-    /// What the key takes, as the end of "expected".
+    /// The allowed values, to follow "expected" in a message.
     pub fn allowed(&self) -> String {
         match self.kind {
             Kind::Whole { min, max, .. } => {
@@ -185,7 +184,7 @@ impl Key {
         }
     }
 
-    /// Reads the value as this key's type and stores it; answers what is allowed when it cannot.
+    /// Parses and stores a value. The error says what is allowed.
     pub fn store(&self, settings: &mut Settings, raw: &Raw) -> Result<(), String> {
         let stored = match self.kind {
             Kind::Whole { min, max, set, .. } => raw
@@ -224,7 +223,7 @@ impl Key {
         stored.ok_or_else(|| format!("expected {}", self.allowed()))
     }
 
-    /// The value in force, as TOML; of a secret only that there is one.
+    /// The current value as TOML, with secrets hidden.
     pub fn text(&self, settings: &Settings) -> String {
         let mut settings = settings.clone();
         match self.kind {
@@ -248,8 +247,7 @@ impl Key {
     }
 }
 
-/// The key whose name looks most like this unknown one, if any looks like it at all. A key written in
-/// the wrong section is found by its last part.
+/// The key closest to an unknown name, if any is close. Also finds a key written in the wrong section.
 pub fn nearest(unknown: &str) -> Option<&'static str> {
     let leaf = unknown.rsplit('.').next().unwrap_or(unknown);
     let edits = |key: &Key| {
@@ -303,7 +301,7 @@ fn members(raw: &Raw) -> Result<Option<BTreeMap<u64, String>>, String> {
     };
     let mut nodes = BTreeMap::new();
     for (id, address) in pairs {
-        // TOML integers end at 2^63, and node_id is one.
+        // Node ids must fit a TOML integer, which is an i64.
         let Some(id) = id
             .parse()
             .ok()

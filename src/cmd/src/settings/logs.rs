@@ -1,4 +1,4 @@
-//! The `[log]` section: which log4rs file, where the files go, how much is said.
+//! The `[log]` section: log4rs file, log directory and level.
 
 use std::path::PathBuf;
 
@@ -7,7 +7,7 @@ use log::LevelFilter;
 /// The `[log]` section.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSettings {
-    /// The log4rs file. When nobody named one and the default does not exist, the built-in copy serves.
+    /// The log4rs file. If the default file is missing, the built-in copy is used.
     pub config: PathBuf,
     /// Directory of all log files.
     pub path: PathBuf,

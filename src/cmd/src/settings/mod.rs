@@ -1,8 +1,8 @@
-//! Where the configuration comes from: four layers (flag over environment over file over default),
-//! one table of keys, and the checks that need to know a value's origin.
+//! Loads the configuration from four layers (flag, environment, file, default, in order of precedence) and tracks the
+//! origin of each value.
 //!
-//! The typed result for the node is `placement_center::config::Config`, which also owns the rules
-//! between its values; `logging` owns the content of log4rs.yaml.
+//! The result is a `placement_center::config::Config`, which validates the rules between values. `logging` handles the
+//! content of log4rs.yaml.
 
 pub(crate) mod encoding;
 mod environment;
@@ -36,35 +36,35 @@ use raw::Raw;
 /// Everything the server process is configured with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
-    /// What the node itself needs.
+    /// The node's configuration.
     pub node: Config,
-    /// Where and how much is logged.
+    /// Logging settings.
     pub log: LogSettings,
     /// File that holds the cluster token.
     pub cluster_token_file: Option<PathBuf>,
-    /// Permission to listen beyond loopback where nobody needs a certificate.
+    /// Allows listening beyond loopback without requiring client certificates.
     pub insecure_listen: bool,
 }
 
-/// The layers above the defaults, as the process found them.
+/// The configuration sources above the defaults.
 #[derive(Debug, Default)]
 pub struct Layers {
     /// The configuration file; without one the defaults are the lowest layer.
     pub file: Option<PathBuf>,
-    /// All environment variables; those that are not ours are skipped.
+    /// All environment variables; unrelated ones are skipped.
     pub environment: Vec<(OsString, OsString)>,
     /// Flags that were given: the key and the text.
     pub flags: Vec<(&'static Key, String)>,
-    /// `--force-new-cluster`, which is no setting: left in a file, it would strike again at every start.
+    /// `--force-new-cluster`. Not a key, because in a file it would take effect at every start.
     pub force_new_cluster: bool,
-    /// `--bump-revision` and `--mark-compacted`, which belong to it.
+    /// `--bump-revision` and `--mark-compacted`, which go with `--force-new-cluster`.
     pub force_bump: placement_center::backup::Bump,
 }
 
 /// Which layer a value came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Nobody set it.
+    /// The default value.
     Default,
     /// A line of the configuration file.
     File {
@@ -90,7 +90,7 @@ impl fmt::Display for Origin {
     }
 }
 
-/// The settings in force and where each value came from.
+/// The effective settings and the origin of each value.
 #[derive(Clone, Debug)]
 pub struct Effective {
     /// The values.
@@ -110,11 +110,11 @@ impl Effective {
         }
     }
 
-    /// Applies the layers in order of precedence and checks the result. Reads the token file, and looks
-    /// whether the data directory exists; whether it can be used, [`Effective::check_paths`] tells.
+    /// Applies the layers and validates the result. Reads the token file and tests whether the data directory exists;
+    /// [`Effective::check_paths`] checks that it is usable.
     ///
     /// # Errors
-    /// The first thing a user must correct, with its origin.
+    /// The first invalid setting, with its origin.
     pub fn load(layers: &Layers) -> Result<Effective, Error> {
         let mut effective = Effective::defaults();
         if let Some(path) = &layers.file {
@@ -142,14 +142,13 @@ impl Effective {
         position.map_or(&Origin::Default, |position| &self.origins[position])
     }
 
-    /// Every layer is checked, a lower one too when a higher one overrides it: a file that is wrong
-    /// today must not surprise the person who removes the override tomorrow.
+    /// Validates and stores one value. Overridden values are validated too, so that removing an override cannot expose
+    /// an invalid file.
     fn apply(&mut self, key: &'static Key, raw: &Raw, origin: Origin) -> Result<(), Error> {
         match key.store(&mut self.settings, raw) {
             Ok(()) => {
                 let position = KEYS.iter().position(|known| known.name == key.name);
-                self.origins[position.expect("every key handed around is an entry of the table")] =
-                    origin;
+                self.origins[position.expect("every key is in the table")] = origin;
                 match raw.text.contains("https://") {
                     true => self.https_keys.insert(key.name),
                     false => self.https_keys.remove(key.name),
@@ -165,7 +164,7 @@ impl Effective {
         }
     }
 
-    /// Defaults that follow another value.
+    /// Fills in the defaults that depend on other values.
     fn derive(&mut self) {
         let unset = |name: &str| *self.origin(name) == Origin::Default;
         let [alias, peer_addr, metrics_addr, nodes] =
@@ -175,7 +174,7 @@ impl Effective {
             node.node_alias = format!("node-{}", node.node_id);
         }
         if peer_addr {
-            // Who has no token wants no strangers: the port of a lone node need not be open to them.
+            // Without a token, peers are unauthenticated, so keep the peer port on loopback.
             let open = node.addr.is_loopback() || node.cluster_token.is_set();
             node.peer_addr = if open {
                 node.addr
@@ -218,9 +217,9 @@ impl Effective {
                     key,
                     value: addr.to_string(),
                     allowed: format!(
-                        "without {authority_key} nobody who connects needs a certificate, so this port is on \
-                         loopback only (127.0.0.1 or ::1); to accept connections from anyone who can reach the \
-                         machine, say so with insecure_listen = true or --insecure-listen"
+                        "without {authority_key} no certificate is required to connect, so this port is limited to \
+                         loopback (127.0.0.1 or ::1); to accept connections from anyone who can reach the \
+                         machine, set insecure_listen = true or --insecure-listen"
                     ),
                 }));
             }
@@ -228,7 +227,7 @@ impl Effective {
         Ok(())
     }
 
-    /// The founding settings that were given although the data directory exists, and are therefore ignored.
+    /// The bootstrap settings that are ignored because the data directory already exists.
     pub fn ignored(&self) -> Vec<&'static str> {
         let given = |name: &&str| *self.origin(name) != Origin::Default;
         let founded = self.settings.node.is_founded();
@@ -247,7 +246,7 @@ impl Effective {
     }
 }
 
-/// Loads a file that a fuzzer writes. What is accepted can be shown, and the shown text gives the same settings.
+/// Fuzz entry point: an accepted file must round-trip through `to_toml`.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn fuzz_settings(text: &str) {
     let load = |text: &str| {

@@ -1,4 +1,4 @@
-//! Checks that the directories of the settings can be written, without leaving a trace in them.
+//! Checks that the configured directories are writable, without leaving files behind.
 
 use std::io;
 use std::path::{Component, Path, PathBuf};
@@ -31,14 +31,14 @@ impl Effective {
         self.check_logs_apart()
     }
 
-    /// The logs are opened first, and a new data directory must still be empty after that.
+    /// Rejects a log directory inside a new data directory: logs are opened first, and it must still be empty then.
     fn check_logs_apart(&self) -> Result<(), Error> {
         let (node, logs) = (&self.settings.node, &self.settings.log.path);
         let is_inside = match (resolved(logs), resolved(&node.data_path)) {
             (Some(logs), Some(data)) => logs.starts_with(data),
             _ => false,
         };
-        // A directory that has been formatted may hold other files, also before the node has an identity.
+        // A formatted directory may hold other files, even before the node has an identity.
         if !is_inside || node.data_path.join("FORMAT").exists() {
             return Ok(());
         }
@@ -53,7 +53,7 @@ impl Effective {
     }
 }
 
-/// The path without links and `..`; its end need not exist.
+/// Resolves symlinks and `..` in a path that need not exist.
 fn resolved(path: &Path) -> Option<PathBuf> {
     let mut resolved = PathBuf::new();
     for component in std::path::absolute(path).ok()?.components() {
@@ -67,8 +67,7 @@ fn resolved(path: &Path) -> Option<PathBuf> {
     Some(resolved)
 }
 
-/// Probes the directory, or the nearest one above it when it does not exist yet, with a file that has
-/// no name (or loses it at once where the file system cannot do that).
+/// Tests write access to a directory, or its nearest existing ancestor, with an unnamed temporary file.
 pub fn check_writable(path: &Path) -> Result<(), String> {
     let existing =
         nearest_existing(path).map_err(|error| format!("{}: {error}", path.display()))?;
@@ -89,10 +88,10 @@ fn nearest_existing(path: &Path) -> io::Result<PathBuf> {
     let absolute = std::path::absolute(path)?;
     for ancestor in absolute.ancestors() {
         match ancestor.symlink_metadata() {
-            // A dangling link exists but leads nowhere: `metadata` tells.
+            // `metadata` fails for a dangling symlink.
             Ok(_) => return ancestor.metadata().map(|_| ancestor.to_owned()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            // An ancestor is a file: the next round reports it as what it is.
+            // An ancestor is a file; a later iteration finds it.
             Err(error) if error.kind() == io::ErrorKind::NotADirectory => {}
             Err(error) => return Err(error),
         }
@@ -100,7 +99,7 @@ fn nearest_existing(path: &Path) -> io::Result<PathBuf> {
     Err(io::ErrorKind::NotFound.into())
 }
 
-/// The system's reason without the random file name of the probe.
+/// The OS error without the probe's random file name.
 fn plain(error: &io::Error) -> String {
     match error.raw_os_error() {
         Some(code) => io::Error::from_raw_os_error(code).to_string(),

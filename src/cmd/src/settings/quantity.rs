@@ -2,10 +2,10 @@
 
 const MIB: u64 = 1024 * 1024;
 
-/// What a numeric key counts.
+/// The unit of a numeric key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
-    /// Things, or a port or an id.
+    /// A count, port or id.
     Count,
     /// Time.
     Milliseconds,
@@ -15,7 +15,7 @@ pub enum Unit {
     BytesPerSecond,
     /// Size.
     Mebibytes,
-    /// Share.
+    /// Percentage.
     Percent,
 }
 
@@ -34,7 +34,7 @@ impl Unit {
         found.map_or(Unit::Count, |(_, unit)| *unit)
     }
 
-    /// The whole number of this unit that `text` stands for. A bare number is in this unit already.
+    /// Parses `text` as a whole number of this unit. A bare number is already in this unit.
     ///
     /// `KB`, `MB` and `GB` are powers of 1024, as they are in the log configuration.
     pub fn parse(self, text: &str) -> Option<u64> {
@@ -61,7 +61,7 @@ impl Unit {
         }
     }
 
-    /// What follows the range of a key in a message.
+    /// The note on units that follows a key's range in a message.
     pub fn hint(self) -> &'static str {
         match self {
             Unit::Count | Unit::Percent => "",

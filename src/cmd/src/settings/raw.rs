@@ -1,18 +1,18 @@
-//! A value as a layer gave it, before the key's type is known.
+//! Untyped values from the configuration layers.
 
 use super::quantity::Unit;
 use super::spelling;
 
-/// A value as a layer gave it.
+/// A value before it is parsed as its key's type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Raw {
     /// Exactly what the user wrote, for messages.
     pub text: String,
-    /// What it is.
+    /// The parsed form.
     pub form: Form,
 }
 
-/// What a given value is.
+/// The syntactic form of a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Form {
     /// Text of a flag or variable: the key decides what it means.
@@ -27,12 +27,12 @@ pub enum Form {
     Table(Vec<(String, String)>),
     /// A TOML array whose values are all strings.
     List(Vec<String>),
-    /// Any other TOML value, or an integer too large for one; no key takes it.
+    /// Any other TOML value, or an integer that overflows; no key accepts it.
     Other,
 }
 
 impl Raw {
-    /// A value from the command line or the environment. It may end with the line end of the file that it came from.
+    /// A value from a flag or variable. A trailing line ending, as from an env file, is dropped.
     pub fn word(text: &str) -> Raw {
         Raw {
             text: format!("{text:?}"),
@@ -40,7 +40,7 @@ impl Raw {
         }
     }
 
-    /// The number in `unit`, when this is or spells one that is not negative.
+    /// The value as a non-negative number in `unit`.
     pub fn whole(&self, unit: Unit) -> Option<u64> {
         match &self.form {
             Form::Whole(number) => u64::try_from(*number).ok(),
@@ -48,7 +48,7 @@ impl Raw {
         }
     }
 
-    /// The text, when this is or spells one.
+    /// The value as text.
     pub fn string(&self) -> Option<&str> {
         match &self.form {
             Form::Word(text) | Form::Text(text) => Some(text),
@@ -67,7 +67,7 @@ impl Raw {
         }
     }
 
-    /// The boolean, when this is or spells one.
+    /// The value as a boolean.
     pub fn switch(&self) -> Option<bool> {
         match &self.form {
             Form::Switch(on) => Some(*on),

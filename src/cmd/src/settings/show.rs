@@ -6,8 +6,8 @@ use super::keys::SECRET;
 use super::{Effective, KEYS};
 
 impl Effective {
-    /// A TOML document with every key; it loads as a configuration file and gives the same settings, but
-    /// for a secret, which stands in it as a comment.
+    /// Renders every key as TOML that loads back to the same settings, except that secrets are hidden and commented
+    /// out.
     pub fn to_toml(&self) -> String {
         let mut text = String::new();
         let mut section = "";

@@ -1,12 +1,12 @@
-//! Turns the common spellings of addresses, switches and paths into the one form that the node works with.
+//! Normalizes common spellings of addresses, booleans and paths.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
-/// What a path may begin with to mean the home directory.
+/// Path prefixes that mean the home directory.
 const HOME: [&str; 3] = ["~", "$HOME", "${HOME}"];
 
-/// `host:port` of `http://host:port/`. Text that is neither comes back as it is, for the node to refuse.
+/// Reduces `http://host:port/` to `host:port`. Other text is returned unchanged, for validation to reject.
 pub fn host_port(text: &str) -> String {
     let trimmed = text.trim();
     let rest = match trimmed.split_once("://") {
@@ -30,7 +30,7 @@ pub fn ip_address(text: &str) -> Option<IpAddr> {
     inside.unwrap_or(&host).parse().ok()
 }
 
-/// An origin as browsers send it: in lower case, without the slash that the address bar shows.
+/// Normalizes an origin as browsers send it: lower case, without a trailing slash.
 pub fn origin(text: &str) -> String {
     let text = text.trim_end_matches(|c: char| c == '/' || c.is_whitespace());
     text.trim_start().to_lowercase()
@@ -45,13 +45,13 @@ pub fn switch(text: &str) -> Option<bool> {
     }
 }
 
-/// A path with a leading `~` or `$HOME` replaced by the home directory.
+/// Expands a leading `~` or `$HOME`.
 ///
-/// A path that exists as it is written stays so: earlier versions created a directory named `~`, and a node that has its
-/// data there must not start empty after an upgrade.
+/// A path that exists literally is kept: earlier versions created a directory named `~`, and a node with its data there
+/// must not start empty after an upgrade.
 ///
 /// # Errors
-/// When the path begins with `~user` or another variable, or there is no home directory.
+/// The path begins with `~user` or another variable, or there is no home directory.
 pub fn path(text: &str) -> Result<PathBuf, String> {
     if !is_unexpanded(Path::new(text)) || Path::new(text).exists() {
         return Ok(PathBuf::from(text));
@@ -73,7 +73,7 @@ pub fn is_unexpanded(path: &Path) -> bool {
     matches!(first, Some(b'~' | b'$'))
 }
 
-/// [`path`] for a path that need not be text. What cannot be expanded stays, and fails where it is opened.
+/// Like [`path`], but returns the path unchanged if it is not UTF-8 or cannot be expanded.
 pub fn expanded(given: &Path) -> PathBuf {
     let expanded = given.to_str().and_then(|text| path(text).ok());
     expanded.unwrap_or_else(|| given.to_owned())

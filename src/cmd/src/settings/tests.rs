@@ -1,4 +1,4 @@
-//! Precedence and every kind of wrong input, layer by layer.
+//! Tests of precedence and of invalid input in each layer.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -33,14 +33,14 @@ fn load(
     Effective::load(&arguments.layers)
 }
 
-fn refusal(arguments: &[&str], environment: &[(&str, &str)], file: Option<&str>) -> String {
+fn load_error(arguments: &[&str], environment: &[(&str, &str)], file: Option<&str>) -> String {
     load(arguments, environment, file)
         .expect_err("this must be refused")
         .to_string()
 }
 
 #[test]
-fn nothing_given_means_defaults() {
+fn defaults_apply_without_input() {
     let effective = load(&[], &[], None).expect("the defaults are valid");
     assert_eq!(effective.settings, Settings::default());
     assert!(
@@ -87,8 +87,11 @@ fn flag_beats_environment_beats_file_beats_default() {
             effective.settings.node.raft.election.as_millis(),
             election_ms
         );
-        let told = effective.origin("grpc_port").to_string();
-        assert!(told.ends_with(origin), "{told} should end with {origin}");
+        let message = effective.origin("grpc_port").to_string();
+        assert!(
+            message.ends_with(origin),
+            "{message} should end with {origin}"
+        );
     }
 }
 
@@ -112,8 +115,8 @@ fn every_key_can_be_given_by_every_layer() {
             "" => String::new(),
             section => format!("[{section}]\n"),
         };
-        // What the node's rules tie to this key moves along, so that the key alone is under test.
-        let company: &[&str] = match key.name {
+        // Settings that this key requires, so that only the key itself is under test.
+        let required: &[&str] = match key.name {
             "addr" => &["--insecure-listen"],
             "peer_addr" => &["--insecure-listen", "--advertise-peer=a:1", TOKEN],
             "nodes" | "join" => &[TOKEN],
@@ -130,11 +133,11 @@ fn every_key_can_be_given_by_every_layer() {
         };
         let file = format!("{section}{} = {toml}\n", key.leaf());
         let flag = format!("--{}={word}", key.flag());
-        let with_flag: Vec<&str> = company.iter().copied().chain([flag.as_str()]).collect();
+        let with_flag: Vec<&str> = required.iter().copied().chain([flag.as_str()]).collect();
         let variable = (key.variable(), word.clone());
         let layers = [
-            load(company, &[], Some(&file)),
-            load(company, &[(&variable.0, &variable.1)], None),
+            load(required, &[], Some(&file)),
+            load(required, &[(&variable.0, &variable.1)], None),
             load(&with_flag, &[], None),
         ];
         let shown = match key.name {
@@ -194,7 +197,7 @@ fn flags_and_variables_are_unique() {
 }
 
 #[test]
-fn numbers_outside_their_range_are_refused_in_every_layer() {
+fn out_of_range_numbers_are_rejected_in_every_layer() {
     for key in KEYS {
         let Kind::Whole { min, max, .. } = key.kind else {
             continue;
@@ -211,16 +214,16 @@ fn numbers_outside_their_range_are_refused_in_every_layer() {
             };
             let file = format!("{section}{} = {wrong}\n", key.leaf());
             let flag = format!("--{}={wrong}", key.flag());
-            for told in [
-                refusal(&[], &[], Some(&file)),
-                refusal(&[], &[(&key.variable(), &wrong.to_string())], None),
-                refusal(&[&flag], &[], None),
+            for message in [
+                load_error(&[], &[], Some(&file)),
+                load_error(&[], &[(&key.variable(), &wrong.to_string())], None),
+                load_error(&[&flag], &[], None),
             ] {
-                assert!(told.starts_with(key.name), "{told}");
-                assert!(told.contains(&wrong.to_string()), "{told}");
+                assert!(message.starts_with(key.name), "{message}");
+                assert!(message.contains(&wrong.to_string()), "{message}");
                 assert!(
-                    told.contains(&format!("expected a whole number from {min} to {max}")),
-                    "{told}"
+                    message.contains(&format!("expected a whole number from {min} to {max}")),
+                    "{message}"
                 );
             }
         }
@@ -228,7 +231,7 @@ fn numbers_outside_their_range_are_refused_in_every_layer() {
 }
 
 #[test]
-fn wrong_values_in_the_file_are_named_with_their_line() {
+fn file_errors_give_key_and_line() {
     let table = [
         (
             "grpc_port = 70000",
@@ -258,7 +261,7 @@ fn wrong_values_in_the_file_are_named_with_their_line() {
         ),
         (
             "addr = \"0.0.0.0\"",
-            "addr = 0.0.0.0 is not allowed: without tls.client_ca nobody",
+            "addr = 0.0.0.0 is not allowed: without tls.client_ca no certificate",
         ),
         ("data_path = \"\"", "data_path = \"\" is not allowed"),
         (
@@ -318,32 +321,32 @@ fn wrong_values_in_the_file_are_named_with_their_line() {
         ("grpc_port = 1\ngrpc_port = 2", "not valid TOML"),
     ];
     for (text, expected) in table {
-        let told = refusal(&[], &[], Some(&format!("# a comment\n{text}\n")));
+        let message = load_error(&[], &[], Some(&format!("# a comment\n{text}\n")));
         assert!(
-            told.contains(expected),
-            "{text}\n  told:     {told}\n  expected: {expected}"
+            message.contains(expected),
+            "{text}\n  got:      {message}\n  expected: {expected}"
         );
         // A rule between two values may blame one that was left at its default.
         assert!(
-            told.contains("test.toml:") || told.contains("(default)"),
-            "{told}"
+            message.contains("test.toml:") || message.contains("(default)"),
+            "{message}"
         );
-        assert!(!told.contains('\n'), "one line: {told}");
+        assert!(!message.contains('\n'), "one line: {message}");
     }
-    assert!(refusal(&[], &[], Some("\n\ngrpc_port = 0")).contains("test.toml:3"));
+    assert!(load_error(&[], &[], Some("\n\ngrpc_port = 0")).contains("test.toml:3"));
 }
 
 #[test]
-fn a_lower_layer_is_checked_even_when_overridden() {
-    let told = refusal(&["--grpc-port=9000"], &[], Some("grpc_port = 0"));
-    assert!(told.contains("grpc_port = 0"), "{told}");
+fn overridden_values_are_still_validated() {
+    let message = load_error(&["--grpc-port=9000"], &[], Some("grpc_port = 0"));
+    assert!(message.contains("grpc_port = 0"), "{message}");
 }
 
 #[test]
-fn variables_that_look_mistyped_are_refused_and_foreign_ones_are_not() {
-    let told = refusal(&[], &[("PLACEMENT_CENTER_GRPC_PROT", "1")], None);
+fn mistyped_variables_are_rejected_and_others_ignored() {
+    let message = load_error(&[], &[("PLACEMENT_CENTER_GRPC_PROT", "1")], None);
     assert_eq!(
-        told,
+        message,
         "unknown environment variable PLACEMENT_CENTER_GRPC_PROT; did you mean PLACEMENT_CENTER_GRPC_PORT? \
          (environment PLACEMENT_CENTER_GRPC_PROT)"
     );
@@ -358,7 +361,7 @@ fn variables_that_look_mistyped_are_refused_and_foreign_ones_are_not() {
 }
 
 #[test]
-fn the_port_of_an_orchestrators_service_is_not_ours() {
+fn kubernetes_service_ports_are_ignored() {
     let services = [
         ("PLACEMENT_CENTER_GRPC_PORT", "tcp://10.0.0.1:8871"),
         ("PLACEMENT_CENTER_HTTP_PORT", "tcp://10.0.0.2:8971"),
@@ -366,27 +369,29 @@ fn the_port_of_an_orchestrators_service_is_not_ours() {
     ];
     let effective = load(&[], &services, None).expect("foreign variables are skipped");
     assert_eq!(effective.settings, Settings::default());
-    let told = refusal(&[], &[("PLACEMENT_CENTER_PEERS_PORT", "8872")], None);
+    let message = load_error(&[], &[("PLACEMENT_CENTER_PEERS_PORT", "8872")], None);
     assert!(
-        told.contains("did you mean PLACEMENT_CENTER_PEER_PORT?"),
-        "{told}"
+        message.contains("did you mean PLACEMENT_CENTER_PEER_PORT?"),
+        "{message}"
     );
 }
 
 #[test]
 fn variables_are_quoted_in_messages() {
-    let told = refusal(&[], &[("PLACEMENT_CENTER_GRPC_PORT", "eighty")], None);
+    let message = load_error(&[], &[("PLACEMENT_CENTER_GRPC_PORT", "eighty")], None);
     assert_eq!(
-        told,
+        message,
         "grpc_port = \"eighty\" is not allowed: expected a whole number from 1 to 65535 \
          (environment PLACEMENT_CENTER_GRPC_PORT)"
     );
-    assert!(refusal(&[], &[("PLACEMENT_CENTER_GRPC_PORT", "")], None).contains("grpc_port = \"\""));
+    assert!(
+        load_error(&[], &[("PLACEMENT_CENTER_GRPC_PORT", "")], None).contains("grpc_port = \"\"")
+    );
 }
 
 #[cfg(unix)]
 #[test]
-fn a_variable_that_is_not_text_is_refused() {
+fn non_utf8_variable_is_rejected() {
     use std::os::unix::ffi::OsStringExt;
     let variable = (
         "PLACEMENT_CENTER_DATA_PATH".into(),
@@ -396,10 +401,10 @@ fn a_variable_that_is_not_text_is_refused() {
         environment: vec![variable],
         ..Layers::default()
     };
-    let told = Effective::load(&layers).expect_err("not UTF-8").to_string();
+    let message = Effective::load(&layers).expect_err("not UTF-8").to_string();
     assert!(
-        told.starts_with("data_path = ") && told.contains("expected UTF-8 text"),
-        "{told}"
+        message.starts_with("data_path = ") && message.contains("expected UTF-8 text"),
+        "{message}"
     );
 }
 
@@ -408,24 +413,24 @@ fn listening_beyond_loopback_needs_consent() {
     let open =
         load(&["--addr=0.0.0.0", "--insecure-listen"], &[], None).expect("consent was given");
     assert_eq!(open.settings.node.addr, Ipv4Addr::UNSPECIFIED);
-    assert!(refusal(&["--peer-addr=192.0.2.1", TOKEN], &[], None).starts_with("peer_addr = "));
+    assert!(load_error(&["--peer-addr=192.0.2.1", TOKEN], &[], None).starts_with("peer_addr = "));
     load(&["--addr=127.8.8.8"], &[], None).expect("all of 127/8 is loopback");
     load(&["--addr=::1"], &[], None).expect("so is ::1");
-    assert!(refusal(&["--addr=::"], &[], None).contains("--insecure-listen"));
+    assert!(load_error(&["--addr=::"], &[], None).contains("--insecure-listen"));
     assert!(
-        refusal(&["--addr=192.0.2.1", "--insecure-listen=false"], &[], None)
+        load_error(&["--addr=192.0.2.1", "--insecure-listen=false"], &[], None)
             .contains("flag --addr")
     );
 }
 
 #[test]
-fn the_alias_follows_the_node_id() {
+fn alias_defaults_to_node_id() {
     let effective = load(&["--node-id=2", "--nodes=2=a:1"], &[], None).expect("valid");
     assert_eq!(effective.settings.node.node_alias, "node-2");
 }
 
 #[test]
-fn what_check_config_prints_is_a_configuration_with_the_same_result() {
+fn check_config_output_round_trips() {
     let variables = [
         ("PLACEMENT_CENTER_CLUSTER_NAME", "blue\"'#\\"),
         ("PLACEMENT_CENTER_LOG_LEVEL", "WARN"),

@@ -1,10 +1,10 @@
-//! The file of the cluster token. What a token looks like is the node's business.
+//! Reads `cluster_token_file`. The node validates the token.
 
 use placement_center::config::{ClusterToken, Invalid};
 
 use super::{Effective, Error, encoding};
 
-/// No token is longer; the limit keeps a mistyped path such as /dev/zero from being read for ever.
+/// Bounds the read, in case of a path such as /dev/zero.
 const FILE_BYTES_MAX: u64 = 4096;
 
 impl Effective {
@@ -13,7 +13,7 @@ impl Effective {
         let Some(path) = self.settings.cluster_token_file.clone() else {
             return Ok(());
         };
-        let refused = |allowed: String| {
+        let invalid = |allowed: String| {
             self.located(Invalid {
                 key: "cluster_token_file",
                 value: format!("{:?}", path.display().to_string()),
@@ -21,17 +21,17 @@ impl Effective {
             })
         };
         if self.settings.node.cluster_token.is_set() {
-            return Err(refused(
+            return Err(invalid(
                 "cluster_token is set too: give one of them".to_owned(),
             ));
         }
         let read = encoding::read(&path, FILE_BYTES_MAX);
-        // The reason names no byte of the content.
-        let text = read.map_err(|error| refused(format!("cannot read it: {error}")))?;
+        // The error never includes the file's contents.
+        let text = read.map_err(|error| invalid(format!("cannot read it: {error}")))?;
         let token = ClusterToken::new(text.trim())
-            .map_err(|allowed| refused(format!("its content is no token: {allowed}")))?;
+            .map_err(|allowed| invalid(format!("it does not contain a valid token: {allowed}")))?;
         if !token.is_set() {
-            return Err(refused("it is empty".to_owned()));
+            return Err(invalid("it is empty".to_owned()));
         }
         self.settings.node.cluster_token = token;
         Ok(())

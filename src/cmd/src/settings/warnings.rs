@@ -1,4 +1,4 @@
-//! Settings that are accepted and probably do not do what was meant.
+//! Warnings about settings that are valid but probably mistaken.
 
 use super::{Effective, spelling};
 

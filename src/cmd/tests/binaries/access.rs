@@ -38,7 +38,7 @@ fn was_restricted(server: &Server) -> bool {
 }
 
 #[test]
-fn a_script_is_warned_about_each_broker_at_risk_and_continues() {
+fn script_is_warned_about_brokers_at_risk_and_continues() {
     let server = center(json!([
         { "id": 1, "state": "serving", "user": null, "alias": "one" },
         { "id": 2, "state": "draining", "user": "ann" },
@@ -66,7 +66,7 @@ fn a_script_is_warned_about_each_broker_at_risk_and_continues() {
 }
 
 #[test]
-fn a_terminal_is_asked_only_when_brokers_are_at_risk() {
+fn terminal_prompts_only_when_brokers_are_at_risk() {
     let broker = |user: Value| json!([{ "id": 1, "state": "serving", "user": user }]);
     for (nodes, flag, reply, asks, restricts) in [
         (broker(Value::Null), "", "\n", true, false),

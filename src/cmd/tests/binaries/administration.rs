@@ -1,5 +1,4 @@
-//! `placement-ctl member`, `leader` and `status --all` as a process, against a listener that answers what
-//! the HTTP API would.
+//! `placement-ctl member`, `leader` and `status --all` as a process, against a mock of the HTTP API.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -8,15 +7,15 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{Builder, JoinHandle};
 
-use super::process::{PATIENCE, Place, run, run_with_input, text, write};
+use super::process::{Sandbox, TIMEOUT, run, run_with_input, text, write};
 
-/// Requests that a test may leave unread.
+/// Maximum number of unread requests.
 const REQUESTS_MAX: usize = 100;
 
-/// What is answered: status, headers, body.
+/// A canned response: status, headers, body.
 pub type Canned = (u16, &'static str, String);
 
-/// An HTTP listener with one answer for each line of a request.
+/// A mock HTTP server that chooses the response by the request line.
 pub struct Server {
     address: SocketAddr,
     requests: Receiver<String>,
@@ -24,15 +23,15 @@ pub struct Server {
 }
 
 impl Server {
-    pub fn start(answer: impl Fn(&str) -> Canned + Send + Sync + 'static) -> Server {
+    pub fn start(respond: impl Fn(&str) -> Canned + Send + Sync + 'static) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("bound");
         let (request_tx, requests) = sync_channel(REQUESTS_MAX);
-        let answer = Arc::new(answer);
+        let respond = Arc::new(respond);
         let serve = move || {
             for stream in listener.incoming() {
                 let stream = stream.expect("a connection");
-                if !converse(stream, answer.as_ref(), &request_tx) {
+                if !serve_connection(stream, respond.as_ref(), &request_tx) {
                     break;
                 }
             }
@@ -62,19 +61,19 @@ impl Server {
         run_with_input(&mut script, input.as_bytes())
     }
 
-    /// The requests since the last look.
+    /// Takes the requests received so far.
     pub fn requests(&self) -> Vec<String> {
         self.requests.try_iter().collect()
     }
 
-    pub fn asked(&self) -> String {
-        self.requests.recv_timeout(PATIENCE).expect("a request")
+    pub fn next_request(&self) -> String {
+        self.requests.recv_timeout(TIMEOUT).expect("a request")
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // Says no request but this one ends the thread.
+        // This sentinel stops the thread.
         if let Ok(mut stream) = TcpStream::connect(self.address) {
             let _ = stream.write_all(b"END");
         }
@@ -84,12 +83,11 @@ impl Drop for Server {
     }
 }
 
-/// One request and its answer; a connection without a request is the client looking whether somebody
-/// listens. Answers whether to go on.
-fn converse(
+/// Serves one request; an empty connection is the client's reachability probe. Returns false on the sentinel.
+fn serve_connection(
     stream: TcpStream,
-    answer: &dyn Fn(&str) -> Canned,
-    asked: &SyncSender<String>,
+    respond: &dyn Fn(&str) -> Canned,
+    request_log: &SyncSender<String>,
 ) -> bool {
     let mut reader = BufReader::new(stream);
     let mut line = String::new();
@@ -108,21 +106,23 @@ fn converse(
     let mut body = vec![0; length];
     reader.read_exact(&mut body).expect("the body");
     let request = line.trim_end().trim_end_matches(" HTTP/1.1").to_owned();
-    let (status, headers, answer) = answer(&request);
+    let (status, headers, content) = respond(&request);
     let request = format!("{request} {}", String::from_utf8_lossy(&body));
-    asked.send(request.trim_end().to_owned()).expect("room");
-    let answer = format!(
-        "HTTP/1.1 {status} X\r\ncontent-type: application/json\r\n{headers}content-length: {}\r\n\r\n{answer}",
-        answer.len()
+    request_log
+        .send(request.trim_end().to_owned())
+        .expect("room");
+    let response = format!(
+        "HTTP/1.1 {status} X\r\ncontent-type: application/json\r\n{headers}content-length: {}\r\n\r\n{content}",
+        content.len()
     );
-    // A client that has gone has its reasons.
-    let _ = reader.get_mut().write_all(answer.as_bytes());
+    // The client may have disconnected.
+    let _ = reader.get_mut().write_all(response.as_bytes());
     true
 }
 
 fn ctl(arguments: &[&str]) -> Command {
-    let place = Place::new();
-    place.ctl(arguments)
+    let sandbox = Sandbox::new();
+    sandbox.ctl(arguments)
 }
 
 const MEMBER: &str = r#"{"id":2,"alias":"two","role":"voter","peer_address":"h:1","client_urls":["http://h:2"],
@@ -152,7 +152,7 @@ fn api(request: &str) -> Canned {
 }
 
 #[test]
-fn commands_ask_what_they_mean_and_show_the_answer() {
+fn commands_send_expected_requests_and_print_responses() {
     let server = Server::start(api);
     let row = "2   two    voter  h:1    http://h:2  http://h:3  3    12 ms ago\n";
     let table = format!("ID  ALIAS  ROLE   PEERS  CLIENTS     HTTP        LAG  CONTACT\n{row}");
@@ -205,10 +205,10 @@ fn commands_ask_what_they_mean_and_show_the_answer() {
             "LEADER\n2\n",
         ),
     ];
-    for (arguments, asked, shown) in cases {
+    for (arguments, request, shown) in cases {
         let output = server.ctl(arguments);
         assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
-        assert_eq!(server.asked(), *asked);
+        assert_eq!(server.next_request(), *request);
         assert_eq!(text(&output.stdout), *shown, "{arguments:?}");
     }
     let json = server.ctl(&["member", "list", "--output", "json"]).stdout;
@@ -219,7 +219,7 @@ fn commands_ask_what_they_mean_and_show_the_answer() {
 }
 
 #[test]
-fn a_member_that_must_stay_up_is_a_failure_for_scripts() {
+fn unsafe_restart_check_exits_with_failure() {
     let server = Server::start(api);
     let output = server.ctl(&["member", "check", "3"]);
     assert_eq!(output.status.code(), Some(1));
@@ -231,26 +231,26 @@ fn a_member_that_must_stay_up_is_a_failure_for_scripts() {
 }
 
 #[test]
-fn refusals_are_told_with_what_became_of_the_change() {
-    let refusal =
+fn error_responses_are_reported_with_their_outcome() {
+    let error_body =
         |code: &str| format!(r#"{{"code":"{code}","message":"it is so","hint":"do that"}}"#);
     let server = Server::start(move |request| match request {
-        "DELETE /v1/members/9" => (404, "", refusal("member_not_found")),
+        "DELETE /v1/members/9" => (404, "", error_body("member_not_found")),
         "DELETE /v1/members/8" => (
             504,
             "placement-outcome: unknown\r\n",
-            refusal("outcome_unknown"),
+            error_body("outcome_unknown"),
         ),
         "DELETE /v1/members/7" => (200, "", "<html>".to_owned()),
         "DELETE /v1/members/6" => (302, "location: http://elsewhere/\r\n", String::new()),
         _ => (
             409,
             "placement-outcome: not-applied\r\n",
-            refusal("refused"),
+            error_body("refused"),
         ),
     });
     let address = server.address;
-    for (member, exit_code, told) in [
+    for (member, exit_code, message) in [
         (
             "9",
             3,
@@ -260,8 +260,8 @@ fn refusals_are_told_with_what_became_of_the_change() {
             "8",
             1,
             format!(
-                "{address} answered: it is so (outcome_unknown); do that; the write may have been applied all \
-                 the same: read before trying again\n"
+                "{address} answered: it is so (outcome_unknown); do that; the write may still have been \
+                 applied: read before retrying\n"
             ),
         ),
         (
@@ -272,26 +272,26 @@ fn refusals_are_told_with_what_became_of_the_change() {
         (
             "7",
             1,
-            format!("{address} does not answer as a placement center: expected value at"),
+            format!("unexpected response from {address}: expected value at"),
         ),
         (
             "6",
             1,
-            format!("{address} does not answer as a placement center: status 302"),
+            format!("unexpected response from {address}: status 302"),
         ),
     ] {
         let output = server.ctl(&["member", "remove", member]);
         assert_eq!(output.status.code(), Some(exit_code));
         let stderr = text(&output.stderr);
         assert!(
-            stderr.starts_with(&format!("placement-ctl: {told}")),
+            stderr.starts_with(&format!("placement-ctl: {message}")),
             "{stderr}"
         );
     }
 }
 
 #[test]
-fn the_next_endpoint_is_asked_when_one_is_down() {
+fn http_fails_over_to_next_endpoint() {
     let server = Server::start(api);
     let down = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let free = down.local_addr().expect("bound");
@@ -310,24 +310,24 @@ fn the_next_endpoint_is_asked_when_one_is_down() {
     assert!(stderr.contains("--http-endpoint HOST:PORT"), "{stderr}");
 }
 
-/// A command of somebody whose profiles are these.
-fn with_profiles(place: &Place, profiles: &str, arguments: &[&str]) -> Command {
-    let file = place.path("config.toml");
+/// A command that uses these profiles.
+fn with_profiles(sandbox: &Sandbox, profiles: &str, arguments: &[&str]) -> Command {
+    let file = sandbox.path("config.toml");
     write(&file, profiles);
-    let mut command = place.ctl(arguments);
+    let mut command = sandbox.ctl(arguments);
     command
         .env_remove("PLACEMENT_CTL_ENDPOINT")
         .env("PLACEMENT_CTL_CONFIG", file)
-        .env("XDG_STATE_HOME", place.path("state"));
+        .env("XDG_STATE_HOME", sandbox.path("state"));
     command
 }
 
 #[test]
-fn a_change_is_asked_of_the_center_that_is_named_and_of_no_other() {
+fn change_goes_only_to_the_selected_center() {
     let production = Server::start(api);
     let production = production.address.to_string();
-    let place = Place::new();
-    let here = format!("{}:8871", place.address);
+    let sandbox = Sandbox::new();
+    let here = format!("{}:8871", sandbox.address);
     let profiles = format!(
         "[profiles.test]\nendpoint = '{here}'\n[profiles.prod]\nhttp_endpoint = '{production}'\n"
     );
@@ -350,35 +350,35 @@ fn a_change_is_asked_of_the_center_that_is_named_and_of_no_other() {
             true => [named, &remove].concat(),
             false => named.to_vec(),
         };
-        let mut command = with_profiles(&place, &profiles, &arguments);
+        let mut command = with_profiles(&sandbox, &profiles, &arguments);
         command.env("PLACEMENT_CTL_HTTP_ENDPOINT", &production);
         let output = run_with_input(&mut command, input.as_bytes());
-        // Nobody listens there.
-        let told = text(&output.stderr);
-        let expected = format!("cannot reach {}:8971", place.address);
-        assert!(told.contains(&expected), "{named:?}: {output:?}");
+        // Nothing listens there.
+        let message = text(&output.stderr);
+        let expected = format!("cannot reach {}:8971", sandbox.address);
+        assert!(message.contains(&expected), "{named:?}: {output:?}");
     }
 }
 
 #[test]
-fn an_http_address_alone_gets_no_password_of_another_center() {
+fn explicit_http_endpoint_ignores_default_profile_credentials() {
     let server = Server::start(api);
     let address = server.address.to_string();
-    let place = Place::new();
-    // Who looks for the password finds none.
+    let sandbox = Sandbox::new();
+    // Using this profile would fail, because its password file is missing.
     let profiles = "default = 'prod'\n[profiles.prod]\nuser = 'ann'\npassword_file = 'absent'\n";
     let list = ["member", "list"];
     let by_flag = [&list[..], &["--http-endpoint", &address]].concat();
-    let mut by_variable = with_profiles(&place, profiles, &list);
+    let mut by_variable = with_profiles(&sandbox, profiles, &list);
     by_variable.env("PLACEMENT_CTL_HTTP_ENDPOINT", &address);
-    for mut command in [with_profiles(&place, profiles, &by_flag), by_variable] {
+    for mut command in [with_profiles(&sandbox, profiles, &by_flag), by_variable] {
         let output = run(&mut command);
         assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
     }
 }
 
 #[test]
-fn an_answer_that_does_not_come_is_not_waited_for_for_ever() {
+fn unresponsive_server_times_out() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = silent.local_addr().expect("bound").to_string();
     for (arguments, may_be_applied) in [
@@ -388,9 +388,9 @@ fn an_answer_that_does_not_come_is_not_waited_for_for_ever() {
         let output = run(ctl(arguments).args(["--timeout=0.2", "--http-endpoint", &address]));
         assert_eq!(output.status.code(), Some(1));
         let stderr = text(&output.stderr);
-        assert!(stderr.contains("no answer from"), "{stderr}");
+        assert!(stderr.contains("no response from"), "{stderr}");
         assert_eq!(
-            stderr.contains("may have been applied"),
+            stderr.contains("may still have been applied"),
             may_be_applied,
             "{stderr}"
         );
@@ -398,7 +398,7 @@ fn an_answer_that_does_not_come_is_not_waited_for_for_ever() {
 }
 
 #[test]
-fn wrong_usage_is_found_before_anybody_is_asked() {
+fn invalid_usage_fails_before_any_request() {
     for arguments in [
         ["member", "add", "0", "h:1"].as_slice(),
         &["member", "add", "four", "h:1"],

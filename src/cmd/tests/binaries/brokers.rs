@@ -1,4 +1,4 @@
-//! The commands of cluster control as a process, against a listener that answers what the HTTP API would.
+//! The placement commands as a process, against a mock of the HTTP API.
 
 use super::administration::{Canned, Server};
 use super::process::text;
@@ -61,8 +61,8 @@ fn api(request: &str) -> Canned {
 }
 
 #[test]
-fn commands_ask_what_they_mean_and_show_the_answer() {
-    let there = "/v1/clusters/log%3Amain";
+fn commands_send_expected_requests_and_print_responses() {
+    let base = "/v1/clusters/log%3Amain";
     let nodes = "ID  ALIAS  STATE             RACK  WEIGHT  REPLICAS  LEADERS  ADDRESSES\n\
                  3   three  serving,cordoned  a     100     20        7        h:1,h:2\n";
     let groups = "GROUP  SHARDS  REPLICAS  MIN ISR  SPREAD  STRICTNESS  PRIORITY\n\
@@ -73,19 +73,19 @@ fn commands_ask_what_they_mean_and_show_the_answer() {
     let reasons = "NODE  ROLE    IN SYNC  REPLICAS  LEADERS  WHY\n\
                    1     member  yes      2         1        leads\n\
                    limit reached: 4 moves to node 1\n";
-    let plan = "plan 4: 9 moves, 8 of them copies; no plan does with fewer than 8\n\
-                placement-ctl plan approve 4 has it carried out\n\
-                2 shards cannot be put right, such as a/0: no room\n";
-    let foreseen = "6 copies would be made, no plan does with fewer than 6; 1 shards would be without a leader\n\
+    let plan = "plan 4: 9 moves, 8 of them copy a replica (lower bound: 8)\n\
+                to run it: placement-ctl plan approve 4\n\
+                2 shards cannot be repaired, such as a/0: no room\n";
+    let simulated = "6 replicas would be created (lower bound: 6); 1 shards would be without a leader\n\
                     NODE  REPLICAS  LEADERS\n\
                     1     9         3\n\
                     -     8         2\n\
-                    if one more were lost then, a node would lead 5 shards at most\n\
-                    1 shards cannot be put right, such as a/0: gone\n";
+                    after one more loss, a node would lead at most 5 shards\n\
+                    1 shards cannot be repaired, such as a/0: gone\n";
     #[rustfmt::skip]
     let cases = [
         ("node list", "GET", "/nodes", nodes),
-        ("node drain 3", "POST", "/nodes/3/drain", &format!("node 3 is being emptied\n{BLOCKED}")),
+        ("node drain 3", "POST", "/nodes/3/drain", &format!("node 3 is draining\n{BLOCKED}")),
         ("node weight 3 200", "PATCH", r#"/nodes/3 {"weight":200}"#, "node 3 has weight 200\n"),
         ("node maintenance 3 --minutes 5", "POST", r#"/nodes/3/maintenance {"minutes":5}"#,
             "node 3 is under maintenance for 5 minutes\ndone\n"),
@@ -110,42 +110,45 @@ fn commands_ask_what_they_mean_and_show_the_answer() {
         ("plan make", "POST", r#"/plans {"spread":"rack"}"#, plan),
         ("plan approve 4", "POST", "/plans/4/approve", "plan 4 approved\ndone\n"),
         ("plan revert 4", "POST", "/plans/4/revert",
-            "plan 5 leads back; placement-ctl plan approve 5 has it carried out\n"),
+            "plan 5 reverts it; to run it: placement-ctl plan approve 5\n"),
         ("simulate --fail rack=b --fail node=3 --add rack=a", "POST",
-            r#"/simulate {"events":[{"lose_domain":"b"},{"lose_node":3},{"add_node":{"label":"a"}}],"spread":"rack"}"#, foreseen),
+            r#"/simulate {"events":[{"lose_domain":"b"},{"lose_node":3},{"add_node":{"label":"a"}}],"spread":"rack"}"#, simulated),
     ];
-    for (command, method, asked, shown) in cases {
+    for (command, method, request, shown) in cases {
         let server = Server::start(api);
         let mut arguments: Vec<&str> = command.split(' ').collect();
         arguments.extend(["--cluster", "log:main"]);
         let output = server.ctl(&arguments);
         assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
-        assert_eq!(server.asked(), format!("{method} {there}{asked}"));
+        assert_eq!(server.next_request(), format!("{method} {base}{request}"));
         assert_eq!(text(&output.stdout), shown, "{command}");
     }
 }
 
 #[test]
-fn the_only_cluster_needs_no_name_and_a_long_list_comes_in_pages() {
+fn only_cluster_is_the_default_and_lists_are_paged() {
     let server = Server::start(api);
     let arguments = "shard list --limit 0 --node 3 --only under-replicated --output json";
     let arguments: Vec<&str> = arguments.split(' ').collect();
     let output = server.ctl(&arguments);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
-    assert_eq!(server.asked(), "GET /v1/clusters");
+    assert_eq!(server.next_request(), "GET /v1/clusters");
     let shards: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
     assert_eq!(shards["shards"][1]["shard"], "a/1");
     assert!(shards["next"].is_null(), "{shards}");
 }
 
 #[test]
-fn a_broker_is_found_by_its_alias() {
+fn broker_is_found_by_alias() {
     let server = Server::start(api);
     let drained = server.ctl(&["node", "drain", "three", "--cluster", "log:main"]);
-    let expected = format!("node three is being emptied\n{BLOCKED}");
+    let expected = format!("node three is draining\n{BLOCKED}");
     assert_eq!(text(&drained.stdout), expected);
-    assert_eq!(server.asked(), "GET /v1/clusters/log%3Amain/nodes");
-    assert_eq!(server.asked(), "POST /v1/clusters/log%3Amain/nodes/3/drain");
+    assert_eq!(server.next_request(), "GET /v1/clusters/log%3Amain/nodes");
+    assert_eq!(
+        server.next_request(),
+        "POST /v1/clusters/log%3Amain/nodes/3/drain"
+    );
     let wrong = server.ctl(&["node", "drain", "thre", "--cluster", "log:main"]);
     assert_eq!(wrong.status.code(), Some(3));
     assert!(
@@ -156,32 +159,32 @@ fn a_broker_is_found_by_its_alias() {
 }
 
 #[test]
-fn records_are_given_up_only_when_somebody_agrees() {
+fn recover_requires_accepting_the_loss() {
     let server = Server::start(api);
-    let there = "/v1/clusters/log%3Amain/shards/lost/0";
+    let base = "/v1/clusters/log%3Amain/shards/lost/0";
     let arguments = "shard recover lost/0 --copy 3 --cluster log:main";
     let mut arguments: Vec<&str> = arguments.split(' ').collect();
     let refused = server.ctl(&arguments);
     assert_eq!(refused.status.code(), Some(2));
-    let told = text(&refused.stderr);
-    assert!(told.contains("\n1     cannot take over"), "{told}");
-    assert!(told.contains("--accept-loss"), "{told}");
-    assert_eq!(server.asked(), format!("GET {there}/explain"));
-    assert_eq!(server.asked(), "GET /v1/clusters/log%3Amain/nodes");
+    let message = text(&refused.stderr);
+    assert!(message.contains("\n1     cannot take over"), "{message}");
+    assert!(message.contains("--accept-loss"), "{message}");
+    assert_eq!(server.next_request(), format!("GET {base}/explain"));
+    assert_eq!(server.next_request(), "GET /v1/clusters/log%3Amain/nodes");
     arguments.push("--accept-loss");
     let done = server.ctl(&arguments);
     assert_eq!(done.status.code(), Some(0), "{}", text(&done.stderr));
-    assert_eq!(server.asked(), format!("GET {there}/explain"));
-    assert_eq!(server.asked(), "GET /v1/clusters/log%3Amain/nodes");
+    assert_eq!(server.next_request(), format!("GET {base}/explain"));
+    assert_eq!(server.next_request(), "GET /v1/clusters/log%3Amain/nodes");
     let copy = r#"{"end":null,"last_epoch":null,"node":3}"#;
     let body = format!(r#"{{"accept_loss":true,"copies":[{copy}],"expected_shard_epoch":9}}"#);
-    assert_eq!(server.asked(), format!("POST {there}/recover {body}"));
-    let told = "shard lost/0 goes on with an incomplete copy\n";
-    assert_eq!(text(&done.stdout), told);
+    assert_eq!(server.next_request(), format!("POST {base}/recover {body}"));
+    let message = "shard lost/0 recovered from a possibly incomplete replica\n";
+    assert_eq!(text(&done.stdout), message);
 }
 
 #[test]
-fn wrong_usage_is_told_with_a_hint_before_anybody_is_asked() {
+fn invalid_usage_gives_a_hint_before_any_request() {
     for (arguments, hint) in [
         ("cluster create main", "such as mqtt:main"),
         ("node weight 3 0", "1..=1000000"),
@@ -203,7 +206,7 @@ fn wrong_usage_is_told_with_a_hint_before_anybody_is_asked() {
         ("plan approve", "<PLAN>"),
         ("cluster balance sometimes", "manual"),
         ("simulate --fail b", "such as rack=b"),
-        ("simulate --add node=3", "no number yet"),
+        ("simulate --add node=3", "no id yet"),
         ("simulate --fail rack=b --add zone=a", "one kind"),
     ] {
         let server = Server::start(|_| (500, "", String::new()));

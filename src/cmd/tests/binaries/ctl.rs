@@ -1,12 +1,12 @@
-//! `placement-ctl` as a process: against a server, and against nothing.
+//! `placement-ctl` as a process, with and without a server.
 
-use super::process::{Place, Running, run, run_with_input, serving, text};
+use super::process::{Running, Sandbox, run, run_with_input, serving, text};
 
 #[test]
 fn keys_are_written_read_listed_and_deleted() {
-    let place = Place::new();
-    let _server = serving(&place, &[]);
-    let ctl = |arguments: &[&str]| run(&mut place.ctl(arguments));
+    let sandbox = Sandbox::new();
+    let _server = serving(&sandbox, &[]);
+    let ctl = |arguments: &[&str]| run(&mut sandbox.ctl(arguments));
 
     let put = ctl(&["kv", "put", "color", "blue"]);
     assert_eq!(
@@ -58,13 +58,13 @@ fn keys_are_written_read_listed_and_deleted() {
 
 #[test]
 fn values_are_bytes() {
-    let place = Place::new();
-    let _server = serving(&place, &[]);
+    let sandbox = Sandbox::new();
+    let _server = serving(&sandbox, &[]);
     let value: Vec<u8> = (0..=255).chain(*b"\r\n\0").collect();
-    let put = run_with_input(&mut place.ctl(&["kv", "put", "all", "-"]), &value);
+    let put = run_with_input(&mut sandbox.ctl(&["kv", "put", "all", "-"]), &value);
     assert_eq!(put.status.code(), Some(0), "{}", text(&put.stderr));
-    assert_eq!(run(&mut place.ctl(&["kv", "get", "all"])).stdout, value);
-    let json = run(&mut place.ctl(&["kv", "get", "all", "--output", "json"])).stdout;
+    assert_eq!(run(&mut sandbox.ctl(&["kv", "get", "all"])).stdout, value);
+    let json = run(&mut sandbox.ctl(&["kv", "get", "all", "--output", "json"])).stdout;
     let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
     assert!(
         json.get("value").is_none(),
@@ -75,7 +75,7 @@ fn values_are_bytes() {
             .as_str()
             .is_some_and(|base64| base64.starts_with("AAECAwQF"))
     );
-    let table = run(&mut place.ctl(&["kv", "get", "all", "--output=table"])).stdout;
+    let table = run(&mut sandbox.ctl(&["kv", "get", "all", "--output=table"])).stdout;
     assert!(
         text(&table).contains("\\u{1}") && text(&table).contains("\\xff\\r\\n"),
         "{}",
@@ -85,14 +85,14 @@ fn values_are_bytes() {
 
 #[test]
 fn watched_values_are_bytes_too() {
-    let place = Place::new();
-    let _server = serving(&place, &[]);
+    let sandbox = Sandbox::new();
+    let _server = serving(&sandbox, &[]);
     for value in [&b"a\\b\n"[..], b"\xff\0"] {
-        run_with_input(&mut place.ctl(&["kv", "put", "k\t", "-"]), value);
+        run_with_input(&mut sandbox.ctl(&["kv", "put", "k\t", "-"]), value);
     }
-    run(&mut place.ctl(&["kv", "del", "k\t"]));
+    run(&mut sandbox.ctl(&["kv", "del", "k\t"]));
     let arguments = ["kv", "watch", "--from=2", "--output=json"];
-    let mut watching = Running::start(&mut place.ctl(&arguments));
+    let mut watching = Running::start(&mut sandbox.ctl(&arguments));
     let mut change = || -> serde_json::Value {
         let change: serde_json::Value = serde_json::from_str(&watching.line()).expect("JSON");
         assert_eq!(change["key"], "k\t", "{change}");
@@ -111,15 +111,16 @@ fn watched_values_are_bytes_too() {
 
 #[test]
 fn long_lists_come_in_pages_of_one_revision() {
-    let place = Place::new();
-    let _server = serving(&place, &[]);
+    let sandbox = Sandbox::new();
+    let _server = serving(&sandbox, &[]);
     let agent = ureq::agent();
     for number in 0..250 {
-        let url = format!("http://{}:8971/v1/kv/page%2F{number:03}", place.address);
+        let url = format!("http://{}:8971/v1/kv/page%2F{number:03}", sandbox.address);
         agent.put(&url).send("v").expect("the key is written");
     }
     let json =
-        run(&mut place.ctl(&["kv", "list", "--prefix=page/", "--limit=0", "--output=json"])).stdout;
+        run(&mut sandbox.ctl(&["kv", "list", "--prefix=page/", "--limit=0", "--output=json"]))
+            .stdout;
     let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
     let items = json["items"].as_array().expect("a list");
     let keys: Vec<&str> = items
@@ -130,7 +131,8 @@ fn long_lists_come_in_pages_of_one_revision() {
     assert_eq!(keys, expected);
     assert_eq!(json["more"], false);
     let some =
-        run(&mut place.ctl(&["kv", "list", "--limit=120", "--keys-only", "--output=json"])).stdout;
+        run(&mut sandbox.ctl(&["kv", "list", "--limit=120", "--keys-only", "--output=json"]))
+            .stdout;
     let some: serde_json::Value = serde_json::from_slice(&some).expect("JSON");
     assert_eq!(
         (some["items"].as_array().map(Vec::len), &some["more"]),
@@ -140,9 +142,9 @@ fn long_lists_come_in_pages_of_one_revision() {
 
 #[test]
 fn status_shows_the_member_and_its_cluster() {
-    let place = Place::new();
-    let _server = serving(&place, &["--node-alias=alpha"]);
-    let table = run(&mut place.ctl(&["status"]));
+    let sandbox = Sandbox::new();
+    let _server = serving(&sandbox, &["--node-alias=alpha"]);
+    let table = run(&mut sandbox.ctl(&["status"]));
     assert_eq!(table.status.code(), Some(0), "{}", text(&table.stderr));
     for expected in ["leader", "alpha", "in use", "8192.0 MiB"] {
         assert!(
@@ -151,64 +153,64 @@ fn status_shows_the_member_and_its_cluster() {
             text(&table.stdout)
         );
     }
-    let json = run(&mut place.ctl(&["status", "--output", "json"])).stdout;
+    let json = run(&mut sandbox.ctl(&["status", "--output", "json"])).stdout;
     let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
     assert_eq!(json["members"][0]["name"], "alpha");
     assert_eq!(json["leader"], json["member_id"]);
 }
 
 #[test]
-fn the_server_s_refusals_are_passed_on() {
-    let place = Place::new();
-    let _server = serving(&place, &[]);
-    let future = run(&mut place.ctl(&["kv", "get", "a", "--revision", "99"]));
+fn server_errors_are_passed_on() {
+    let sandbox = Sandbox::new();
+    let _server = serving(&sandbox, &[]);
+    let future = run(&mut sandbox.ctl(&["kv", "get", "a", "--revision", "99"]));
     assert_eq!(future.status.code(), Some(1));
-    let told = text(&future.stderr);
+    let message = text(&future.stderr);
     assert!(
-        told.contains("required revision is a future revision"),
-        "{told}"
+        message.contains("required revision is a future revision"),
+        "{message}"
     );
 }
 
 #[test]
-fn nobody_there_says_what_to_try() {
-    let place = Place::new();
-    let output = run(&mut place.ctl(&["status"]));
+fn unreachable_endpoint_error_suggests_a_remedy() {
+    let sandbox = Sandbox::new();
+    let output = run(&mut sandbox.ctl(&["status"]));
     assert_eq!(output.status.code(), Some(1));
     assert_eq!(
         text(&output.stderr),
         format!(
             "placement-ctl: cannot reach {}:8871: connection refused; is placement-center running there? \
-             --endpoint HOST:PORT or PLACEMENT_CTL_ENDPOINT names another member\n",
-            place.address
+             --endpoint HOST:PORT or PLACEMENT_CTL_ENDPOINT selects another member\n",
+            sandbox.address
         )
     );
 }
 
 #[test]
-fn a_silent_peer_does_not_hold_the_command() {
-    let place = Place::new();
-    let _silent = std::net::TcpListener::bind((place.address.as_str(), 8871))
+fn unresponsive_server_times_out() {
+    let sandbox = Sandbox::new();
+    let _silent = std::net::TcpListener::bind((sandbox.address.as_str(), 8871))
         .expect("the address is this test's own");
     for arguments in [
         &["--timeout=0.2", "kv", "put", "a", "b"][..],
         &["--timeout=0.2", "status"],
     ] {
-        let output = run(&mut place.ctl(arguments));
+        let output = run(&mut sandbox.ctl(arguments));
         assert_eq!(output.status.code(), Some(1));
-        let told = text(&output.stderr);
-        assert!(told.contains("within 200ms"), "{told}");
+        let message = text(&output.stderr);
+        assert!(message.contains("within 200ms"), "{message}");
         assert_eq!(
-            told.contains("may have been applied"),
+            message.contains("may still have been applied"),
             arguments.contains(&"put"),
-            "{told}"
+            "{message}"
         );
     }
 }
 
 #[test]
-fn wrong_usage_is_code_2() {
-    let place = Place::new();
+fn invalid_usage_exits_with_code_2() {
+    let sandbox = Sandbox::new();
     let table: [&[&str]; 11] = [
         &[],
         &["kv"],
@@ -223,7 +225,7 @@ fn wrong_usage_is_code_2() {
         &["--output", "xml", "status"],
     ];
     for arguments in table {
-        let output = run(&mut place.ctl(arguments));
+        let output = run(&mut sandbox.ctl(arguments));
         assert_eq!(
             output.status.code(),
             Some(2),
@@ -232,16 +234,18 @@ fn wrong_usage_is_code_2() {
         );
         assert_ne!(output.stderr, b"", "{arguments:?}");
     }
-    let output = run(place.ctl(&["status"]).env("PLACEMENT_CTL_ENDPOINT", "a b"));
+    let output = run(sandbox
+        .ctl(&["status"])
+        .env("PLACEMENT_CTL_ENDPOINT", "a b"));
     assert_eq!(output.status.code(), Some(2));
 }
 
 #[test]
-fn the_next_endpoint_serves_when_one_is_down() {
-    let place = Place::new();
-    let _server = serving(&place, &[]);
-    // Nobody listens on port 1.
-    let endpoints = format!("{0}:1,{0}:8871", place.address);
-    let put = run(&mut place.ctl(&["--endpoint", &endpoints, "kv", "put", "color", "blue"]));
+fn grpc_fails_over_to_next_endpoint() {
+    let sandbox = Sandbox::new();
+    let _server = serving(&sandbox, &[]);
+    // Nothing listens on port 1.
+    let endpoints = format!("{0}:1,{0}:8871", sandbox.address);
+    let put = run(&mut sandbox.ctl(&["--endpoint", &endpoints, "kv", "put", "color", "blue"]));
     assert_eq!(put.status.code(), Some(0), "{}", text(&put.stderr));
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::administration::Server;
-use super::process::{Place, run, serving, text};
+use super::process::{Sandbox, run, serving, text};
 
 const NAME: &str = "a\nFAKE\u{1b}[31m\u{9b}\u{202e}";
 
@@ -16,8 +16,8 @@ fn assert_escaped(printed: &str) {
 
 #[test]
 fn names_stay_text_in_tables_messages_and_json() {
-    let place = Place::new();
-    let _server = serving(&place, &[]);
+    let sandbox = Sandbox::new();
+    let _server = serving(&sandbox, &[]);
     let commands: [&[&str]; 12] = [
         &["role", "add", NAME],
         &["role", "list"],
@@ -33,7 +33,7 @@ fn names_stay_text_in_tables_messages_and_json() {
         &[NAME],
     ];
     for arguments in commands {
-        let output = run(&mut place.ctl(arguments));
+        let output = run(&mut sandbox.ctl(arguments));
         assert_escaped(text(&[output.stdout, output.stderr].concat()));
     }
 }

@@ -2,18 +2,18 @@
 
 use serde_json::Value;
 
-use super::process::{Place, Running, run, serving, text};
+use super::process::{Running, Sandbox, run, serving, text};
 
 /// Runs a command that must succeed, and parses its output.
-fn json(place: &Place, line: &str) -> Value {
+fn json(sandbox: &Sandbox, line: &str) -> Value {
     let arguments: Vec<&str> = line.split(' ').chain(["-o", "json"]).collect();
-    let output = run(&mut place.ctl(&arguments));
+    let output = run(&mut sandbox.ctl(&arguments));
     assert!(output.status.success(), "{line}: {}", text(&output.stderr));
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
-fn keys(place: &Place) -> Vec<String> {
-    let listed = json(place, "kv ls");
+fn keys(sandbox: &Sandbox) -> Vec<String> {
+    let listed = json(sandbox, "kv ls");
     let items = listed["items"].as_array().expect("a list").iter();
     items
         .map(|item| item["key"].as_str().expect("text").to_owned())
@@ -21,21 +21,21 @@ fn keys(place: &Place) -> Vec<String> {
 }
 
 #[test]
-fn a_key_ends_with_its_lease() {
-    let place = Place::new();
-    let _server = serving(&place, &[]);
-    let lease = json(&place, "lease grant 5m");
+fn key_is_deleted_with_its_lease() {
+    let sandbox = Sandbox::new();
+    let _server = serving(&sandbox, &[]);
+    let lease = json(&sandbox, "lease grant 5m");
     assert_eq!(lease["ttl"], 300);
     let id = lease["id"].as_str().expect("an id");
-    assert_eq!(json(&place, &format!("lease renew {id}")), lease);
-    json(&place, &format!("kv put held 1 --lease {id}"));
-    json(&place, &format!("lease rm {id}"));
-    assert_eq!(keys(&place), [""; 0]);
+    assert_eq!(json(&sandbox, &format!("lease renew {id}")), lease);
+    json(&sandbox, &format!("kv put held 1 --lease {id}"));
+    json(&sandbox, &format!("lease rm {id}"));
+    assert_eq!(keys(&sandbox), [""; 0]);
     for arguments in [
         &["lease", "renew", id][..],
         &["kv", "put", "a", "1", "--lease", id],
     ] {
-        let output = run(&mut place.ctl(arguments));
+        let output = run(&mut sandbox.ctl(arguments));
         assert_eq!(output.status.code(), Some(1));
         assert!(
             text(&output.stderr).contains("lease not found"),
@@ -43,20 +43,20 @@ fn a_key_ends_with_its_lease() {
         );
     }
 
-    json(&place, "kv put brief/other 1");
-    let put = json(&place, "kv put brief 1 --ttl 1");
+    json(&sandbox, "kv put brief/other 1");
+    let put = json(&sandbox, "kv put brief 1 --ttl 1");
     assert!(put["lease"].is_string(), "{put}");
-    let mut watch = Running::start(&mut place.ctl(&["kv", "watch", "brief", "--from", "1"]));
+    let mut watch = Running::start(&mut sandbox.ctl(&["kv", "watch", "brief", "--from", "1"]));
     assert_eq!(watch.line(), format!("{} put brief 1", put["revision"]));
     assert!(watch.line().ends_with(" delete brief"));
 }
 
 #[test]
-fn a_prefix_is_deleted_and_the_whole_store_only_on_request() {
-    let place = Place::new();
-    let _server = serving(&place, &[]);
+fn del_takes_a_prefix_and_needs_all_for_everything() {
+    let sandbox = Sandbox::new();
+    let _server = serving(&sandbox, &[]);
     for key in ["a", "a/1", "a/2", "a0", "b"] {
-        json(&place, &format!("kv put {key} 1"));
+        json(&sandbox, &format!("kv put {key} 1"));
     }
     let wrong: [&[&str]; 8] = [
         &["kv", "del"],
@@ -69,12 +69,12 @@ fn a_prefix_is_deleted_and_the_whole_store_only_on_request() {
         &["kv", "watch", "a", "--prefix", "b"],
     ];
     for arguments in wrong {
-        let output = run(&mut place.ctl(arguments));
+        let output = run(&mut sandbox.ctl(arguments));
         assert_eq!(output.status.code(), Some(2), "{arguments:?}");
     }
-    assert_eq!(json(&place, "kv delete --prefix a/")["deleted"], 2);
-    assert_eq!(json(&place, "kv del a/ --prefix")["deleted"], 0);
-    json(&place, "kv rm a");
-    assert_eq!(keys(&place), ["a0", "b"]);
-    assert_eq!(json(&place, "kv del --all")["deleted"], 2);
+    assert_eq!(json(&sandbox, "kv delete --prefix a/")["deleted"], 2);
+    assert_eq!(json(&sandbox, "kv del a/ --prefix")["deleted"], 0);
+    json(&sandbox, "kv rm a");
+    assert_eq!(keys(&sandbox), ["a0", "b"]);
+    assert_eq!(json(&sandbox, "kv del --all")["deleted"], 2);
 }

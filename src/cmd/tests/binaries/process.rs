@@ -1,5 +1,5 @@
-//! Runs the two binaries as processes: each server in a directory and on a loopback address of its
-//! own, every wait with a deadline, and nothing left running when a test ends.
+//! Runs the two binaries as processes. Each server gets its own directory and loopback address, every wait has a
+//! deadline, and no process outlives its test.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -11,31 +11,30 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-/// Longest wait for anything a process does; generous, because a test machine may be busy.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for every wait; generous, because a test machine may be busy.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Pause between two looks at a child that has not ended.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+/// Interval for polling a child process.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Lines of output kept before the reader waits; no test prints that much.
+/// Capacity of the line channel; no test prints that much.
 const LINES_MAX: usize = 10_000;
 
-/// A working directory for one server, and an address of its own: all of 127.0.0.0/8 is loopback, so
-/// that fixed ports never meet those of a test that runs at the same time.
-pub struct Place {
+/// A working directory and a unique address in 127.0.0.0/8, so that concurrent tests can use the same ports.
+pub struct Sandbox {
     pub directory: TempDir,
     pub address: String,
 }
 
-impl Place {
-    pub fn new() -> Place {
+impl Sandbox {
+    pub fn new() -> Sandbox {
         static COUNT: AtomicU32 = AtomicU32::new(1);
         let number = std::process::id()
             .wrapping_mul(64)
             .wrapping_add(COUNT.fetch_add(1, Ordering::Relaxed));
         let [_, a, b, c] = number.to_be_bytes();
         let address = format!("127.{}.{}.{}", a.max(1), b, c.clamp(1, 254));
-        Place {
+        Sandbox {
             directory: tempfile::tempdir().expect("a temporary directory can be made"),
             address,
         }
@@ -58,18 +57,18 @@ impl Place {
         names
     }
 
-    /// The server with these arguments, at this place.
+    /// The server command, in this sandbox.
     pub fn server(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_placement-center"));
         command
             .current_dir(self.directory.path())
             .arg(format!("--addr={}", self.address))
             .args(arguments);
-        forget_environment(&mut command);
+        clear_environment(&mut command);
         command
     }
 
-    /// The client with these arguments, talking to this place.
+    /// The client command, pointed at this sandbox.
     pub fn ctl(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_placement-ctl"));
         command
@@ -79,8 +78,8 @@ impl Place {
     }
 }
 
-/// What the developer or cargo has in the environment must not decide a test.
-fn forget_environment(command: &mut Command) {
+/// Removes inherited `PLACEMENT_*` variables.
+fn clear_environment(command: &mut Command) {
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("PLACEMENT_") {
             command.env_remove(name);
@@ -106,7 +105,7 @@ pub fn run_with_input(command: &mut Command, input: &[u8]) -> Output {
     }
 }
 
-/// A process that ends with the test at the latest.
+/// A child process, killed on drop.
 pub struct Running {
     child: Child,
     lines: Receiver<String>,
@@ -159,7 +158,7 @@ impl Running {
 
     /// The next line of the standard output.
     pub fn line(&mut self) -> String {
-        match self.lines.recv_timeout(PATIENCE) {
+        match self.lines.recv_timeout(TIMEOUT) {
             Ok(line) => line,
             Err(error) => {
                 let _ = self.child.kill();
@@ -172,7 +171,7 @@ impl Running {
         }
     }
 
-    /// Sends a signal by its name, as a person would.
+    /// Sends a signal by name.
     pub fn signal(&self, name: &str) {
         let status = Command::new("kill")
             .args([&format!("-{name}"), &self.child.id().to_string()])
@@ -180,16 +179,16 @@ impl Running {
         assert!(status.expect("kill is installed").success());
     }
 
-    /// Waits for the end.
+    /// Waits for the process to exit.
     pub fn wait(&mut self) -> ExitStatus {
-        let looks = PATIENCE.as_millis() / LOOK_AGAIN.as_millis();
-        for _ in 0..looks {
+        let polls = TIMEOUT.as_millis() / POLL_INTERVAL.as_millis();
+        for _ in 0..polls {
             if let Some(status) = self.child.try_wait().expect("the child can be asked") {
                 return status;
             }
-            thread::park_timeout(LOOK_AGAIN);
+            thread::park_timeout(POLL_INTERVAL);
         }
-        panic!("the process did not end within {PATIENCE:?}");
+        panic!("the process did not end within {TIMEOUT:?}");
     }
 
     /// All output of a process that has ended.
@@ -211,9 +210,9 @@ impl Drop for Running {
     }
 }
 
-/// A server that serves, by its own word.
-pub fn serving(place: &Place, arguments: &[&str]) -> Running {
-    let mut running = Running::start(&mut place.server(arguments));
+/// Starts a server and waits until it reports that it is serving.
+pub fn serving(sandbox: &Sandbox, arguments: &[&str]) -> Running {
+    let mut running = Running::start(&mut sandbox.server(arguments));
     let line = running.line();
     assert!(line.contains(" serving: gRPC http://"), "{line}");
     running
@@ -223,7 +222,7 @@ pub fn text(bytes: &[u8]) -> &str {
     std::str::from_utf8(bytes).expect("the output is UTF-8")
 }
 
-/// Writes a file of the test's.
+/// Writes a test file.
 pub fn write(path: &Path, text: &str) {
     std::fs::write(path, text).expect("the temporary file can be written");
 }

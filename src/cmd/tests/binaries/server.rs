@@ -3,19 +3,19 @@
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
-use super::process::{Place, Running, run, serving, text, write};
+use super::process::{Running, Sandbox, run, serving, text, write};
 
 #[test]
-fn version_and_help_answer_and_end() {
-    let place = Place::new();
-    let output = run(&mut place.server(&["--version"]));
+fn version_and_help_print_and_exit() {
+    let sandbox = Sandbox::new();
+    let output = run(&mut sandbox.server(&["--version"]));
     assert_eq!(output.status.code(), Some(0));
     let version = text(&output.stdout);
     assert!(
         version.starts_with(&format!("placement-center {} (", env!("CARGO_PKG_VERSION"))),
         "{version}"
     );
-    let output = run(&mut place.server(&["--help"]));
+    let output = run(&mut sandbox.server(&["--help"]));
     assert_eq!(output.status.code(), Some(0));
     for expected in [
         "--conf <FILE>",
@@ -29,9 +29,9 @@ fn version_and_help_answer_and_end() {
 
 #[test]
 fn check_config_prints_values_and_sources_and_creates_nothing() {
-    let place = Place::new();
+    let sandbox = Sandbox::new();
     write(
-        &place.path("a.toml"),
+        &sandbox.path("a.toml"),
         "grpc_port = 9001\n[log]\nlevel = \"warn\"\n",
     );
     let forms: [&[&str]; 2] = [
@@ -39,7 +39,9 @@ fn check_config_prints_values_and_sources_and_creates_nothing() {
         &["--conf", "a.toml", "--check-config"],
     ];
     for form in forms {
-        let output = run(place.server(form).env("PLACEMENT_CENTER_HTTP_PORT", "9002"));
+        let output = run(sandbox
+            .server(form)
+            .env("PLACEMENT_CENTER_HTTP_PORT", "9002"));
         assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
         let stdout = text(&output.stdout);
         for (value, source) in [
@@ -58,16 +60,16 @@ fn check_config_prints_values_and_sources_and_creates_nothing() {
                 .expect(value);
             assert!(line.ends_with(source), "{line}");
         }
-        assert_eq!(place.files(), ["a.toml"]);
+        assert_eq!(sandbox.files(), ["a.toml"]);
     }
 }
 
 #[test]
-fn wrong_configuration_is_one_message_exit_code_2_and_nothing_on_disk() {
-    let place = Place::new();
-    write(&place.path("a.toml"), "\ngrpc_prot = 1\n");
-    write(&place.path("file"), "");
-    write(&place.path("bad.yaml"), "root: [");
+fn invalid_configuration_exits_with_code_2_and_creates_nothing() {
+    let sandbox = Sandbox::new();
+    write(&sandbox.path("a.toml"), "\ngrpc_prot = 1\n");
+    write(&sandbox.path("file"), "");
+    write(&sandbox.path("bad.yaml"), "root: [");
     let table: [(&[&str], &str); 9] = [
         (
             &["--conf=a.toml"],
@@ -108,56 +110,56 @@ fn wrong_configuration_is_one_message_exit_code_2_and_nothing_on_disk() {
     ];
     for (arguments, expected) in table {
         for check in [&[][..], &["--check-config"]] {
-            let output = run(place.server(arguments).args(check));
+            let output = run(sandbox.server(arguments).args(check));
             let stderr = text(&output.stderr);
             assert_eq!(output.status.code(), Some(2), "{arguments:?}: {stderr}");
             assert!(
                 stderr.starts_with(expected),
-                "expected {expected}\ntold {stderr}"
+                "expected {expected}\ngot {stderr}"
             );
             assert!(
                 stderr.starts_with("error:") || stderr.lines().count() == 1,
                 "{stderr}"
             );
-            assert_eq!(place.files(), ["a.toml", "bad.yaml", "file"]);
+            assert_eq!(sandbox.files(), ["a.toml", "bad.yaml", "file"]);
         }
     }
 }
 
 #[test]
 fn a_port_in_use_is_named_and_leaves_nothing_behind() {
-    let place = Place::new();
-    let _taken =
-        TcpListener::bind((place.address.as_str(), 8971)).expect("the address is this test's own");
-    let output = run(&mut place.server(&[]));
+    let sandbox = Sandbox::new();
+    let _taken = TcpListener::bind((sandbox.address.as_str(), 8971))
+        .expect("the address is this test's own");
+    let output = run(&mut sandbox.server(&[]));
     assert_eq!(output.status.code(), Some(1));
     let stderr = text(&output.stderr);
     assert!(
         stderr.contains("port 8971 on 127.") && stderr.contains("--http-port"),
         "{stderr}"
     );
-    assert_eq!(place.files(), [""; 0]);
+    assert_eq!(sandbox.files(), [""; 0]);
 }
 
 #[test]
-fn it_says_where_it_serves_and_stops_on_either_signal() {
-    let place = Place::new();
+fn announces_addresses_and_stops_on_either_signal() {
+    let sandbox = Sandbox::new();
     for signal in ["TERM", "INT"] {
         let mut server =
-            Running::start(&mut place.server(&["--data-path=d/data", "--log-path=d/logs"]));
+            Running::start(&mut sandbox.server(&["--data-path=d/data", "--log-path=d/logs"]));
         let expected = format!(
             "placement-center {} serving: gRPC http://{a}:8871, HTTP http://{a}:8971, data d/data",
             env!("CARGO_PKG_VERSION"),
-            a = place.address
+            a = sandbox.address
         );
         assert_eq!(server.line(), expected);
         server.signal(signal);
         assert_eq!(server.wait().code(), Some(0));
         let (_, stderr) = server.outputs();
-        assert_eq!(text(&stderr), "", "an orderly life warns of nothing");
+        assert_eq!(text(&stderr), "", "a clean run logs no warnings");
     }
-    assert_eq!(place.files(), ["d"]);
-    let log = std::fs::read_to_string(place.path("d/logs/server.log"))
+    assert_eq!(sandbox.files(), ["d"]);
+    let log = std::fs::read_to_string(sandbox.path("d/logs/server.log"))
         .expect("the log moved with log_path");
     assert!(
         log.contains("SIGTERM received") && log.contains("SIGINT received"),
@@ -166,11 +168,11 @@ fn it_says_where_it_serves_and_stops_on_either_signal() {
 }
 
 #[test]
-fn a_second_process_on_the_same_data_says_so() {
-    let place = Place::new();
-    let _first = serving(&place, &[]);
+fn second_process_on_same_data_directory_fails() {
+    let sandbox = Sandbox::new();
+    let _first = serving(&sandbox, &[]);
     let ports = ["--grpc-port=9871", "--http-port=9971", "--peer-port=9872"];
-    let output = run(&mut place.server(&ports));
+    let output = run(&mut sandbox.server(&ports));
     assert_eq!(output.status.code(), Some(1));
     let stderr = text(&output.stderr);
     assert!(
@@ -180,15 +182,15 @@ fn a_second_process_on_the_same_data_says_so() {
     assert_eq!(stderr.lines().count(), 1, "{stderr}");
 }
 
-/// Connections of clients must not take the files that the store needs.
+/// Client connections must not use up the file descriptors that storage needs.
 #[test]
 fn a_low_soft_limit_of_open_files_is_raised() {
     const SOFT_LIMIT: usize = 256;
-    let place = Place::new();
-    let server = place.server(&[]);
+    let sandbox = Sandbox::new();
+    let server = sandbox.server(&[]);
     let mut limited = Command::new("sh");
     limited
-        .current_dir(place.directory.path())
+        .current_dir(sandbox.directory.path())
         .args(["-c", "ulimit -S -n \"$0\" && exec \"$@\""])
         .arg(SOFT_LIMIT.to_string())
         .arg(server.get_program())
@@ -196,11 +198,11 @@ fn a_low_soft_limit_of_open_files_is_raised() {
     let mut running = Running::start(&mut limited);
     let line = running.line();
     assert!(line.contains(" serving: "), "{line}");
-    let grpc = (place.address.as_str(), 8871);
+    let grpc = (sandbox.address.as_str(), 8871);
     let connections: Vec<TcpStream> = (0..SOFT_LIMIT + 50)
         .map(|_| TcpStream::connect(grpc).expect("it listens"))
         .collect();
-    let url = format!("http://{}:8971/v1/kv/color", place.address);
+    let url = format!("http://{}:8971/v1/kv/color", sandbox.address);
     let written = ureq::put(&url).send("blue").expect("it answers");
     assert_eq!(written.status(), 200);
     drop(connections);
@@ -210,13 +212,13 @@ fn a_low_soft_limit_of_open_files_is_raised() {
     assert_eq!(text(&stderr), "", "no connection was turned away");
 }
 
-/// Both signals reach the process while it is paused, so that the second is there before the node can
-/// have stopped. Which of the two is taken first is open, and decides the code.
+/// Both signals are sent while the process is paused, so that the second arrives before shutdown can finish. Either may
+/// be handled first, which decides the exit code.
 #[test]
 fn a_second_signal_ends_the_process_at_once() {
-    let place = Place::new();
+    let sandbox = Sandbox::new();
     for _ in 0..5 {
-        let mut server = serving(&place, &[]);
+        let mut server = serving(&sandbox, &[]);
         for signal in ["STOP", "TERM", "INT", "CONT"] {
             server.signal(signal);
         }
@@ -232,19 +234,19 @@ fn a_second_signal_ends_the_process_at_once() {
 }
 
 #[test]
-fn the_log_level_follows_http() {
-    let place = Place::new();
-    let _server = serving(&place, &[]);
-    let url = format!("http://{}:8971/v1/log-level", place.address);
-    let answer = ureq::put(&url)
+fn log_level_can_be_changed_over_http() {
+    let sandbox = Sandbox::new();
+    let _server = serving(&sandbox, &[]);
+    let url = format!("http://{}:8971/v1/log-level", sandbox.address);
+    let response = ureq::put(&url)
         .content_type("application/json")
         .send("{\"level\":\"debug\"}");
-    assert_eq!(answer.expect("the level is accepted").status(), 200);
-    let told = ureq::get(&url)
+    assert_eq!(response.expect("the level is accepted").status(), 200);
+    let message = ureq::get(&url)
         .call()
         .expect("it answers")
         .into_body()
         .read_to_string()
         .expect("text");
-    assert!(told.contains("debug"), "{told}");
+    assert!(message.contains("debug"), "{message}");
 }

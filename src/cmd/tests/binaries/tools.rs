@@ -1,31 +1,31 @@
-//! What `placement-ctl` has for people: profiles, views that refresh, the shell, the doctor, measurements.
+//! The interactive tools of `placement-ctl`: profiles, `watch`, `shell`, `doctor`, `bench` and local clusters.
 
-use super::process::{Place, Running, run, run_with_input, serving, text, write};
+use super::process::{Running, Sandbox, run, run_with_input, serving, text, write};
 
-/// A client that knows no center but by its profiles.
-fn by_profile(place: &Place, arguments: &[&str]) -> std::process::Command {
-    let mut command = place.ctl(arguments);
+/// Runs the client with profiles as the only source of endpoints.
+fn by_profile(sandbox: &Sandbox, arguments: &[&str]) -> std::process::Command {
+    let mut command = sandbox.ctl(arguments);
     command.env_remove("PLACEMENT_CTL_ENDPOINT");
-    command.env("PLACEMENT_CTL_CONFIG", place.path("config.toml"));
+    command.env("PLACEMENT_CTL_CONFIG", sandbox.path("config.toml"));
     command
 }
 
 #[test]
 fn a_profile_names_a_center() {
-    let place = Place::new();
-    let _server = serving(&place, &[]);
+    let sandbox = Sandbox::new();
+    let _server = serving(&sandbox, &[]);
     let file = format!(
         "default = 'here'\n[profiles.here]\nendpoint = '{}:8871'\n[profiles.away]\nendpoint = ['{}:1']\n",
-        place.address, place.address
+        sandbox.address, sandbox.address
     );
-    write(&place.path("config.toml"), &file);
+    write(&sandbox.path("config.toml"), &file);
     for (arguments, code) in [
         (&["status"][..], 0),
         (&["--profile", "here", "status"], 0),
         (&["--profile", "away", "status"], 1),
         (&["--profile", "her", "status"], 2),
     ] {
-        let output = run(&mut by_profile(&place, arguments));
+        let output = run(&mut by_profile(&sandbox, arguments));
         assert_eq!(
             output.status.code(),
             Some(code),
@@ -33,14 +33,14 @@ fn a_profile_names_a_center() {
             text(&output.stderr)
         );
     }
-    let output = run(&mut by_profile(&place, &["--profile", "her", "status"]));
+    let output = run(&mut by_profile(&sandbox, &["--profile", "her", "status"]));
     assert!(
         text(&output.stderr).contains("did you mean here?"),
         "{}",
         text(&output.stderr)
     );
-    let away = format!("{}:1", place.address);
-    let output = run(by_profile(&place, &["status"]).env("PLACEMENT_CTL_ENDPOINT", away));
+    let away = format!("{}:1", sandbox.address);
+    let output = run(by_profile(&sandbox, &["status"]).env("PLACEMENT_CTL_ENDPOINT", away));
     assert_eq!(
         output.status.code(),
         Some(1),
@@ -50,28 +50,28 @@ fn a_profile_names_a_center() {
 
 #[test]
 fn a_watched_command_is_repeated_and_plain_in_a_pipe() {
-    let place = Place::new();
-    let _server = serving(&place, &[]);
+    let sandbox = Sandbox::new();
+    let _server = serving(&sandbox, &[]);
     let arguments = ["watch", "--interval", "0.01", "kv", "list", "--limit", "5"];
-    let mut watching = Running::start(&mut place.ctl(&arguments));
+    let mut watching = Running::start(&mut sandbox.ctl(&arguments));
     let first = watching.line();
     assert_eq!(first, "KEY  VALUE  VERSION  MODIFIED", "nothing but text");
     assert_eq!((watching.line(), watching.line()), (String::new(), first));
     watching.signal("INT");
     assert!(!watching.wait().success());
 
-    let removal = run(&mut place.ctl(&["watch", "kv", "del", "a"]));
+    let removal = run(&mut sandbox.ctl(&["watch", "kv", "del", "a"]));
     assert_eq!(removal.status.code(), Some(2), "{}", text(&removal.stderr));
 }
 
 #[test]
 fn the_shell_reads_commands() {
-    let place = Place::new();
-    let _server = serving(&place, &[]);
+    let sandbox = Sandbox::new();
+    let _server = serving(&sandbox, &[]);
     let shell = |input: &str| {
-        let mut command = place.ctl(&["shell"]);
+        let mut command = sandbox.ctl(&["shell"]);
         run_with_input(
-            command.env("XDG_STATE_HOME", place.path("state")),
+            command.env("XDG_STATE_HOME", sandbox.path("state")),
             input.as_bytes(),
         )
     };
@@ -87,26 +87,28 @@ fn the_shell_reads_commands() {
         "a script stops at its first error"
     );
     assert_eq!(
-        run(&mut place.ctl(&["kv", "get", "late"])).status.code(),
+        run(&mut sandbox.ctl(&["kv", "get", "late"])).status.code(),
         Some(3)
     );
     assert_eq!(shell("kv 'put\n").status.code(), Some(2));
 }
 
 #[test]
-fn the_doctor_finds_a_healthy_center_and_one_that_is_gone() {
-    let place = Place::new();
-    let server = serving(&place, &[]);
+fn doctor_reports_healthy_and_stopped_center() {
+    let sandbox = Sandbox::new();
+    let server = serving(&sandbox, &[]);
     write(
-        &place.path("node.toml"),
-        &format!("addr = '{}'\n", place.address),
+        &sandbox.path("node.toml"),
+        &format!("addr = '{}'\n", sandbox.address),
     );
     let doctor = |arguments: &[&str]| {
         let arguments = [&["doctor", "--conf", "node.toml"], arguments].concat();
-        run(place.ctl(&arguments).current_dir(place.directory.path()))
+        run(sandbox
+            .ctl(&arguments)
+            .current_dir(sandbox.directory.path()))
     };
     let found = doctor(&[]);
-    let told = text(&found.stdout);
+    let message = text(&found.stdout);
     for expected in [
         "configuration",
         "disk sync time",
@@ -115,11 +117,11 @@ fn the_doctor_finds_a_healthy_center_and_one_that_is_gone() {
         "log age",
         "clock",
     ] {
-        assert!(told.contains(expected), "{expected}: {told}");
+        assert!(message.contains(expected), "{expected}: {message}");
     }
     assert!(
-        !told.contains("BAD") || told.contains("disk sync time"),
-        "{told}"
+        !message.contains("BAD") || message.contains("disk sync time"),
+        "{message}"
     );
     drop(server);
     let gone = doctor(&["--output", "json"]);
@@ -137,7 +139,7 @@ fn the_doctor_finds_a_healthy_center_and_one_that_is_gone() {
             .is_some_and(|todo| todo.contains("start placement-center"))
     );
 
-    write(&place.path("node.toml"), "data_pth = 'x'\n");
+    write(&sandbox.path("node.toml"), "data_pth = 'x'\n");
     let wrong = doctor(&["--here"]);
     assert_eq!(wrong.status.code(), Some(1));
     assert!(
@@ -148,9 +150,9 @@ fn the_doctor_finds_a_healthy_center_and_one_that_is_gone() {
 }
 
 #[test]
-fn a_measurement_tells_latencies_and_leaves_no_keys() {
-    let place = Place::new();
-    let _server = serving(&place, &[]);
+fn bench_reports_latencies_and_deletes_its_keys() {
+    let sandbox = Sandbox::new();
+    let _server = serving(&sandbox, &[]);
     let bench = |arguments: &[&str]| {
         let common = [
             "bench",
@@ -163,7 +165,7 @@ fn a_measurement_tells_latencies_and_leaves_no_keys() {
             "--output",
             "json",
         ];
-        let output = run(&mut place.ctl(&[&common, arguments].concat()));
+        let output = run(&mut sandbox.ctl(&[&common, arguments].concat()));
         assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
         serde_json::from_slice::<serde_json::Value>(&output.stdout).expect("JSON")
     };
@@ -183,18 +185,18 @@ fn a_measurement_tells_latencies_and_leaves_no_keys() {
         (&closed["load"], closed["reads"].is_null()),
         (&"closed".into(), true)
     );
-    let left = run(&mut place.ctl(&["kv", "list", "--keys-only"]));
+    let left = run(&mut sandbox.ctl(&["kv", "list", "--keys-only"]));
     assert_eq!(text(&left.stdout), "KEY\n");
 }
 
 #[test]
 fn members_are_started_and_stopped_on_this_machine() {
-    let place = Place::new();
-    let folder = place.path("cluster").display().to_string();
-    let ctl = |arguments: &[&str]| run(&mut place.ctl(arguments));
+    let sandbox = Sandbox::new();
+    let folder = sandbox.path("cluster").display().to_string();
+    let ctl = |arguments: &[&str]| run(&mut sandbox.ctl(arguments));
     let nothing = ctl(&["cluster", "stop", "--folder", &folder]);
     assert_eq!(nothing.status.code(), Some(1), "{}", text(&nothing.stderr));
-    // Wrong flags are the server's to refuse, and its words are passed on.
+    // The server rejects unknown flags, and its message is passed on.
     let wrong = ctl(&[
         "cluster",
         "start",

@@ -1,4 +1,4 @@
-//! The clients of a measurement: when each operation is due, who sends it, and what is noted of it.
+//! The benchmark's load generator: schedules operations, sends them and records the results.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,22 +16,22 @@ use crate::clock;
 use crate::ctl::Error;
 use crate::ctl::session::{Effect, Session};
 
-/// After a failure a client waits so long: a center that is down answers at once, thousands of times.
+/// Backoff after a failure, so that a center that is down does not cause a busy loop.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Longest latency that is told apart; it is longer than any timeout that anybody uses here.
+/// Upper bound of the latency histograms.
 const MICROSECONDS_MAX: u64 = 3_600_000_000;
 
-/// How long after the end operations are still sent that were due before it.
+/// Grace period after the end for sending operations that were already due.
 const LATE_MAX: Duration = Duration::from_secs(1);
 
-/// Why others were not.
-const MISSED: &str = "due, and not sent in time: the center or this machine is slower than --rate";
+/// The failure reason of operations that missed the grace period.
+const MISSED: &str = "not sent on schedule: the center or this machine is slower than --rate";
 
-/// Digits that are kept of a latency.
+/// Significant digits of the latency histograms.
 const PRECISION: u8 = 3;
 
-/// The keys of one run. No two runs share any.
+/// The keys of one run, under a unique prefix.
 #[derive(Clone, Debug)]
 pub struct Keys {
     prefix: String,
@@ -47,40 +47,39 @@ impl Keys {
         }
     }
 
-    /// The key of the n-th operation: all in turn, but not beside each other.
+    /// The key of the n-th operation. Cycles through all keys in a scattered order.
     fn key(&self, operation: u64) -> Bytes {
-        /// A large prime, so that neighbours in time are none in the store.
+        /// A large prime, so that consecutive operations use distant keys.
         const STRIDE: u64 = 2_147_483_647;
         let number = operation.wrapping_mul(STRIDE) % self.count;
         format!("{}{number:08}", self.prefix).into()
     }
 
-    /// All of them, as etcd names a range.
+    /// The etcd range that covers all keys.
     pub fn range(&self) -> (Bytes, Bytes) {
-        // The prefix ends in a slash, and a zero comes next.
+        // The prefix ends in '/', and '0' is the next byte.
         let end = format!("{}0", self.prefix.trim_end_matches('/'));
         (self.prefix.clone().into(), end.into())
     }
 }
 
-/// What is known of the operations so far.
+/// Results of the operations so far.
 #[derive(Clone, Debug)]
 pub struct Record {
     /// Latencies of writes, in microseconds.
     pub writes: Histogram<u64>,
     /// Latencies of reads.
     pub reads: Histogram<u64>,
-    /// Why others failed, and how many.
+    /// Failure counts by reason.
     pub failures: BTreeMap<String, u64>,
-    /// From the begin to the last answer.
+    /// Time from the start to the last response.
     pub time: Duration,
 }
 
 impl Record {
     fn new() -> Record {
         let histogram = || {
-            Histogram::new_with_max(MICROSECONDS_MAX, PRECISION)
-                .expect("the range and the precision are ones it has")
+            Histogram::new_with_max(MICROSECONDS_MAX, PRECISION).expect("valid histogram bounds")
         };
         Record {
             writes: histogram(),
@@ -90,7 +89,7 @@ impl Record {
         }
     }
 
-    fn note(&mut self, is_read: bool, latency: Duration, outcome: Result<(), String>) {
+    fn observe(&mut self, is_read: bool, latency: Duration, outcome: Result<(), String>) {
         let micros = u64::try_from(latency.as_micros()).unwrap_or(MICROSECONDS_MAX);
         match outcome {
             Ok(()) if is_read => self.reads.saturating_record(micros),
@@ -106,14 +105,14 @@ struct Shared {
     value: Bytes,
     begin: Instant,
     stopped: AtomicBool,
-    /// The next operation.
+    /// Number of the next operation.
     next: AtomicU64,
-    /// All of them, and those since somebody looked last.
+    /// Results of the whole run and of the current interval.
     records: Mutex<(Record, Record)>,
 }
 
 impl Shared {
-    /// When an operation is due. Without a rate: as soon as a client is free.
+    /// The scheduled time of an operation; now if there is no rate.
     fn due(&self, operation: u64) -> Instant {
         let at = self
             .bench
@@ -126,8 +125,7 @@ impl Shared {
         self.stopped.load(Ordering::Relaxed)
     }
 
-    /// Operations that were due, and that nobody has begun when all clients have ended. Who leaves them out makes a
-    /// center that is too slow look fast.
+    /// Counts operations that were due but never sent. Ignoring them would make an overloaded center look fast.
     fn missed(&self, record: &Record) -> u64 {
         let Some(rate) = self.bench.rate.filter(|_| !self.is_stopped()) else {
             return 0;
@@ -144,14 +142,14 @@ impl Shared {
         (operation + 1) * share / 100 > operation * share / 100
     }
 
-    fn note(&self, is_read: bool, latency: Duration, outcome: Result<(), String>) {
+    fn observe(&self, is_read: bool, latency: Duration, outcome: Result<(), String>) {
         let mut records = self.records.lock().unwrap_or_else(PoisonError::into_inner);
-        records.0.note(is_read, latency, outcome.clone());
-        records.1.note(is_read, latency, outcome);
+        records.0.observe(is_read, latency, outcome.clone());
+        records.1.observe(is_read, latency, outcome);
     }
 }
 
-/// Clients at work.
+/// A running load.
 pub struct Load {
     shared: Arc<Shared>,
     clients: JoinSet<()>,
@@ -176,17 +174,17 @@ impl Load {
         Load { shared, clients }
     }
 
-    /// Whether no further operation begins.
+    /// Whether the run has ended or was stopped.
     pub fn is_over(&self) -> bool {
         self.shared.is_stopped() || self.shared.begin.elapsed() >= self.shared.bench.seconds
     }
 
-    /// Ends it early.
+    /// Stops the run early.
     pub fn stop(&self) {
         self.shared.stopped.store(true, Ordering::Relaxed);
     }
 
-    /// What happened since the last call.
+    /// Takes the results since the last call.
     pub fn interval(&self) -> Record {
         let mut records = self
             .shared
@@ -196,7 +194,7 @@ impl Load {
         std::mem::replace(&mut records.1, Record::new())
     }
 
-    /// Waits for the answers that are still missing.
+    /// Waits for outstanding responses and returns the results.
     pub async fn finish(mut self) -> Result<Record, Error> {
         while let Some(ended) = self.clients.join_next().await {
             ended.map_err(|error| Error::Runtime(error.into()))?;
@@ -216,8 +214,7 @@ impl Load {
     }
 }
 
-/// One client: takes the next operation, waits until it is due, and counts from there. When it comes late, because
-/// the last answer was, the delay is part of the latency.
+/// One client's loop. Latency counts from the scheduled time, so it includes any delay in sending.
 async fn client(session: Session, shared: Arc<Shared>) {
     loop {
         let operation = shared.next.fetch_add(1, Ordering::Relaxed);
@@ -236,7 +233,7 @@ async fn client(session: Session, shared: Arc<Shared>) {
             false => write(&session, key, shared.value.clone()).await,
         };
         let failed = outcome.is_err();
-        shared.note(
+        shared.observe(
             is_read,
             due.elapsed(),
             outcome.map_err(|error| reason(&error)),
@@ -247,9 +244,9 @@ async fn client(session: Session, shared: Arc<Shared>) {
     }
 }
 
-/// Writes every key once, so that reads find something.
+/// Writes every key once, so that reads hit existing keys.
 pub async fn fill(sessions: &[Session], keys: &Keys, bench: &Bench) -> Result<(), Error> {
-    /// Writes under way at the same time.
+    /// Number of concurrent writes.
     const WRITERS: u64 = 64;
     let mut writers = JoinSet::new();
     for (first, session) in (0..WRITERS).zip(sessions.iter().cycle()) {
@@ -279,7 +276,7 @@ async fn write(session: &Session, key: Bytes, value: Bytes) -> Result<(), Error>
     };
     let mut client = session.etcd();
     let writing = client.put(session.request(request));
-    session.answer(Effect::Write, writing).await.map(drop)
+    session.wait(Effect::Write, writing).await.map(drop)
 }
 
 async fn read(session: &Session, key: Bytes, serializable: bool) -> Result<(), Error> {
@@ -290,14 +287,14 @@ async fn read(session: &Session, key: Bytes, serializable: bool) -> Result<(), E
     };
     let mut client = session.etcd();
     let reading = client.range(session.request(request));
-    session.answer(Effect::Read, reading).await.map(drop)
+    session.wait(Effect::Read, reading).await.map(drop)
 }
 
-/// Failures that differ only in details are counted together.
+/// The failure reason, without details that would prevent grouping.
 fn reason(error: &Error) -> String {
     match error {
         Error::Refused { message, .. } => message.clone(),
-        Error::Timeout { .. } => "no answer in time".to_owned(),
+        Error::Timeout { .. } => "timed out".to_owned(),
         Error::Unreachable { reason, .. } => reason.clone(),
         other => other.to_string(),
     }
@@ -329,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_are_due_at_a_steady_rate_whatever_is_answered() {
+    fn operations_are_scheduled_at_a_fixed_rate() {
         let shared = shared(Some(500), 0);
         let after = |operation| shared.due(operation) - shared.begin;
         assert_eq!(after(0), Duration::ZERO);
@@ -338,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_have_their_share() {
+    fn reads_match_the_requested_percentage() {
         for share in [0, 1, 33, 80, 100] {
             let shared = shared(None, share);
             let reads = (0..1000).filter(|operation| shared.is_read(*operation));
@@ -347,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_has_its_turn_and_lies_in_the_range() {
+    fn every_key_is_used_and_in_range() {
         let keys = shared(None, 0).keys;
         let all: std::collections::BTreeSet<Bytes> = (0..1000).map(|n| keys.key(n)).collect();
         assert_eq!(all.len(), 1000);

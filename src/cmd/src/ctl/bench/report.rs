@@ -1,4 +1,4 @@
-//! What a measurement tells: a line each second while it runs, percentiles at the end.
+//! Benchmark output: a progress line every second, and percentiles at the end.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
@@ -12,10 +12,10 @@ use super::Bench;
 use super::load::Record;
 use crate::ctl::output::{printable, table};
 
-/// Between two lines.
+/// Interval between progress lines.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The percentiles that are told, with their names for programs.
+/// Reported percentiles and their JSON names.
 const PERCENTILES: [(&str, f64); 5] = [
     ("p50", 50.0),
     ("p90", 90.0),
@@ -72,7 +72,7 @@ fn milliseconds(histogram: &Histogram<u64>, percentile: f64) -> f64 {
 }
 
 impl Report {
-    /// Of all that was noted.
+    /// Summarizes the recorded results.
     pub fn new(bench: &Bench, record: &Record) -> Report {
         Report {
             load: if bench.rate.is_some() {
@@ -89,26 +89,26 @@ impl Report {
         }
     }
 
-    /// Why nothing at all succeeded.
+    /// The most frequent failure, if no operation succeeded.
     pub fn failure(&self) -> Option<String> {
         let nothing = self.writes.is_none() && self.reads.is_none();
         let most = self.failures.iter().max_by_key(|(_, count)| **count);
         nothing.then(|| {
             most.map_or_else(
-                || "it ended at once".to_owned(),
+                || "the run ended before the first operation".to_owned(),
                 |(reason, _)| reason.clone(),
             )
         })
     }
 }
 
-/// For people. Latencies are in milliseconds.
+/// Formats the report as a table, with latencies in milliseconds.
 pub fn tables(report: &Report) -> String {
     let load = match report.rate {
         Some(rate) => {
-            format!("{rate} operations due each second, latencies from when each was due")
+            format!("open loop at {rate} operations per second, latency from the scheduled time")
         }
-        None => "each client goes on when it has its answer".to_owned(),
+        None => "closed loop".to_owned(),
     };
     let writes = report.writes.iter().map(|latencies| latencies.row("write"));
     let reads = report.reads.iter().map(|latencies| latencies.row("read"));
@@ -135,7 +135,7 @@ pub fn tables(report: &Report) -> String {
     text
 }
 
-/// How it goes, on the error output: one line that changes on a terminal, else one after the other.
+/// Progress on stderr: updated in place on a terminal, otherwise one line per interval.
 pub struct Live {
     terminal: bool,
     begin: Instant,
@@ -144,7 +144,7 @@ pub struct Live {
 }
 
 impl Live {
-    /// Begins now.
+    /// Starts the clock.
     pub fn new(bench: &Bench) -> Live {
         let begin = Instant::now();
         Live {
@@ -155,12 +155,12 @@ impl Live {
         }
     }
 
-    /// Until the next line is due, or it is over.
+    /// Waits until the next line is due or the run ends.
     pub async fn pause(&self) {
         sleep_until(self.next.min(self.end)).await;
     }
 
-    /// Shows the last second.
+    /// Prints the results of the last interval.
     pub fn show(&mut self, record: &Record) {
         self.next += INTERVAL;
         let mut all = record.writes.clone();
@@ -175,14 +175,14 @@ impl Live {
             milliseconds(&all, 100.0),
             record.failures.values().sum::<u64>()
         );
-        // A closed error output leaves nobody to tell.
+        // Nothing can be done if stderr is closed.
         let _ = match self.terminal {
             true => write!(io::stderr(), "\r\x1b[K{line}"),
             false => writeln!(io::stderr(), "{line}"),
         };
     }
 
-    /// Takes the line away.
+    /// Erases the progress line.
     pub fn clear(&self) {
         if self.terminal {
             let _ = write!(io::stderr(), "\r\x1b[K");

@@ -1,4 +1,4 @@
-//! An authority: signs certificates and lists of those that it has taken back.
+//! A certificate authority that signs certificates and revocation lists.
 
 use std::path::Path;
 
@@ -11,20 +11,20 @@ use time::{Duration, OffsetDateTime};
 use x509_parser::pem::Pem;
 use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
-use super::{Error, files, shown};
+use super::{Error, display_path, files};
 use crate::clock;
 
-/// Clocks of other machines may be behind by this much.
+/// Tolerated clock skew of other machines.
 const CLOCK_SKEW: Duration = Duration::hours(1);
 
-/// One that signs.
+/// A certificate authority.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     /// Its certificate, PEM.
     cert: String,
 }
 
-/// For whom a certificate is, and what it may be used for.
+/// The subject and permitted uses of a certificate.
 pub struct Subject<'a> {
     name: &'a str,
     hosts: &'a [String],
@@ -32,7 +32,7 @@ pub struct Subject<'a> {
 }
 
 impl<'a> Subject<'a> {
-    /// Of a member towards clients.
+    /// A member's server certificate.
     pub fn server(name: &'a str, hosts: &'a [String]) -> Subject<'a> {
         Subject {
             name,
@@ -41,7 +41,7 @@ impl<'a> Subject<'a> {
         }
     }
 
-    /// Of a member towards others, which connect to it and are connected to.
+    /// A member's peer certificate, used as both server and client.
     pub fn member(name: &'a str, hosts: &'a [String]) -> Subject<'a> {
         Subject {
             name,
@@ -53,7 +53,7 @@ impl<'a> Subject<'a> {
         }
     }
 
-    /// Of a client.
+    /// A client certificate.
     pub fn client(name: &'a str) -> Subject<'a> {
         Subject {
             name,
@@ -70,27 +70,27 @@ pub struct Issued {
 }
 
 impl Authority {
-    /// A new one, and its certificate.
+    /// Creates a CA and returns it with its certificate.
     pub fn create(name: &str, days: u32) -> Result<(Authority, String), Error> {
-        let key = KeyPair::generate().map_err(refused)?;
+        let key = KeyPair::generate().map_err(cert_error)?;
         let mut params = params(name, &[], days)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let cert = params.self_signed(&key).map_err(refused)?.pem();
+        let cert = params.self_signed(&key).map_err(cert_error)?.pem();
         Ok((Authority::new(&cert, key)?, cert))
     }
 
-    /// The one whose files have this name.
+    /// Loads a CA from `<file>.crt` and `<file>.key`.
     pub fn open(directory: &Path, file: &str) -> Result<Authority, Error> {
         let path = |kind: &str| directory.join(format!("{file}.{kind}"));
         let cert = files::read(&path("crt"))?;
-        let key = KeyPair::from_pem(&files::read(&path("key"))?).map_err(refused)?;
+        let key = KeyPair::from_pem(&files::read(&path("key"))?).map_err(cert_error)?;
         Authority::new(&cert, key)
     }
 
     fn new(cert: &str, key: KeyPair) -> Result<Authority, Error> {
         Ok(Authority {
-            issuer: Issuer::from_ca_cert_pem(cert, key).map_err(refused)?,
+            issuer: Issuer::from_ca_cert_pem(cert, key).map_err(cert_error)?,
             cert: cert.to_owned(),
         })
     }
@@ -100,26 +100,26 @@ impl Authority {
         self.issuer.key().serialize_pem()
     }
 
-    /// Signs for somebody.
+    /// Issues a certificate with a new key.
     pub fn issue(&self, subject: &Subject<'_>, days: u32) -> Result<Issued, Error> {
-        let key = KeyPair::generate().map_err(refused)?;
+        let key = KeyPair::generate().map_err(cert_error)?;
         let mut params = params(subject.name, subject.hosts, days)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = subject.uses.to_vec();
-        let cert = params.signed_by(&key, &self.issuer).map_err(refused)?;
+        let cert = params.signed_by(&key, &self.issuer).map_err(cert_error)?;
         Ok(Issued {
             cert: cert.pem(),
             key: key.serialize_pem(),
         })
     }
 
-    /// The entry with which a list takes a certificate back; none if another authority has signed it.
+    /// The CRL entry for a certificate; `None` if another CA issued it.
     pub fn revocation(&self, path: &Path) -> Result<Option<RevokedCertParams>, Error> {
         let text = files::read(path)?;
-        let (own, other) = (first(&self.cert)?, first(&text)?);
+        let (own, other) = (first_pem(&self.cert)?, first_pem(&text)?);
         let own = own.parse_x509().map_err(unreadable)?;
         let other = other.parse_x509().map_err(unreadable)?;
-        // Names do not tell: every authority made here has the same one.
+        // Check the signature: CAs from different directories have the same name.
         let is_own = other.verify_signature(Some(own.public_key())).is_ok();
         Ok(is_own.then(|| RevokedCertParams {
             serial_number: SerialNumber::from(other.raw_serial().to_vec()),
@@ -129,30 +129,35 @@ impl Authority {
         }))
     }
 
-    /// A list of all that was taken back.
-    pub fn list(&self, revoked_certs: Vec<RevokedCertParams>, days: u32) -> Result<String, Error> {
-        let list = CertificateRevocationListParams {
+    /// Signs a revocation list.
+    pub fn sign_crl(
+        &self,
+        revoked_certs: Vec<RevokedCertParams>,
+        days: u32,
+    ) -> Result<String, Error> {
+        let sign_crl = CertificateRevocationListParams {
             this_update: now() - CLOCK_SKEW,
             next_update: now() + Duration::days(days.into()),
-            // Grows from list to list.
+            // Must increase with each list.
             crl_number: SerialNumber::from(clock::unix_seconds()),
             issuing_distribution_point: None,
             revoked_certs,
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        let signed = list.signed_by(&self.issuer).map_err(refused)?;
-        signed.pem().map_err(refused)
+        let signed = sign_crl.signed_by(&self.issuer).map_err(cert_error)?;
+        signed.pem().map_err(cert_error)
     }
 }
 
-/// What a list has taken back so far.
+/// Reads the entries of a revocation list.
 pub fn revoked(path: &Path) -> Result<Vec<RevokedCertParams>, Error> {
-    let unreadable = || Error::Certificate(format!("{} is no revocation list", shown(path)));
+    let unreadable =
+        || Error::Certificate(format!("{} is not a revocation list", display_path(path)));
     let text = files::read(path)?;
-    let pem = first(&text)?;
-    let list = CertificateRevocationList::from_der(&pem.contents);
-    let (_, list) = list.map_err(|_| unreadable())?;
-    let revoked = list.iter_revoked_certificates().map(|entry| {
+    let pem = first_pem(&text)?;
+    let sign_crl = CertificateRevocationList::from_der(&pem.contents);
+    let (_, sign_crl) = sign_crl.map_err(|_| unreadable())?;
+    let revoked = sign_crl.iter_revoked_certificates().map(|entry| {
         let at = OffsetDateTime::from_unix_timestamp(entry.revocation_date.timestamp());
         Ok(RevokedCertParams {
             serial_number: SerialNumber::from(entry.raw_serial().to_vec()),
@@ -165,17 +170,17 @@ pub fn revoked(path: &Path) -> Result<Vec<RevokedCertParams>, Error> {
 }
 
 /// The first item of a PEM file.
-fn first(text: &str) -> Result<Pem, Error> {
+fn first_pem(text: &str) -> Result<Pem, Error> {
     let read = Pem::read(std::io::Cursor::new(text));
     read.map(|(pem, _)| pem).map_err(unreadable)
 }
 
 fn unreadable(error: impl std::fmt::Display) -> Error {
-    Error::Certificate(format!("a file that should hold a certificate: {error}"))
+    Error::Certificate(format!("cannot parse the certificate: {error}"))
 }
 
 fn params(name: &str, hosts: &[String], days: u32) -> Result<CertificateParams, Error> {
-    let mut params = CertificateParams::new(hosts).map_err(refused)?;
+    let mut params = CertificateParams::new(hosts).map_err(cert_error)?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     params.not_before = now() - CLOCK_SKEW;
@@ -186,10 +191,10 @@ fn params(name: &str, hosts: &[String], days: u32) -> Result<CertificateParams, 
 
 fn now() -> OffsetDateTime {
     let seconds = i64::try_from(clock::unix_seconds()).unwrap_or(0);
-    // Only a clock beyond the year 9999 has no date.
+    // Fails only beyond the year 9999.
     OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }
 
-fn refused(error: rcgen::Error) -> Error {
+fn cert_error(error: rcgen::Error) -> Error {
     Error::Certificate(error.to_string())
 }

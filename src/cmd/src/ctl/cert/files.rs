@@ -1,11 +1,11 @@
-//! Writes certificates and keys: all of a batch or, when one exists already, none.
+//! Writes certificates and keys in batches. Nothing is written if any file of a batch exists.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use super::{Error, shown};
+use super::{Error, display_path};
 
 const PUBLIC: u32 = 0o644;
 const SECRET: u32 = 0o600;
@@ -15,17 +15,17 @@ const SECRET: u32 = 0o600;
 pub struct Batch(Vec<(PathBuf, String, u32)>);
 
 impl Batch {
-    /// Adds one that everybody may read.
+    /// Adds a world-readable file.
     pub fn public(&mut self, path: PathBuf, content: String) {
         self.0.push((path, content, PUBLIC));
     }
 
-    /// Adds one for the owner alone.
+    /// Adds a file that only the owner can read.
     pub fn secret(&mut self, path: PathBuf, content: String) {
         self.0.push((path, content, SECRET));
     }
 
-    /// Writes them, and tells their names.
+    /// Writes the files and returns their paths.
     pub fn write(self) -> Result<Vec<PathBuf>, Error> {
         for (path, ..) in &self.0 {
             if fs::symlink_metadata(path).is_ok() {
@@ -51,18 +51,18 @@ fn write_new(path: &Path, content: &str, mode: u32) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Puts a new version in the place of a file, so that a server that looks sees either.
+/// Replaces a file atomically.
 pub fn replace(path: &Path, content: &str) -> Result<(), Error> {
     let mut new = path.as_os_str().to_owned();
     new.push(".new");
     let new = PathBuf::from(new);
-    // One that a run before this one has left behind holds nothing of value.
+    // Discard a leftover from an earlier run.
     let _ = fs::remove_file(&new);
     let replaced = write_new(&new, content, PUBLIC).and_then(|()| fs::rename(&new, path));
     replaced.map_err(|error| failed(path, &error))
 }
 
-/// Makes the directory, for the owner alone, unless it is there.
+/// Creates the directory with mode 0700 if it is missing.
 pub fn make_directory(path: &Path) -> Result<(), Error> {
     let made = DirBuilder::new().recursive(true).mode(0o700).create(path);
     made.map_err(|error| failed(path, &error))
@@ -72,13 +72,13 @@ pub fn make_directory(path: &Path) -> Result<(), Error> {
 pub fn read(path: &Path) -> Result<String, Error> {
     fs::read_to_string(path).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => Error::Certificate(format!(
-            "{} does not exist; `placement-ctl cert init` makes the authorities",
-            shown(path)
+            "{} does not exist; `placement-ctl cert init` creates the CAs",
+            display_path(path)
         )),
         _ => failed(path, &error),
     })
 }
 
 fn failed(path: &Path, error: &io::Error) -> Error {
-    Error::Certificate(format!("{}: {error}", shown(path)))
+    Error::Certificate(format!("{}: {error}", display_path(path)))
 }

@@ -1,4 +1,4 @@
-//! Authorities on disk: what they sign serves, and nothing is ever written over.
+//! Tests of `cert`: issued certificates load, and no file is overwritten.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -9,8 +9,8 @@ use tempfile::TempDir;
 
 use super::*;
 
-fn place(directory: &TempDir) -> Place {
-    Place {
+fn options(directory: &TempDir) -> CertOptions {
+    CertOptions {
         dir: directory.path().join("certs"),
         days: 30,
     }
@@ -24,13 +24,13 @@ fn member(id: u64) -> SubjectCommand {
 }
 
 #[test]
-fn what_is_issued_serves_on_every_port() {
+fn issued_certificates_load_on_every_port() {
     let directory = TempDir::new().expect("a directory");
-    let place = place(&directory);
-    init(&place).expect("made");
-    issue(&place, &member(7)).expect("issued");
+    let options = options(&directory);
+    init(&options).expect("made");
+    issue(&options, &member(7)).expect("issued");
     let files = |name: &str, authority: &str| {
-        let path = |file: String| Some(place.dir.join(file));
+        let path = |file: String| Some(options.dir.join(file));
         TlsFiles {
             cert: path(format!("{name}.crt")),
             key: path(format!("{name}.key")),
@@ -44,7 +44,7 @@ fn what_is_issued_serves_on_every_port() {
         ..TlsConfig::default()
     };
     Tls::open(&config, 1).expect("they serve");
-    for entry in fs::read_dir(&place.dir).expect("readable") {
+    for entry in fs::read_dir(&options.dir).expect("readable") {
         let entry = entry.expect("an entry");
         let is_key = entry.path().extension().is_some_and(|kind| kind == "key");
         let mode = entry.metadata().expect("there").permissions().mode() & 0o777;
@@ -53,50 +53,50 @@ fn what_is_issued_serves_on_every_port() {
 }
 
 #[test]
-fn nothing_is_written_over() {
+fn existing_files_are_not_overwritten() {
     let directory = TempDir::new().expect("a directory");
-    let place = place(&directory);
-    let missing = issue(&place, &member(1))
+    let options = options(&directory);
+    let missing = issue(&options, &member(1))
         .expect_err("no authority yet")
         .to_string();
     assert!(missing.contains("cert init"), "{missing}");
-    init(&place).expect("made");
-    let key = place.dir.join("client-ca.key");
+    init(&options).expect("made");
+    let key = options.dir.join("client-ca.key");
     let before = fs::read(&key).expect("readable");
-    assert!(init(&place).is_err());
+    assert!(init(&options).is_err());
     assert_eq!(fs::read(&key).expect("readable"), before);
-    issue(&place, &member(1)).expect("issued");
-    fs::remove_file(place.dir.join("node-1.crt")).expect("removed");
-    assert!(issue(&place, &member(1)).is_err());
+    issue(&options, &member(1)).expect("issued");
+    fs::remove_file(options.dir.join("node-1.crt")).expect("removed");
+    assert!(issue(&options, &member(1)).is_err());
     assert!(
-        !place.dir.join("node-1.crt").exists(),
+        !options.dir.join("node-1.crt").exists(),
         "half of a batch was written"
     );
 }
 
 #[test]
-fn what_was_taken_back_stays_on_the_list() {
+fn revocations_accumulate() {
     let directory = TempDir::new().expect("a directory");
-    let place = place(&directory);
-    init(&place).expect("made");
+    let options = options(&directory);
+    init(&options).expect("made");
     let mut certificates = Vec::new();
     for name in ["alice", "bob"] {
         let client = SubjectCommand::Client {
             name: name.to_owned(),
         };
-        certificates.push(issue(&place, &client).expect("issued").remove(0));
+        certificates.push(issue(&options, &client).expect("issued").remove(0));
     }
     for (count, certificate) in (1..).zip(&certificates) {
-        let lists = revoke(&place, std::slice::from_ref(certificate)).expect("taken back");
-        assert_eq!(lists, [place.dir.join("client-ca.crl")]);
+        let lists = revoke(&options, std::slice::from_ref(certificate)).expect("revoked");
+        assert_eq!(lists, [options.dir.join("client-ca.crl")]);
         assert_eq!(
             authority::revoked(&lists[0]).expect("readable").len(),
             count
         );
     }
-    let stranger = TempDir::new().expect("a directory");
-    let other = Place {
-        dir: stranger.path().to_owned(),
+    let other_directory = TempDir::new().expect("a directory");
+    let other = CertOptions {
+        dir: other_directory.path().to_owned(),
         days: 1,
     };
     init(&other).expect("made");
@@ -104,7 +104,7 @@ fn what_was_taken_back_stays_on_the_list() {
 }
 
 #[test]
-fn names_of_clients_stay_in_their_directory() {
+fn client_names_cannot_escape_the_directory() {
     for bad in ["", "../x", "a/b", ".hidden", "a b", &"x".repeat(65)] {
         assert!(name(bad).is_err(), "{bad}");
     }

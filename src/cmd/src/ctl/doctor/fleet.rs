@@ -1,14 +1,14 @@
-//! The brokers, shards and services of each cluster.
+//! Checks of each cluster's brokers, shards and services.
 
 use serde_json::Value;
 
-use super::{Finding, Verdict};
+use super::{CheckResult, Finding};
 use crate::ctl::Error;
 use crate::ctl::http::Client;
 use crate::ctl::placement::{cluster_path, entries, pages};
 
 /// The findings of the cluster that `--cluster` names, or of all.
-pub fn look(client: &Client) -> Vec<Finding> {
+pub fn check(client: &Client) -> Vec<Finding> {
     let names = match client.cluster.clone() {
         Some(name) => Ok(vec![name]),
         None => client.get("/v1/clusters").map(|all: Value| {
@@ -25,12 +25,12 @@ pub fn look(client: &Client) -> Vec<Finding> {
         Ok(findings)
     };
     let failed = |error: Error| {
-        // Without a login nothing is known either way.
-        let is_denied = matches!(&error, Error::Declined { code, .. } if code == "user_missing");
+        // Without credentials the health is unknown, not bad.
+        let is_denied = matches!(&error, Error::Http { code, .. } if code == "user_missing");
         let verdict = if is_denied {
-            Verdict::Unknown
+            CheckResult::Unknown
         } else {
-            Verdict::Bad
+            CheckResult::Bad
         };
         vec![Finding::new(
             "brokers",
@@ -49,7 +49,7 @@ pub fn look(client: &Client) -> Vec<Finding> {
 fn placement(cluster: &str, health: &Value) -> Vec<Finding> {
     let Some(problems) = health["problems"].as_array() else {
         let found = format!("{cluster}: this member's version does not report problems");
-        return vec![Finding::new("brokers", Verdict::Unknown, found)];
+        return vec![Finding::new("brokers", CheckResult::Unknown, found)];
     };
     let findings = problems.iter().map(|problem| {
         let what = match text(&problem["code"]) {
@@ -58,8 +58,8 @@ fn placement(cluster: &str, health: &Value) -> Vec<Finding> {
             _ => "shards",
         };
         let verdict = match text(&problem["severity"]) {
-            "critical" => Verdict::Bad,
-            _ => Verdict::Warning,
+            "critical" => CheckResult::Bad,
+            _ => CheckResult::Warning,
         };
         let found = format!("{cluster}: {}", text(&problem["message"]));
         Finding::new(what, verdict, found).advise(text(&problem["remedy"]))
@@ -78,18 +78,19 @@ fn placement(cluster: &str, health: &Value) -> Vec<Finding> {
 }
 
 fn services(cluster: &str, services: &[Value]) -> Vec<Finding> {
-    let ailing = services.iter().filter_map(|service| {
+    let unhealthy = services.iter().filter_map(|service| {
         let (healthy, all) = (service["healthy"].as_u64()?, service["instances"].as_u64()?);
         let verdict = match healthy == 0 || service["protecting"] == true {
-            true => Verdict::Bad,
-            false => Verdict::Warning,
+            true => CheckResult::Bad,
+            false => CheckResult::Warning,
         };
         let name = text(&service["name"]);
         let found = format!("{cluster}: {healthy} of {all} instances of {name} are healthy");
-        let todo = format!("`placement-ctl service instances {name}` shows what the checks saw");
+        let todo =
+            format!("`placement-ctl service instances {name}` shows the health check results");
         (healthy < all).then(|| Finding::new("services", verdict, found).advise(todo))
     });
-    let mut findings: Vec<Finding> = ailing.collect();
+    let mut findings: Vec<Finding> = unhealthy.collect();
     if findings.is_empty() && !services.is_empty() {
         let found = format!(
             "{cluster}: no instance of {} services is unhealthy",
@@ -110,12 +111,12 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_service_is_bad_without_a_healthy_instance_or_while_it_is_protected() {
+    fn service_is_bad_when_protected_or_without_healthy_instance() {
         for (healthy, protecting, verdict) in [
-            (3, false, Verdict::Good),
-            (2, false, Verdict::Warning),
-            (1, true, Verdict::Bad),
-            (0, false, Verdict::Bad),
+            (3, false, CheckResult::Good),
+            (2, false, CheckResult::Warning),
+            (1, true, CheckResult::Bad),
+            (0, false, CheckResult::Bad),
         ] {
             let service = json!({"name": "web", "instances": 3, "healthy": healthy, "protecting": protecting});
             let verdicts: Vec<_> = services("a:b", &[service])

@@ -1,4 +1,4 @@
-//! What can be found out on this machine: the configuration of its member, the disk under its data, its ports.
+//! Local checks: the member's configuration, data disk and ports.
 
 use std::env;
 use std::fs;
@@ -11,36 +11,36 @@ use std::time::Duration;
 use placement_center::config::Config;
 use tokio::time::Instant;
 
-use super::{Finding, Verdict, peer_ports};
+use super::{CheckResult, Finding, peer_ports};
 use crate::server::preflight;
 use crate::settings::{Effective, Layers};
 
-/// Where a package puts the configuration.
-const USUAL: &str = "/etc/placement-center/placement-center.toml";
+/// Configuration path used by the packages.
+const DEFAULT_CONF: &str = "/etc/placement-center/placement-center.toml";
 
-/// Syncs that are measured, and the longest time for all of them.
+/// Number of syncs to measure, and the time limit for all of them.
 const SYNCS: usize = 100;
 const SYNCS_TIME: Duration = Duration::from_secs(3);
 
-/// Bytes of each write before a sync: a small group of the log.
+/// Bytes written per sync, about one small batch of log entries.
 const SYNC_BYTES: usize = 4096;
 
-/// A disk slower than this is felt with every write; one much slower costs elections.
+/// Above `SYNC_SLOW` write latency suffers; above `SYNC_BAD` elections become likely.
 const SYNC_SLOW: Duration = Duration::from_millis(25);
 const SYNC_BAD: Duration = Duration::from_millis(250);
 
-/// Longest wait for whoever listens on a port of ours.
+/// Connect timeout for the local ports.
 const CONNECT_TIME: Duration = Duration::from_secs(1);
 
-/// All checks of this machine; one that says so when it has no member. With `ask_members`, also whether the peer
-/// addresses in its configuration lead to peer ports.
-pub fn look(conf: Option<&Path>, ask_members: bool) -> Vec<Finding> {
-    let usual = || Some(PathBuf::from(USUAL)).filter(|path| path.exists());
+/// Runs the local checks, or reports that there is no configuration. With `ask_members`, also checks that the
+/// configured peer addresses lead to peer ports.
+pub fn check(conf: Option<&Path>, ask_members: bool) -> Vec<Finding> {
+    let usual = || Some(PathBuf::from(DEFAULT_CONF)).filter(|path| path.exists());
     let Some(file) = conf.map(Path::to_path_buf).or_else(usual) else {
-        let told = "no configuration here: only the members are looked at";
+        let summary = "no local configuration: local checks skipped";
         return vec![
-            Finding::new("configuration", Verdict::Unknown, told)
-                .advise("on the machine of a member, name its configuration with --conf FILE"),
+            Finding::new("configuration", CheckResult::Unknown, summary)
+                .advise("on a member's machine, pass its configuration with --conf FILE"),
         ];
     };
     let layers = Layers {
@@ -56,17 +56,17 @@ pub fn look(conf: Option<&Path>, ask_members: bool) -> Vec<Finding> {
                 file.display()
             );
             return vec![
-                Finding::new("configuration", Verdict::Bad, error.to_string()).advise(todo),
+                Finding::new("configuration", CheckResult::Bad, error.to_string()).advise(todo),
             ];
         }
     };
     let node = &effective.settings.node;
     let mut findings = configuration(&effective);
     if ask_members {
-        findings.extend(peer_ports::look(node));
+        findings.extend(peer_ports::check(node));
     }
     if findings.is_empty() {
-        let found = format!("{} is right", file.display());
+        let found = format!("{} is valid", file.display());
         findings.push(Finding::good("configuration", found));
     }
     findings.push(disk(&node.data_path));
@@ -74,45 +74,46 @@ pub fn look(conf: Option<&Path>, ask_members: bool) -> Vec<Finding> {
     findings
 }
 
-/// What `--check-config` would refuse or warn about, apart from the ports.
+/// The errors and warnings of `--check-config`, except those about ports.
 fn configuration(effective: &Effective) -> Vec<Finding> {
     let what = "configuration";
     let checked =
         preflight::check_files(effective).and_then(|()| preflight::check_data_directory(effective));
     let refused = checked.err().map(|error| {
-        // A server that runs has passed these checks, so the cause is more likely who runs this command, or where.
+        // A running server has passed these checks, so the likely cause is this command's user or working directory.
         let verdict = match is_locked(&effective.settings.node.data_path) {
-            true => Verdict::Warning,
-            false => Verdict::Bad,
+            true => CheckResult::Warning,
+            false => CheckResult::Bad,
         };
         Finding::new(what, verdict, format!("{error:#}")).advise(
             "correct it, or run this command as the server's user and in the server's working directory",
         )
     });
     let warnings = effective.warnings().into_iter().map(|warning| {
-        Finding::new(what, Verdict::Warning, warning).advise("correct it, unless it is intended")
+        Finding::new(what, CheckResult::Warning, warning)
+            .advise("correct it, unless it is intended")
     });
     refused.into_iter().chain(warnings).collect()
 }
 
 fn disk(data: &Path) -> Finding {
     let what = "disk sync time";
-    let existing = data.ancestors().find(|folder| folder.is_dir());
-    let folder = existing.unwrap_or(Path::new("."));
-    let times = match syncs(folder) {
+    let existing = data.ancestors().find(|dir| dir.is_dir());
+    let dir = existing.unwrap_or(Path::new("."));
+    let times = match syncs(dir) {
         Ok(times) => times,
         Err(error) => {
-            let told = format!("cannot write in {}: {error}", folder.display());
-            return Finding::new(what, Verdict::Unknown, told)
-                .advise("run it as the user of the server, who may write there");
+            let summary = format!("cannot write in {}: {error}", dir.display());
+            return Finding::new(what, CheckResult::Unknown, summary)
+                .advise("run this command as the server's user");
         }
     };
-    judge_syncs(&times, folder)
+    check_syncs(&times, dir)
 }
 
-/// How long it takes until a small write is durable, several times, in ascending order.
-fn syncs(folder: &Path) -> io::Result<Vec<Duration>> {
-    let mut file = tempfile::tempfile_in(folder)?;
+/// Measures the latency of small synced writes, sorted in ascending order.
+fn syncs(dir: &Path) -> io::Result<Vec<Duration>> {
+    let mut file = tempfile::tempfile_in(dir)?;
     let (begin, mut times) = (Instant::now(), Vec::new());
     while times.len() < SYNCS && begin.elapsed() < SYNCS_TIME {
         let started = Instant::now();
@@ -124,26 +125,26 @@ fn syncs(folder: &Path) -> io::Result<Vec<Duration>> {
     Ok(times)
 }
 
-fn judge_syncs(times: &[Duration], folder: &Path) -> Finding {
+fn check_syncs(times: &[Duration], dir: &Path) -> Finding {
     let at = |percent: usize| times[(times.len() - 1) * percent / 100];
-    let told = format!(
-        "{:.1} ms, one in a hundred {:.1} ms, in {}",
+    let summary = format!(
+        "p50 {:.1} ms, p99 {:.1} ms, in {}",
         at(50).as_secs_f64() * 1000.0,
         at(99).as_secs_f64() * 1000.0,
-        folder.display()
+        dir.display()
     );
     let verdict = match at(99) {
-        time if time > SYNC_BAD => Verdict::Bad,
-        time if time > SYNC_SLOW => Verdict::Warning,
-        _ => return Finding::good("disk sync time", told),
+        time if time > SYNC_BAD => CheckResult::Bad,
+        time if time > SYNC_SLOW => CheckResult::Warning,
+        _ => return Finding::good("disk sync time", summary),
     };
-    Finding::new("disk sync time", verdict, told).advise(
-        "every write waits for it: move data_path to a local SSD that nothing else keeps busy, and see whether \
-         raft.election_ms is far above it",
+    Finding::new("disk sync time", verdict, summary).advise(
+        "every write waits for a sync: move data_path to a dedicated local SSD, and check that \
+         raft.election_ms is far above the sync time",
     )
 }
 
-/// Each port is free, or our own server has it.
+/// Checks that each port is free or held by the local server.
 fn ports(node: &Config) -> Vec<Finding> {
     let ports = [
         ("port for gRPC", node.addr, node.grpc_port),
@@ -157,51 +158,52 @@ fn ports(node: &Config) -> Vec<Finding> {
     ports
         .into_iter()
         .chain(metrics)
-        .map(|(what, addr, port)| judge_port(what, addr, port, runs))
+        .map(|(what, addr, port)| check_port(what, addr, port, runs))
         .collect()
 }
 
-fn judge_port(what: &'static str, addr: IpAddr, port: u16, runs: bool) -> Finding {
+fn check_port(what: &'static str, addr: IpAddr, port: u16, runs: bool) -> Finding {
     let address = SocketAddr::new(addr, port);
     match (TcpListener::bind(address), runs) {
-        (Ok(_), false) => {
-            Finding::good(what, format!("{address} is free, the server does not run"))
-        }
+        (Ok(_), false) => Finding::good(
+            what,
+            format!("{address} is free, the server is not running"),
+        ),
         (Ok(_), true) => Finding::new(
             what,
-            Verdict::Bad,
-            format!("the server runs and does not listen on {address}"),
+            CheckResult::Bad,
+            format!("the server is running but not listening on {address}"),
         )
         .advise(
-            "it runs with another configuration: restart it, or name the right one with --conf",
+            "it runs with another configuration: restart it, or pass the right one with --conf",
         ),
         (Err(error), _) if error.kind() != io::ErrorKind::AddrInUse => Finding::new(
             what,
-            Verdict::Bad,
+            CheckResult::Bad,
             format!("cannot listen on {address}: {error}"),
         )
-        .advise("choose an address of this machine, and a port that its user may have"),
+        .advise("choose an address of this machine, and a port that the server's user may bind"),
         (Err(_), true) => match TcpStream::connect_timeout(&reachable(address), CONNECT_TIME) {
             Ok(_) => Finding::good(what, format!("the server listens on {address}")),
             Err(error) => Finding::new(
                 what,
-                Verdict::Bad,
-                format!("nobody answers on {address}: {error}"),
+                CheckResult::Bad,
+                format!("cannot connect to {address}: {error}"),
             )
-            .advise("the server is stuck or a firewall is in between: see its log"),
+            .advise("the server is stuck or a firewall blocks the port: see its log"),
         },
         (Err(_), false) => Finding::new(
             what,
-            Verdict::Bad,
+            CheckResult::Bad,
             format!("{address} is in use by another program"),
         )
         .advise(format!(
-            "`ss -ltnp 'sport = :{port}'` names it: stop it, or choose another port"
+            "`ss -ltnp 'sport = :{port}'` shows which: stop it, or choose another port"
         )),
     }
 }
 
-/// Who listens on all addresses is reached on the loopback.
+/// Maps a wildcard address to loopback.
 fn reachable(mut address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() {
         address.set_ip(match address.ip() {
@@ -212,8 +214,8 @@ fn reachable(mut address: SocketAddr) -> SocketAddr {
     address
 }
 
-/// Whether a process has the data directory, by the kernel's list of locks: trying the lock could stop a server that
-/// starts just then.
+/// Whether a process holds the data directory's lock. Reads /proc/locks, because taking the lock could fail a starting
+/// server.
 fn is_locked(data: &Path) -> bool {
     let Ok(lock) = fs::metadata(data.join("LOCK")) else {
         return false;
@@ -230,41 +232,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slow_disk_is_told_by_its_slowest_syncs() {
-        let judged = |slow: u64| {
+    fn disk_verdict_follows_p99() {
+        let checked_with = |slow: u64| {
             let mut times = vec![Duration::from_millis(1); 98];
             times.extend([Duration::from_millis(slow); 2]);
-            judge_syncs(&times, Path::new("/data"))
+            check_syncs(&times, Path::new("/data"))
         };
-        assert_eq!(judged(25).verdict, Verdict::Good);
-        assert_eq!(judged(26).verdict, Verdict::Warning);
-        assert_eq!(judged(251).verdict, Verdict::Bad);
+        assert_eq!(checked_with(25).verdict, CheckResult::Good);
+        assert_eq!(checked_with(26).verdict, CheckResult::Warning);
+        assert_eq!(checked_with(251).verdict, CheckResult::Bad);
         assert!(
-            judged(26)
+            checked_with(26)
                 .found
-                .starts_with("1.0 ms, one in a hundred 26.0 ms")
+                .starts_with("p50 1.0 ms, p99 26.0 ms")
         );
     }
 
     #[test]
-    fn a_port_is_free_ours_or_taken() {
+    fn port_is_free_ours_or_taken() {
         let local = IpAddr::from([127, 0, 0, 1]);
         let taken = TcpListener::bind((local, 0)).expect("some port is free");
         let port = taken.local_addr().expect("it has an address").port();
-        let judged = |runs| judge_port("port", local, port, runs).verdict;
-        assert_eq!(judged(true), Verdict::Good);
-        assert_eq!(judged(false), Verdict::Bad);
+        let checked_with = |runs| check_port("port", local, port, runs).verdict;
+        assert_eq!(checked_with(true), CheckResult::Good);
+        assert_eq!(checked_with(false), CheckResult::Bad);
         drop(taken);
-        assert_eq!(judged(false), Verdict::Good);
-        assert_eq!(judged(true), Verdict::Bad);
+        assert_eq!(checked_with(false), CheckResult::Good);
+        assert_eq!(checked_with(true), CheckResult::Bad);
     }
 
     #[test]
-    fn a_lock_is_seen_without_touching_it() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = fs::File::create(folder.path().join("LOCK")).expect("a file");
-        assert!(!is_locked(folder.path()));
+    fn lock_is_detected_without_taking_it() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = fs::File::create(dir.path().join("LOCK")).expect("a file");
+        assert!(!is_locked(dir.path()));
         file.lock().expect("nobody else has it");
-        assert!(is_locked(folder.path()));
+        assert!(is_locked(dir.path()));
     }
 }

@@ -7,25 +7,25 @@ use std::time::Duration;
 
 use placement_center::config::Config;
 
-use super::{Finding, Verdict};
+use super::{CheckResult, Finding};
 
 /// Longest wait for a connection, for a greeting, and for a response.
 const STEP_TIME: Duration = Duration::from_secs(1);
 
 /// One finding for each address at which an HTTP server responds. Members that are down are reported elsewhere.
-pub fn look(node: &Config) -> Vec<Finding> {
+pub fn check(node: &Config) -> Vec<Finding> {
     node.other_peer_addresses()
         .filter(|(_, address)| speaks_http(address) == Some(true))
         .map(|(key, address)| {
             let found =
                 format!("{key} has {address}, which is a gRPC or HTTP port, not a peer port");
-            Finding::new("configuration", Verdict::Bad, found)
+            Finding::new("configuration", CheckResult::Bad, found)
                 .advise(format!("list that member in {key} with its peer_port"))
         })
         .collect()
 }
 
-/// A peer port without TLS greets first. Both client ports wait, and answer HTTP/1.1.
+/// A plaintext peer port sends a greeting first. Both client ports wait, and respond to HTTP/1.1.
 fn speaks_http(address: &str) -> Option<bool> {
     let mut stream = address
         .to_socket_addrs()

@@ -12,25 +12,25 @@ use crate::ctl::login::User;
 /// `import etcd`
 #[derive(Debug, Args)]
 pub struct ImportEtcd {
-    /// Members of etcd, version 3.4 or later; the first that answers is read
+    /// Members of etcd 3.4 or later; the first reachable one is used
     #[arg(long, value_name = "HOST:PORT,...")]
     pub endpoints: Endpoints,
-    /// Authorities that sign for etcd, PEM; its endpoints are https then
+    /// CA certificates for etcd (PEM); enables TLS
     #[arg(long, value_name = "FILE")]
     pub etcd_cacert: Option<PathBuf>,
-    /// Certificate to show to etcd, PEM
+    /// Client certificate for etcd (PEM)
     #[arg(long, value_name = "FILE")]
     pub etcd_cert: Option<PathBuf>,
     /// Private key of --etcd-cert
     #[arg(long, value_name = "FILE")]
     pub etcd_key: Option<PathBuf>,
-    /// User of etcd, if it has authentication enabled. Without a password or a password file, it is prompted for
+    /// etcd user, if authentication is enabled; prompts if no password or password file is given
     #[arg(long, value_name = "NAME[:PASSWORD]")]
     pub etcd_user: Option<User>,
-    /// The password of --etcd-user is the first line of this file; - is the standard input
+    /// Read the password of --etcd-user from the first line of this file; - is standard input
     #[arg(long, value_name = "FILE", requires = "etcd_user")]
     pub etcd_password_file: Option<PathBuf>,
-    /// Only keys that begin with this
+    /// Import only keys with this prefix
     #[arg(
         long,
         value_name = "PREFIX",
@@ -38,7 +38,7 @@ pub struct ImportEtcd {
         hide_default_value = true
     )]
     pub prefix: OsString,
-    /// End when everything is here, instead of following
+    /// Exit once caught up instead of following changes
     #[arg(long)]
     pub once: bool,
     #[command(flatten)]

@@ -1,5 +1,4 @@
-//! Changes on their way into the center: as few transactions as possible, none of them too large, and each revision
-//! of etcd whole in one of them if it fits at all.
+//! Batches changes into transactions of bounded size, keeping each etcd revision in one transaction if it fits.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,27 +9,27 @@ use protocol::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnReque
 use tonic::Code;
 
 use super::Import;
-use super::mark::{self, Mark};
+use super::checkpoint::{self, Checkpoint};
 use crate::ctl::Error;
 use crate::ctl::output::escaped;
 use crate::ctl::session::Effect;
 
-/// Operations of one transaction: what every center takes, less one for the mark.
+/// Operations per transaction: the limit that every center accepts, minus one for the checkpoint.
 const OPERATIONS_MAX: usize = 127;
-/// Bytes of one transaction, unless a single value has more.
+/// Bytes per transaction, unless a single value is larger.
 const BYTES_MAX: usize = 1 << 20;
-/// Tries of a transaction that nobody could take, or of which nobody knows what became. It does no harm twice.
+/// Attempts per transaction after transient errors. The transactions are idempotent.
 const ATTEMPTS_MAX: usize = 30;
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Bytes of a key that an error message shows.
 const KEY_BYTES_SHOWN: usize = 512;
 
-/// A change of one key.
+/// A change to one key.
 #[derive(Clone)]
 pub enum Change {
-    /// It is to be this.
+    /// Set the key.
     Put(PutRequest),
-    /// It is to be gone.
+    /// Delete the key.
     Delete(Bytes),
 }
 
@@ -66,7 +65,7 @@ impl Change {
 /// Collects changes and writes them in order.
 pub struct Writer<'a> {
     import: &'a mut Import,
-    waiting: Vec<Change>,
+    pending: Vec<Change>,
     keys: BTreeSet<Bytes>,
     bytes: usize,
 }
@@ -75,53 +74,53 @@ impl<'a> Writer<'a> {
     pub fn new(import: &'a mut Import) -> Writer<'a> {
         Writer {
             import,
-            waiting: Vec::new(),
+            pending: Vec::new(),
             keys: BTreeSet::new(),
             bytes: 0,
         }
     }
 
-    /// Adds changes that belong together. They are written with others, or alone if they are many.
+    /// Adds a group of changes. A group is split only if it exceeds one transaction.
     pub async fn add(&mut self, changes: Vec<Change>) -> Result<(), Error> {
         let bytes: usize = changes.iter().map(Change::bytes).sum();
-        // A transaction changes a key once.
+        // A transaction may change each key only once.
         let is_again = changes
             .iter()
             .any(|change| self.keys.contains(change.key()));
         let is_full =
-            self.waiting.len() + changes.len() > OPERATIONS_MAX || self.bytes + bytes > BYTES_MAX;
+            self.pending.len() + changes.len() > OPERATIONS_MAX || self.bytes + bytes > BYTES_MAX;
         if is_again || is_full {
             self.write().await?;
         }
         for change in changes {
-            if self.waiting.len() == OPERATIONS_MAX || self.bytes > BYTES_MAX {
+            if self.pending.len() == OPERATIONS_MAX || self.bytes > BYTES_MAX {
                 self.write().await?;
             }
             self.bytes += change.bytes();
             self.keys.insert(change.key().clone());
-            self.waiting.push(change);
+            self.pending.push(change);
         }
         Ok(())
     }
 
-    /// Writes what waits.
+    /// Writes the pending changes.
     pub async fn write(&mut self) -> Result<(), Error> {
         self.send(None).await
     }
 
-    /// Writes what waits, and that the center has everything up to `revision`.
+    /// Writes the pending changes and advances the checkpoint to `revision`.
     pub async fn reached(&mut self, revision: i64) -> Result<(), Error> {
-        let mark = self.import.mark.clone().at(revision);
-        self.send(Some(&mark)).await?;
-        self.import.mark = mark;
+        let checkpoint = self.import.checkpoint.clone().at(revision);
+        self.send(Some(&checkpoint)).await?;
+        self.import.checkpoint = checkpoint;
         Ok(())
     }
 
-    async fn send(&mut self, mark: Option<&Mark>) -> Result<(), Error> {
-        let mut changes = std::mem::take(&mut self.waiting);
+    async fn send(&mut self, checkpoint: Option<&Checkpoint>) -> Result<(), Error> {
+        let mut changes = std::mem::take(&mut self.pending);
         self.keys.clear();
         self.bytes = 0;
-        if changes.is_empty() && mark.is_none() {
+        if changes.is_empty() && checkpoint.is_none() {
             return Ok(());
         }
         let puts = changes
@@ -129,9 +128,9 @@ impl<'a> Writer<'a> {
             .filter(|change| matches!(change, Change::Put(_)));
         let puts = puts.count() as u64;
         let deletes = changes.len() as u64 - puts;
-        changes.extend(mark.map(|mark| Change::Put(mark.put())));
+        changes.extend(checkpoint.map(|checkpoint| Change::Put(checkpoint.put())));
         match self.import.transact(&changes).await {
-            // Each may fit by itself. The mark stays last.
+            // The changes may fit individually. The checkpoint stays last.
             Err(error) if is_too_large(&error) => {
                 for change in &changes {
                     self.import.transact_one(change).await?;
@@ -167,7 +166,7 @@ impl Import {
             let writing = async || target.etcd().txn(target.request(request.clone())).await;
             match target.call(Effect::Write, writing).await {
                 Ok(_) => return Ok(()),
-                Err(error) if attempt < ATTEMPTS_MAX && is_passing(&error) => {
+                Err(error) if attempt < ATTEMPTS_MAX && is_transient(&error) => {
                     attempt += 1;
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
@@ -177,14 +176,14 @@ impl Import {
     }
 }
 
-/// Whether the center refused a transaction for its size or its number of operations.
+/// Whether the center rejected a transaction for its size or number of operations.
 fn is_too_large(error: &Error) -> bool {
     let texts = ["too large", "larger than max", "too many operations"];
     matches!(error, Error::Refused { message, .. } if texts.iter().any(|text| message.contains(text)))
 }
 
-/// Whether trying again may help.
-fn is_passing(error: &Error) -> bool {
+/// Whether a retry may succeed.
+fn is_transient(error: &Error) -> bool {
     match error {
         Error::Timeout { .. } | Error::Unreachable { .. } => true,
         Error::Refused { code, message, .. } => {
@@ -199,7 +198,7 @@ fn is_passing(error: &Error) -> bool {
     }
 }
 
-/// Whether a key is the mark, which is in the center and not in etcd.
-pub fn is_mark(key: &[u8]) -> bool {
-    key == mark::KEY.as_bytes()
+/// Whether a key is the import checkpoint, which exists only in the center.
+pub fn is_checkpoint(key: &[u8]) -> bool {
+    key == checkpoint::KEY.as_bytes()
 }

@@ -1,7 +1,7 @@
-//! The copy of all keys as of one revision, page by page. What the center has already is compared and left alone.
+//! The full copy: all keys at one revision, page by page. Keys that are already equal in the center are skipped.
 //!
-//! Keys with a lease come last, in the order in which they were created and each in a revision of its own: locks and
-//! elections are queues in that order, and go on as they stood.
+//! Keys with a lease come last, in creation order and one per revision, which preserves the queue order of locks and
+//! elections.
 
 use std::collections::BTreeMap;
 
@@ -9,36 +9,36 @@ use bytes::Bytes;
 use protocol::etcdserverpb::{PutRequest, RangeRequest};
 use protocol::mvccpb::KeyValue;
 
-use super::batch::{Change, is_mark};
-use super::{Ended, Import, range};
+use super::batch::{Change, is_checkpoint};
+use super::{Import, StageResult, range};
 use crate::ctl::Error;
 use crate::ctl::progress::Progress;
 
-/// Keys of the first page; the size of the values is not known yet.
+/// Size of the first page, before value sizes are known.
 const FIRST_KEYS: i64 = 50;
-/// Keys of a page at most.
+/// Maximum keys per page.
 const KEYS_MAX: i64 = 2000;
-/// Bytes that a page should have.
+/// Target page size in bytes.
 const PAGE_BYTES: usize = 4 << 20;
 
-/// What etcd says to a read of a revision that is gone.
+/// etcd's error text for a compacted revision.
 const COMPACTED: &str = "required revision has been compacted";
 
 impl Import {
     /// Copies everything as of the newest revision.
-    pub(super) async fn copy(&mut self) -> Result<Ended, Error> {
+    pub(super) async fn copy(&mut self) -> Result<StageResult, Error> {
         self.writer().reached(0).await?;
         self.leases.take_over().await?;
         let mut next = RangeRequest {
             limit: FIRST_KEYS,
-            ..self.span.0.clone()
+            ..self.key_range.0.clone()
         };
         let mut progress = None;
         let (mut done, mut leased) = (0, Vec::new());
         loop {
             let page = match range(&self.source, next.clone()).await {
                 Err(Error::Refused { message, .. }) if message.contains(COMPACTED) => {
-                    return Ok(Ended::Again("etcd was compacted under the copy"));
+                    return Ok(StageResult::Recopy("etcd was compacted during the copy"));
                 }
                 page => page?,
             };
@@ -47,7 +47,7 @@ impl Import {
                 progress = Some(Progress::of_keys("copying", page.count.unsigned_abs()));
             }
             done += page.kvs.len() as u64;
-            let behind = page
+            let after = page
                 .kvs
                 .last()
                 .filter(|_| page.more)
@@ -58,39 +58,40 @@ impl Import {
                 .map(|kv| kv.key.len() + kv.value.len())
                 .sum();
             next.limit = page_keys(page.kvs.len(), bytes);
-            let end = behind.clone().unwrap_or_else(|| next.range_end.clone());
+            let end = after.clone().unwrap_or_else(|| next.range_end.clone());
             self.copy_page(page.kvs, (next.key.clone(), end), &mut leased)
                 .await?;
             if let Some(progress) = &mut progress {
                 progress.reached(done);
             }
-            match behind {
-                Some(behind) => next.key = behind,
+            match after {
+                Some(after) => next.key = after,
                 None => break,
             }
         }
         self.copy_leased(leased).await?;
         self.writer().reached(next.revision).await?;
-        Ok(Ended::At(next.revision))
+        Ok(StageResult::At(next.revision))
     }
 
-    /// Makes the center the same as etcd between two keys, but for keys with a lease.
+    /// Makes one key range of the center equal to etcd's. Keys with a lease are deferred to `leased`.
     async fn copy_page(
         &mut self,
         page: Vec<KeyValue>,
         (start, end): (Bytes, Bytes),
         leased: &mut Vec<KeyValue>,
     ) -> Result<(), Error> {
-        let here = RangeRequest {
+        let existing = RangeRequest {
             key: start,
             range_end: end,
             ..RangeRequest::default()
         };
-        let here = range(&self.target, here).await?.kvs.into_iter();
-        let mut here: BTreeMap<Bytes, KeyValue> = here.map(|kv| (kv.key.clone(), kv)).collect();
+        let existing = range(&self.target, existing).await?.kvs.into_iter();
+        let mut existing: BTreeMap<Bytes, KeyValue> =
+            existing.map(|kv| (kv.key.clone(), kv)).collect();
         let mut changes = Vec::new();
         for kv in page {
-            let known = here.remove(&kv.key);
+            let known = existing.remove(&kv.key);
             if known.is_some_and(|known| known.value == kv.value && known.lease == kv.lease) {
                 continue;
             }
@@ -99,8 +100,8 @@ impl Import {
                 _ => leased.push(kv),
             }
         }
-        let gone = here.into_keys().filter(|key| !is_mark(key));
-        changes.extend(gone.map(Change::Delete));
+        let deleted = existing.into_keys().filter(|key| !is_checkpoint(key));
+        changes.extend(deleted.map(Change::Delete));
         let mut writer = self.writer();
         for change in changes {
             writer.add(vec![change]).await?;
@@ -122,7 +123,7 @@ impl Import {
     }
 }
 
-/// The put that makes a key what it was.
+/// The put that recreates a key.
 pub(super) fn put(kv: KeyValue, lease: i64) -> PutRequest {
     PutRequest {
         key: kv.key,
@@ -132,7 +133,7 @@ pub(super) fn put(kv: KeyValue, lease: i64) -> PutRequest {
     }
 }
 
-/// How many keys make a page of the right size, judging by the last one.
+/// The number of keys for the next page, estimated from the last one.
 fn page_keys(keys: usize, bytes: usize) -> i64 {
     let each = bytes.div_ceil(keys.max(1)).max(1);
     i64::try_from(PAGE_BYTES / each).map_or(KEYS_MAX, |keys| keys.clamp(1, KEYS_MAX))

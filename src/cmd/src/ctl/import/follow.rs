@@ -1,8 +1,8 @@
-//! The changes since the copy, from a watch.
+//! Follows etcd's changes after the copy.
 //!
-//! Every revision of etcd changes some key, so a watch of all keys is as far as the last change that it told. What etcd
-//! says about its progress does not count: up to 3.4.24 and 3.5.7, it may name its newest revision before it has told
-//! the changes up to there.
+//! Every etcd revision changes some key, so a watch of all keys has progressed exactly to its last event. Progress
+//! notifications are not trusted: up to 3.4.24 and 3.5.7, etcd may report its newest revision before it has delivered
+//! the events up to it.
 
 use std::time::Duration;
 
@@ -17,21 +17,21 @@ use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::batch::{Change, is_mark};
+use super::batch::{Change, is_checkpoint};
 use super::copy::put;
-use super::{Ended, Import, LOST, look, say};
+use super::{Import, LOST, StageResult, inspect_source, report};
 use crate::ctl::Error;
 use crate::ctl::session::{Effect, Session};
 
-/// How often etcd is asked for a sign of life when it tells no change.
-const ASK_INTERVAL: Duration = Duration::from_millis(250);
-/// How often a person hears how far the import is. The center does too when none of its keys change.
-const SAY_INTERVAL: Duration = Duration::from_secs(10);
-/// Signs of life in a row after which an import that is to end waits no longer for the last change. A restored etcd may
-/// have a revision that changed nothing.
-const QUIET_ANSWERS_MAX: u32 = 20;
-/// Silence after which etcd is given up.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// Interval between progress requests on an idle watch.
+const PROGRESS_REQUEST_INTERVAL: Duration = Duration::from_millis(250);
+/// Interval between progress messages and between idle checkpoints.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// Consecutive empty responses after which `--once` stops waiting for the last change. A restored etcd may have a
+/// revision that changed nothing.
+const EMPTY_RESPONSES_MAX: u32 = 20;
+/// Time without any response after which etcd counts as unreachable.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A stream of changes.
 struct Changes<'a> {
@@ -44,11 +44,11 @@ impl<'a> Changes<'a> {
     async fn open(source: &'a Session, create: WatchCreateRequest) -> Result<Changes<'a>, Error> {
         let (requests_tx, requests_rx) = mpsc::channel(2);
         let mut client = source.watch();
-        let opening = client.watch(source.request_without_end(ReceiverStream::new(requests_rx)));
+        let opening = client.watch(source.streaming_request(ReceiverStream::new(requests_rx)));
         let create = request(RequestUnion::CreateRequest(create));
-        // There is room, and the other end is right here.
+        // Cannot fail: the channel is empty and its receiver is alive.
         let _ = requests_tx.try_send(create);
-        let responses = source.answer(Effect::Read, opening).await?;
+        let responses = source.wait(Effect::Read, opening).await?;
         Ok(Changes {
             source,
             requests_tx,
@@ -56,22 +56,24 @@ impl<'a> Changes<'a> {
         })
     }
 
-    /// The next response. Asks for one when etcd says nothing.
+    /// Returns the next response, requesting progress while the watch is idle.
     async fn next(&mut self) -> Result<WatchResponse, Error> {
-        let end = Instant::now() + SILENCE_MAX;
+        let end = Instant::now() + IDLE_TIMEOUT;
         loop {
-            match timeout(ASK_INTERVAL, self.responses.message()).await {
+            match timeout(PROGRESS_REQUEST_INTERVAL, self.responses.message()).await {
                 Ok(Ok(Some(response))) => return Ok(response),
                 Ok(Ok(None)) => return Err(self.lost("the stream has ended")),
                 Ok(Err(status)) => {
                     let endpoint = self.source.endpoint().to_string();
-                    return Err(Error::of_status(endpoint, &status, false));
+                    return Err(Error::from_status(endpoint, &status, false));
                 }
-                Err(_) if Instant::now() > end => return Err(self.lost("it says nothing any more")),
+                Err(_) if Instant::now() > end => {
+                    return Err(self.lost("the watch stopped responding"));
+                }
                 Err(_) => {
-                    let ask = RequestUnion::ProgressRequest(WatchProgressRequest {});
-                    // One question that waits is enough.
-                    let _ = self.requests_tx.try_send(request(ask));
+                    let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
+                    // One queued request is enough.
+                    let _ = self.requests_tx.try_send(request(progress));
                 }
             }
         }
@@ -92,79 +94,79 @@ fn request(union: RequestUnion) -> WatchRequest {
 }
 
 impl Import {
-    /// Takes over every change behind the mark. With `once`, ends when everything is here that etcd has now.
-    pub(super) async fn follow(&mut self, once: bool) -> Result<Ended, Error> {
+    /// Applies every change after the checkpoint. With `once`, stops at etcd's current revision.
+    pub(super) async fn follow(&mut self, once: bool) -> Result<StageResult, Error> {
         let source = self.source.clone();
-        let newest = look(&source).await?.0.revision;
+        let newest = inspect_source(&source).await?.0.revision;
         let end = if once { newest } else { i64::MAX };
-        let mut told = self.mark.revision;
-        if told > newest {
-            return Ok(Ended::Again("etcd was restored to an earlier state"));
+        let mut delivered = self.checkpoint.revision;
+        if delivered > newest {
+            return Ok(StageResult::Recopy("etcd was restored to an earlier state"));
         }
-        if told == end {
-            return Ok(Ended::At(told));
+        if delivered == end {
+            return Ok(StageResult::At(delivered));
         }
         let all_keys = WatchCreateRequest {
             key: vec![0].into(),
             range_end: vec![0].into(),
-            start_revision: told + 1,
+            start_revision: delivered + 1,
             ..WatchCreateRequest::default()
         };
         let mut changes = Changes::open(&source, all_keys).await?;
-        let (mut quiet, mut said) = (0, Instant::now());
-        while told < end {
+        let (mut quiet, mut last_report) = (0, Instant::now());
+        while delivered < end {
             if self.leases.lost_any() {
-                return Ok(Ended::Again(LOST));
+                return Ok(StageResult::Recopy(LOST));
             }
             let response = changes.next().await?;
             if response.canceled {
                 if response.compact_revision > 0 {
-                    return Ok(Ended::Again("etcd has compacted what was to come next"));
+                    return Ok(StageResult::Recopy("etcd has compacted the next revision"));
                 }
                 return Err(changes.lost(&response.cancel_reason));
             }
             if !response.events.is_empty() {
                 quiet = 0;
-                told = told.max(self.take(response.events).await?);
-            } else if once && quiet == QUIET_ANSWERS_MAX {
-                return Ok(Ended::Again("etcd does not tell its last change"));
+                delivered = delivered.max(self.apply_events(response.events).await?);
+            } else if once && quiet == EMPTY_RESPONSES_MAX {
+                return Ok(StageResult::Recopy("etcd did not deliver its last change"));
             } else {
                 quiet += 1;
             }
-            if said.elapsed() >= SAY_INTERVAL {
-                said = Instant::now();
-                self.reached(told).await?;
-                say(&format!(
-                    "following etcd: everything up to revision {told} is here"
+            if last_report.elapsed() >= REPORT_INTERVAL {
+                last_report = Instant::now();
+                self.reached(delivered).await?;
+                report(&format!(
+                    "following etcd: imported up to revision {delivered}"
                 ));
             }
         }
-        self.reached(told).await?;
-        Ok(Ended::At(told))
+        self.reached(delivered).await?;
+        Ok(StageResult::At(delivered))
     }
 
-    /// Remembers how far the watch is, where the last changes did not do so.
-    async fn reached(&mut self, told: i64) -> Result<(), Error> {
-        if told > self.mark.revision {
-            self.writer().reached(told).await?;
+    /// Advances the checkpoint if the last batch did not.
+    async fn reached(&mut self, delivered: i64) -> Result<(), Error> {
+        if delivered > self.checkpoint.revision {
+            self.writer().reached(delivered).await?;
         }
         Ok(())
     }
 
-    /// Writes those of the changes that are to be imported; returns the revision of the last one.
-    async fn take(&mut self, events: Vec<bytes::Bytes>) -> Result<i64, Error> {
+    /// Applies the events in the imported range, and returns the revision of the last event.
+    async fn apply_events(&mut self, events: Vec<bytes::Bytes>) -> Result<i64, Error> {
         let (mut revisions, mut newest) = (Vec::<(i64, Vec<Change>)>::new(), 0);
         for event in events {
-            let event = Event::decode(event).map_err(|_| Error::Strange {
+            let event = Event::decode(event).map_err(|_| Error::UnexpectedResponse {
                 endpoint: self.source.endpoint().to_string(),
-                reason: "an event that cannot be read".to_owned(),
+                reason: "an event cannot be decoded".to_owned(),
             })?;
             let is_delete = event.r#type == i32::from(EventType::Delete);
             let Some(kv) = event.kv else {
                 continue;
             };
             newest = kv.mod_revision;
-            if is_mark(&kv.key) || !self.span.holds(&kv.key) {
+            if is_checkpoint(&kv.key) || !self.key_range.contains(&kv.key) {
                 continue;
             }
             let change = match is_delete {

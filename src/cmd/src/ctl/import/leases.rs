@@ -1,8 +1,8 @@
-//! The leases of etcd in the center: the same ids and times. Their owners renew them at etcd, so as long as the
-//! import runs, it renews them here; those that end there are ended here.
+//! Mirrors etcd's leases in the center, with the same ids and TTLs. Their owners renew them in etcd, so the import
+//! renews them in the center and revokes those that end in etcd.
 //!
-//! A lease that ends here too early takes its keys along. Nothing may hide that: it is granted again only once the mark
-//! says that everything is to be compared, so that an import which is killed at any moment finds it out.
+//! A lease that expires early in the center deletes its keys. It is granted again only after the checkpoint is reset to
+//! require a full copy, so that the loss is detected even if the import is killed.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,21 +19,21 @@ use tonic::{Code, Response};
 use crate::ctl::Error;
 use crate::ctl::session::{Effect, Session};
 
-/// Rounds of renewal are at most this far apart.
+/// Maximum interval between renewal rounds.
 const ROUND_MAX: Duration = Duration::from_secs(10);
-/// How often it is looked whether a round is due: a new lease may be shorter than all others.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// Rounds that may fail one after the other before the import gives up.
+/// How often to check whether a round is due: a new lease may be shorter than all others.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Consecutive failed rounds after which the import fails.
 const FAILURES_MAX: u32 = 10;
 
-/// The leases that were taken over; cheap to clone.
+/// The mirrored leases. Cheap to clone.
 #[derive(Clone)]
 pub struct Leases {
     source: Session,
     target: Session,
-    /// Seconds of each by its id; 0 when it ended here too early.
+    /// TTL in seconds by lease id; 0 if the lease expired early in the center.
     known: Rc<RefCell<BTreeMap<i64, i64>>>,
-    /// The lowest of them.
+    /// The minimum of `known`.
     shortest: Rc<Cell<i64>>,
 }
 
@@ -47,12 +47,12 @@ impl Leases {
         }
     }
 
-    /// How many there are.
+    /// Number of mirrored leases.
     pub fn len(&self) -> usize {
         self.known.borrow().len()
     }
 
-    /// Whether one has ended here that lives at etcd. Keys may be missing then.
+    /// Whether a lease that is live in etcd expired in the center, so that keys may be missing.
     pub fn lost_any(&self) -> bool {
         self.shortest.get() == 0
     }
@@ -62,7 +62,7 @@ impl Leases {
         self.shortest.set(self.shortest.get().min(ttl));
     }
 
-    /// Forgets leases, and how short they were.
+    /// Drops matching leases and recomputes the shortest TTL.
     fn forget(&self, is_over: impl Fn(i64, i64) -> bool) {
         let mut known = self.known.borrow_mut();
         known.retain(|id, ttl| !is_over(*id, *ttl));
@@ -70,14 +70,13 @@ impl Leases {
             .set(known.values().min().copied().unwrap_or(i64::MAX));
     }
 
-    /// Finds the leases of an import that was interrupted. One that is not here any more counts as lost.
+    /// Recovers the leases of an interrupted import. One that is missing from the center counts as lost.
     pub async fn find(&self) -> Result<(), Error> {
-        let living = self.list().await?;
-        self.renew(living).await
+        let live = self.list().await?;
+        self.renew(live).await
     }
 
-    /// Takes every lease of etcd over, lost ones too. For an import that compares all keys afterwards, and whose mark
-    /// says so.
+    /// Mirrors every lease of etcd, including lost ones. The checkpoint must already require a full copy.
     pub async fn take_over(&self) -> Result<(), Error> {
         self.forget(|_, ttl| ttl == 0);
         for id in self.list().await? {
@@ -86,29 +85,29 @@ impl Leases {
         Ok(())
     }
 
-    /// Makes every lease of etcd live for its whole time from now on. Answers whether none was lost.
+    /// Renews every live lease for its full TTL. Returns true if none was lost.
     pub async fn settle(&self) -> Result<bool, Error> {
-        let living = self.list().await?;
-        for id in &living {
+        let live = self.list().await?;
+        for id in &live {
             self.ensure(*id).await?;
         }
-        self.renew(living).await?;
+        self.renew(live).await?;
         Ok(!self.lost_any())
     }
 
-    /// Makes sure that a lease is here; returns its id, or 0 when it has ended at etcd. The deletion of its keys
-    /// comes behind then.
+    /// Ensures that a lease exists in the center. Returns its id, or 0 if it has ended in etcd, in which case the
+    /// deletion of its keys follows.
     pub async fn ensure(&self, id: i64) -> Result<i64, Error> {
         if id == 0 || self.known.borrow().contains_key(&id) {
             return Ok(id);
         }
-        let question = LeaseTimeToLiveRequest { id, keys: false };
-        let asking = async || {
-            let request = self.source.request(question);
+        let query = LeaseTimeToLiveRequest { id, keys: false };
+        let send = async || {
+            let request = self.source.request(query);
             self.source.leases().lease_time_to_live(request).await
         };
-        let lease = self.source.call(Effect::Read, asking).await?;
-        // One that is over but still there has a negative time left, and its keys.
+        let lease = self.source.call(Effect::Read, send).await?;
+        // An expired lease that is not yet revoked has a negative remaining TTL and still has its keys.
         if lease.granted_ttl <= 0 {
             return Ok(0);
         }
@@ -118,7 +117,7 @@ impl Leases {
             self.target.leases().lease_grant(request).await
         };
         match self.target.call(Effect::Write, granting).await {
-            // From an import that was interrupted.
+            // Already granted by an interrupted import.
             Err(Error::Refused {
                 code: Code::FailedPrecondition,
                 ..
@@ -130,24 +129,24 @@ impl Leases {
     }
 
     async fn list(&self) -> Result<BTreeSet<i64>, Error> {
-        let asking = async || {
+        let send = async || {
             let request = self.source.request(LeaseLeasesRequest {});
             self.source.leases().lease_leases(request).await
         };
-        let leases = self.source.call(Effect::Read, asking).await?.leases;
+        let leases = self.source.call(Effect::Read, send).await?.leases;
         Ok(leases.into_iter().map(|lease| lease.id).collect())
     }
 
-    /// Keeps the leases alive here as long as they live at etcd. Returns only when that fails for long.
+    /// Keeps the leases alive in the center while they are live in etcd. Returns only after repeated failures.
     pub async fn keep(&self) -> Error {
-        let (mut begun, mut failures) = (Instant::now(), 0);
+        let (mut started, mut failures) = (Instant::now(), 0);
         loop {
-            tokio::time::sleep(LOOK_INTERVAL).await;
-            if !self.is_due(begun) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            if !self.is_due(started) {
                 continue;
             }
-            begun = Instant::now();
-            match self.round(begun).await {
+            started = Instant::now();
+            match self.round(started).await {
                 Ok(()) => failures = 0,
                 Err(_) if failures < FAILURES_MAX => failures += 1,
                 Err(error) => return error,
@@ -155,29 +154,29 @@ impl Leases {
         }
     }
 
-    /// Whether it is time for the round behind the one that began then: a third of the shortest lease.
-    fn is_due(&self, begun: Instant) -> bool {
+    /// Whether the next round is due: a third of the shortest TTL after the last one started.
+    fn is_due(&self, started: Instant) -> bool {
         let third = Duration::from_secs(self.shortest.get().unsigned_abs()) / 3;
-        begun.elapsed() >= third.min(ROUND_MAX)
+        started.elapsed() >= third.min(ROUND_MAX)
     }
 
-    /// Renews first. What has ended at etcd or is new there may be much, and must not keep the others waiting: leases
-    /// that are not ended here in time end by themselves, new ones come with the next round.
-    async fn round(&self, begun: Instant) -> Result<(), Error> {
-        let living = self.list().await?;
+    /// One renewal round. Renewals come first, so that revocations and grants cannot delay them: leases not revoked in
+    /// time expire, and new ones wait for the next round.
+    async fn round(&self, started: Instant) -> Result<(), Error> {
+        let live = self.list().await?;
         let known: BTreeSet<i64> = self.known.borrow().keys().copied().collect();
         let (kept, ended): (BTreeSet<i64>, BTreeSet<i64>) =
-            known.into_iter().partition(|id| living.contains(id));
+            known.into_iter().partition(|id| live.contains(id));
         self.renew(kept).await?;
         self.forget(|id, _| ended.contains(&id));
         for id in ended {
-            if self.is_due(begun) {
+            if self.is_due(started) {
                 return Ok(());
             }
             self.revoke(id).await?;
         }
-        for id in living {
-            if self.is_due(begun) {
+        for id in live {
+            if self.is_due(started) {
                 return Ok(());
             }
             self.ensure(id).await?;
@@ -201,25 +200,23 @@ impl Leases {
     }
 
     async fn renew(&self, ids: BTreeSet<i64>) -> Result<(), Error> {
-        // The stream cannot be repeated; this call replaces an expired token first.
-        super::mark::read(&self.target).await?;
+        // The stream cannot be retried, so refresh an expired token with a unary call first.
+        super::checkpoint::read(&self.target).await?;
         let count = ids.len();
         let renewals = ids.into_iter().map(|id| LeaseKeepAliveRequest { id });
-        let renewals = self
-            .target
-            .request_without_end(tokio_stream::iter(renewals));
+        let renewals = self.target.streaming_request(tokio_stream::iter(renewals));
         let mut client = self.target.leases();
         let opening = client.lease_keep_alive(renewals);
-        let mut answers = self.target.answer(Effect::Read, opening).await?;
+        let mut responses = self.target.wait(Effect::Read, opening).await?;
         for _ in 0..count {
-            let next = async { answers.message().await.map(Response::new) };
-            let answer = self.target.answer(Effect::Read, next).await?;
-            let answer = answer.ok_or_else(|| Error::Unreachable {
+            let next = async { responses.message().await.map(Response::new) };
+            let response = self.target.wait(Effect::Read, next).await?;
+            let response = response.ok_or_else(|| Error::Unreachable {
                 endpoint: self.target.endpoint().to_string(),
-                reason: "it does not answer all renewals".to_owned(),
+                reason: "the stream ended before all leases were renewed".to_owned(),
             })?;
-            // A lease that has ended is answered with 0.
-            self.learn(answer.id, answer.ttl);
+            // An expired lease has TTL 0.
+            self.learn(response.id, response.ttl);
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use placement_center::service::SKIP_METADATA;
 use protocol::etcdserverpb::{CompactionRequest, RangeRequest};
 use tonic::Code;
 
-use super::{Import, range, say};
+use super::{Import, range, report};
 use crate::ctl::Error;
 use crate::ctl::session::Effect;
 
@@ -28,7 +28,7 @@ impl Import {
 
     async fn target_revision(&self) -> Result<i64, Error> {
         let request = RangeRequest {
-            key: self.span.0.key.clone(),
+            key: self.key_range.0.key.clone(),
             count_only: true,
             ..RangeRequest::default()
         };
@@ -42,13 +42,13 @@ impl Import {
         if revisions > 0 {
             revision = base.saturating_add_unsigned(revisions);
             self.skip_to(revision).await?;
-            say(&format!("the center continues at revision {revision}"));
+            report(&format!("the center continues at revision {revision}"));
         }
         if !self.bump.mark_compacted {
             return Ok(());
         }
         match self.compact(revision, None).await {
-            // It is compacted already.
+            // Already compacted.
             Err(Error::Refused {
                 code: Code::OutOfRange,
                 ..

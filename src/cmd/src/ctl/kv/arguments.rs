@@ -34,22 +34,22 @@ Examples:
   placement-ctl kv watch color
   placement-ctl kv watch --prefix brokers/";
 
-/// What to do with keys.
+/// Subcommands of `kv`.
 #[derive(Debug, Subcommand)]
 pub enum KvCommand {
-    /// Writes one key
+    /// Write a key
     #[command(after_help = PUT_EXAMPLES)]
     Put(Put),
-    /// Prints the value of one key; exit code 3 when it does not exist
+    /// Print the value of a key; exit code 3 if it does not exist
     #[command(after_help = GET_EXAMPLES)]
     Get(Get),
-    /// Deletes one key (exit code 3 when it does not exist), or all keys with a prefix
+    /// Delete a key (exit code 3 if it does not exist) or all keys with a prefix
     #[command(after_help = DEL_EXAMPLES, visible_aliases = ["delete", "rm"], alias = "remove")]
     Del(Del),
-    /// Lists keys in key order
+    /// List keys in sorted order
     #[command(after_help = LIST_EXAMPLES, visible_alias = "ls")]
     List(List),
-    /// Prints changes of keys as they happen, until Ctrl-C
+    /// Print changes to keys until interrupted
     #[command(after_help = WATCH_EXAMPLES)]
     Watch(WatchKeys),
 }
@@ -57,16 +57,16 @@ pub enum KvCommand {
 /// `kv put`
 #[derive(Debug, Args)]
 pub struct Put {
-    /// Any bytes, at least one
+    /// Key; any non-empty bytes
     #[arg(value_parser = key())]
     pub key: OsString,
-    /// Any bytes; - reads them from the standard input to its end
+    /// Value; - reads it from standard input
     #[arg(allow_negative_numbers = true)]
     pub value: OsString,
-    /// Attach the key to a new lease, which deletes it after this time: seconds, or such as 90s or 5m
+    /// Attach the key to a new lease with this TTL: seconds, or a duration such as 90s or 5m
     #[arg(long, value_name = "TIME", value_parser = lease::ttl, conflicts_with = "lease")]
     pub ttl: Option<i64>,
-    /// Attach the key to this lease, as `lease grant` prints it
+    /// Attach the key to this lease, as printed by `lease grant`
     #[arg(long, value_name = "ID", value_parser = lease::id)]
     pub lease: Option<i64>,
 }
@@ -74,10 +74,10 @@ pub struct Put {
 /// `kv get`
 #[derive(Debug, Args)]
 pub struct Get {
-    /// Any bytes, at least one
+    /// Key; any non-empty bytes
     #[arg(value_parser = key())]
     pub key: OsString,
-    /// Read the store as it was at this revision; 0 reads the newest
+    /// Read at this revision; 0 is the latest
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
     pub revision: i64,
 }
@@ -85,7 +85,7 @@ pub struct Get {
 /// `kv del`
 #[derive(Debug, Args)]
 pub struct Del {
-    /// Any bytes, at least one
+    /// Key; any non-empty bytes
     #[arg(value_parser = key(), required = true)]
     pub key: Option<OsString>,
     /// Delete all keys that begin with KEY
@@ -99,7 +99,7 @@ pub struct Del {
 /// `kv list`
 #[derive(Debug, Args)]
 pub struct List {
-    /// Only keys that begin with this
+    /// List only keys with this prefix
     #[arg(
         long,
         value_name = "PREFIX",
@@ -107,13 +107,13 @@ pub struct List {
         hide_default_value = true
     )]
     pub prefix: OsString,
-    /// Keys at most; 0 lists all and holds them in memory
+    /// Maximum number of keys; 0 lists all and holds them in memory
     #[arg(long, value_name = "N", default_value_t = 1000)]
     pub limit: u64,
-    /// List the store as it was at this revision; 0 lists the newest
+    /// List at this revision; 0 is the latest
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
     pub revision: i64,
-    /// Leave out the values
+    /// Omit the values
     #[arg(long)]
     pub keys_only: bool,
 }
@@ -121,10 +121,10 @@ pub struct List {
 /// `kv watch`
 #[derive(Debug, Args)]
 pub struct WatchKeys {
-    /// Only this key [default: all keys]
+    /// Key to watch [default: all keys]
     #[arg(value_parser = key(), conflicts_with = "prefix")]
     pub key: Option<OsString>,
-    /// Only keys that begin with this
+    /// Watch all keys with this prefix
     #[arg(
         long,
         value_name = "PREFIX",
@@ -132,7 +132,7 @@ pub struct WatchKeys {
         hide_default_value = true
     )]
     pub prefix: OsString,
-    /// First revision whose changes are told; 0: from now on
+    /// Revision to start from; 0 watches new changes only
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
     pub from: i64,
 }

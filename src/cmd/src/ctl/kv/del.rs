@@ -25,7 +25,7 @@ struct DeletedRange {
 
 /// Deletes one key, a prefix or everything.
 pub async fn run(session: Session, output: &Output, del: &Del) -> Result<(), Error> {
-    // Empty only with --all: the command line refuses an empty key.
+    // Empty only with --all: the parser rejects an empty key.
     let key = del.key.as_ref().map(bytes).unwrap_or_default();
     match del.prefix || del.all {
         true => delete_prefix(session, output, key).await,
@@ -42,7 +42,7 @@ async fn delete_prefix(session: Session, output: &Output, prefix: Bytes) -> Resu
     };
     let mut client = session.etcd();
     let deleting = client.delete_range(session.request(request));
-    let response = session.answer(Effect::Write, deleting).await?;
+    let response = session.wait(Effect::Write, deleting).await?;
     let result = DeletedRange {
         revision: response.header.map_or(0, |header| header.revision),
         deleted: response.deleted,
@@ -58,7 +58,7 @@ async fn delete_key(session: Session, output: &Output, key: Bytes) -> Result<(),
     };
     let mut client = session.kv();
     let response = session
-        .answer(Effect::Write, client.delete(session.request(request)))
+        .wait(Effect::Write, client.delete(session.request(request)))
         .await?;
     if !response.deleted {
         return Err(Error::NotFound(escaped(&key)));

@@ -18,7 +18,7 @@ pub async fn run(session: Session, output: &Output, get: &Get) -> Result<(), Err
     };
     let mut client = session.kv();
     let response = session
-        .answer(Effect::Read, client.get(session.request(request)))
+        .wait(Effect::Read, client.get(session.request(request)))
         .await?;
     let Some(item) = response.item else {
         return Err(Error::NotFound(escaped(&key)));

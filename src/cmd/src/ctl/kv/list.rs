@@ -11,10 +11,10 @@ use crate::ctl::arguments::bytes;
 use crate::ctl::output::{ItemView, Output, escaped, shortened, table};
 use crate::ctl::session::{Effect, Session};
 
-/// Keys asked for at once with their values: 100 of the largest fit the largest answer taken.
+/// Page size with values: 100 of the largest values fit the maximum response.
 const PAGE_KEYS_MAX: u32 = 100;
 
-/// Keys asked for at once without values.
+/// Page size with `--keys-only`.
 const PAGE_BARE_KEYS_MAX: u32 = 1000;
 
 #[derive(Serialize)]
@@ -36,7 +36,7 @@ impl Found {
         if self.revision == 0 {
             self.revision = page.revision;
         }
-        // A page that is empty although more is said to follow would be asked for again and again.
+        // Stop at an empty page even if `more` is set, or the same page would be requested forever.
         self.more = page.more && !page.items.is_empty();
         self.items.extend(page.items);
     }
@@ -62,7 +62,7 @@ pub async fn run(session: Session, output: &Output, list: &List) -> Result<(), E
         }
     })?;
     if found.more {
-        // The note is for a person; without one to read it, nothing is lost.
+        // Only a hint, so a write error is ignored.
         let _ = writeln!(
             io::stderr(),
             "only the first {} keys; --limit 0 lists all",
@@ -72,7 +72,7 @@ pub async fn run(session: Session, output: &Output, list: &List) -> Result<(), E
     Ok(())
 }
 
-/// Reads page after page, later ones at the revision of the first, so that the list is of one moment.
+/// Reads all pages at the revision of the first, for a consistent listing.
 async fn read(session: &Session, list: &List) -> Result<Found, Error> {
     let mut client = session.kv();
     let mut found = Found {
@@ -104,7 +104,7 @@ async fn read(session: &Session, list: &List) -> Result<Found, Error> {
             keys_only: list.keys_only,
         };
         let page = session
-            .answer(Effect::Read, client.list_prefix(session.request(request)))
+            .wait(Effect::Read, client.list_prefix(session.request(request)))
             .await?;
         found.add(page);
     }
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_empty_page_ends_the_list_and_the_first_page_sets_the_revision() {
+    fn first_page_sets_revision_and_empty_page_ends_list() {
         let page = |revision, keys: &[&'static str], more| ListPrefixResponse {
             revision,
             items: keys

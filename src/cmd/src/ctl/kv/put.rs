@@ -13,7 +13,7 @@ use crate::ctl::arguments::bytes;
 use crate::ctl::output::{Output, table};
 use crate::ctl::session::{Effect, Session};
 
-/// No server takes a larger value; the limit keeps an endless input from being read for ever.
+/// Bounds the read from standard input. No server accepts a larger value.
 const VALUE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 #[derive(Serialize)]
@@ -72,7 +72,7 @@ async fn write(
         };
         let mut client = session.kv();
         let setting = client.set(session.request(request));
-        return Ok(session.answer(Effect::Write, setting).await?.revision);
+        return Ok(session.wait(Effect::Write, setting).await?.revision);
     };
     let request = PutRequest {
         key,
@@ -82,25 +82,25 @@ async fn write(
     };
     let mut client = session.etcd();
     let putting = client.put(session.request(request));
-    let response = session.answer(Effect::Write, putting).await?;
+    let response = session.wait(Effect::Write, putting).await?;
     Ok(response.header.map_or(0, |header| header.revision))
 }
 
 async fn grant(session: &Session, ttl: i64) -> Result<i64, Error> {
     let mut client = session.leases();
     let granting = client.lease_grant(session.request(LeaseGrantRequest { ttl, id: 0 }));
-    // Not a write as far as errors go: the key is untouched, and a stray lease expires.
-    Ok(session.answer(Effect::Read, granting).await?.id)
+    // Reported as a read on failure: the key is untouched, and a stray lease expires.
+    Ok(session.wait(Effect::Read, granting).await?.id)
 }
 
 async fn revoke_unused(session: &Session, id: i64) {
     let mut client = session.leases();
     let revoking = client.lease_revoke(session.request(LeaseRevokeRequest { id }));
     // If this fails too, the lease expires.
-    let _ = session.answer(Effect::Write, revoking).await;
+    let _ = session.wait(Effect::Write, revoking).await;
 }
 
-/// Reads a value to its end.
+/// Reads a value until EOF.
 pub fn read_value(input: impl Read) -> Result<Bytes, Error> {
     let mut value = Vec::new();
     input

@@ -1,4 +1,4 @@
-//! `placement-ctl kv watch`: changes of keys as they happen.
+//! `placement-ctl kv watch`
 
 use std::io;
 
@@ -17,7 +17,7 @@ use crate::ctl::arguments::{Format, bytes};
 use crate::ctl::output::{ItemView, Output, escaped, printable_json};
 use crate::ctl::session::{Effect, Session};
 
-/// Prints changes until somebody interrupts. A lost connection ends it, with the revision to go on from.
+/// Prints changes until interrupted. If the connection is lost, the error gives the revision to resume from.
 pub async fn run(session: Session, output: &Output, watch: &WatchKeys) -> Result<(), Error> {
     let (key, range_end) = match &watch.key {
         Some(key) => (bytes(key), Bytes::new()),
@@ -32,14 +32,14 @@ pub async fn run(session: Session, output: &Output, watch: &WatchKeys) -> Result
     let create = WatchRequest {
         request_union: Some(RequestUnion::CreateRequest(create)),
     };
-    // The stream of requests stays open: its end would end the watch.
+    // Keep the request stream open: closing it would end the watch.
     let (requests_tx, requests_rx) = tokio::sync::mpsc::channel(1);
-    // There is room, and the other end is right here.
+    // Cannot fail: the channel is empty and its receiver is alive.
     let _ = requests_tx.try_send(create);
     let mut client = session.watch();
     let requests = tokio_stream::wrappers::ReceiverStream::new(requests_rx);
-    let opening = client.watch(session.request_without_end(requests));
-    let mut responses = session.answer(Effect::Read, opening).await?;
+    let opening = client.watch(session.streaming_request(requests));
+    let mut responses = session.wait(Effect::Read, opening).await?;
     let mut next = watch.from;
     loop {
         let lost = |reason: String| Error::WatchEnded { reason, next };
@@ -55,24 +55,24 @@ pub async fn run(session: Session, output: &Output, watch: &WatchKeys) -> Result
             });
         }
         let header = response.header.map_or(0, |header| header.revision);
-        let mut told = None;
+        let mut delivered = None;
         for event in response.events {
-            let event = Event::decode(event).map_err(|_| Error::Strange {
+            let event = Event::decode(event).map_err(|_| Error::UnexpectedResponse {
                 endpoint: session.endpoint().to_string(),
-                reason: "an event that cannot be read".to_owned(),
+                reason: "an event cannot be decoded".to_owned(),
             })?;
             print(output, &event)?;
-            told = event.kv.map(|kv| kv.mod_revision);
+            delivered = event.kv.map(|kv| kv.mod_revision);
         }
-        next = behind(next, header, told);
+        next = resume_revision(next, header, delivered);
     }
 }
 
-/// The first revision that was not told. While older changes come, headers carry the newest revision of the store: they
-/// count only at the begin of a watch for what comes from now on.
-fn behind(next: i64, header: i64, told: Option<i64>) -> i64 {
-    match told {
-        Some(told) => told + 1,
+/// The first undelivered revision. Headers carry the store's latest revision even during catch-up, so they count only
+/// at the start of a watch without a start revision.
+fn resume_revision(next: i64, header: i64, delivered: Option<i64>) -> i64 {
+    match delivered {
+        Some(delivered) => delivered + 1,
         None if next == 0 => header + 1,
         None => next,
     }
@@ -81,14 +81,14 @@ fn behind(next: i64, header: i64, told: Option<i64>) -> i64 {
 /// Key and range end of all keys with a prefix.
 pub fn prefix_range(prefix: Bytes) -> (Bytes, Bytes) {
     let end = end_of(&prefix);
-    // An empty prefix is every key, which etcd begins at a zero byte.
+    // An empty prefix means all keys, which etcd expresses as a range from a zero byte.
     match prefix.is_empty() {
         true => (vec![0].into(), end),
         false => (prefix, end),
     }
 }
 
-/// The first key behind all that begin so; a zero byte is the end of everything.
+/// The first key after all keys with the prefix; a zero byte means unbounded.
 fn end_of(prefix: &[u8]) -> Bytes {
     let kept = prefix.iter().rposition(|byte| *byte < u8::MAX);
     let Some(last) = kept else {
@@ -99,7 +99,7 @@ fn end_of(prefix: &[u8]) -> Bytes {
     end.into()
 }
 
-/// A change for programs.
+/// The JSON form of a change.
 #[derive(Serialize)]
 struct ChangeView {
     event: &'static str,
@@ -108,7 +108,7 @@ struct ChangeView {
     item: ItemView,
 }
 
-/// One line for each change.
+/// Prints a change on one line.
 fn print(output: &Output, event: &Event) -> Result<(), Error> {
     let Some(kv) = &event.kv else {
         return Ok(());
@@ -144,20 +144,20 @@ fn print(output: &Output, event: &Event) -> Result<(), Error> {
 
 #[cfg(test)]
 mod tests {
-    use super::{behind, end_of};
+    use super::{end_of, resume_revision};
 
     #[test]
-    fn a_watch_goes_on_behind_the_last_change_that_was_told() {
-        // From now on: the answer says what now is.
-        assert_eq!(behind(0, 7, None), 8);
-        // While older changes come, the store is further on.
-        assert_eq!(behind(3, 9, None), 3);
-        assert_eq!(behind(3, 9, Some(5)), 6);
-        assert_eq!(behind(6, 9, Some(9)), 10);
+    fn watch_resumes_after_last_delivered_change() {
+        // Without a start revision, the header gives the start.
+        assert_eq!(resume_revision(0, 7, None), 8);
+        // During catch-up, the header is ahead of the events.
+        assert_eq!(resume_revision(3, 9, None), 3);
+        assert_eq!(resume_revision(3, 9, Some(5)), 6);
+        assert_eq!(resume_revision(6, 9, Some(9)), 10);
     }
 
     #[test]
-    fn a_prefix_ends_before_the_next_one() {
+    fn prefix_range_ends_at_next_prefix() {
         for (prefix, end) in [
             (&b"a"[..], &b"b"[..]),
             (b"a\xff", b"b"),

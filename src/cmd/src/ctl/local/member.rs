@@ -1,4 +1,4 @@
-//! One member on this machine: its folder, its ports, and its process, which is known by a file with its number.
+//! A local member: its directory, ports and process, tracked through a pid file.
 
 use std::env;
 use std::ffi::OsString;
@@ -15,20 +15,20 @@ use tokio::time::{Instant, sleep};
 use super::{LocalError, Row};
 use crate::ctl::Error;
 
-/// The program, beside ours or where the system finds it.
-const PROGRAM: &str = "placement-center";
+/// The server binary, looked up next to this one and then in `PATH`.
+const BINARY: &str = "placement-center";
 
-/// How the kernel names its process: no more than 15 bytes.
+/// Its process name, which the kernel truncates to 15 bytes.
 const PROCESS: &str = "placement-cente";
 
-/// Ports of the first member, as in config/cluster; those of the next are ten higher.
+/// Ports of member 1, as in config/cluster. Each further member's are ten higher.
 const GRPC_PORT: u16 = 8871;
 const PEER_PORT: u16 = 8872;
 const HTTP_PORT: u16 = 8971;
 const PORTS_APART: u64 = 10;
 
-/// Between two looks at what a process does.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Interval for polling a process.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Where a member listens.
 pub struct Ports {
@@ -38,31 +38,31 @@ pub struct Ports {
 }
 
 impl Ports {
-    /// Those of the member with this number.
+    /// The ports of a member id.
     pub fn of(id: u64) -> Result<Ports, Error> {
-        let above = (id - 1).checked_mul(PORTS_APART);
-        let above = above.and_then(|above| u16::try_from(above).ok());
-        let port = |first: u16| above.and_then(|above| first.checked_add(above));
+        let offset = (id - 1).checked_mul(PORTS_APART);
+        let offset = offset.and_then(|offset| u16::try_from(offset).ok());
+        let port = |first: u16| offset.and_then(|offset| first.checked_add(offset));
         match (port(GRPC_PORT), port(HTTP_PORT), port(PEER_PORT)) {
             (Some(grpc), Some(http), Some(peer)) => Ok(Ports { grpc, http, peer }),
             _ => Err(LocalError::NoPorts(id).into()),
         }
     }
 
-    /// Where other members reach it.
+    /// The peer address.
     pub fn peer(&self) -> String {
         format!("127.0.0.1:{}", self.peer)
     }
 }
 
-/// A member with a folder on this machine.
+/// A member with a directory on this machine.
 pub struct Member {
     id: u64,
     ports: Ports,
     folder: PathBuf,
 }
 
-/// All members that have a folder there.
+/// All members that have a subdirectory in `folder`.
 pub fn found(folder: &Path) -> Result<Vec<Member>, Error> {
     let entries = match fs::read_dir(folder) {
         Ok(entries) => entries,
@@ -77,7 +77,7 @@ pub fn found(folder: &Path) -> Result<Vec<Member>, Error> {
 }
 
 impl Member {
-    /// The member with this number.
+    /// The member with this id under `folder`.
     pub fn new(id: u64, folder: &Path) -> Result<Member, Error> {
         Ok(Member {
             id,
@@ -86,12 +86,12 @@ impl Member {
         })
     }
 
-    /// Its number.
+    /// The member's id.
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// What people are told of it.
+    /// The member's row in the output.
     pub fn row(&self) -> Row {
         Row {
             member: self.id,
@@ -102,8 +102,7 @@ impl Member {
         }
     }
 
-    /// Its process, if it runs. After a crash the number may belong to another program: only one that bears our name
-    /// counts.
+    /// The pid, if the member is running. Checks the process name, because the pid may have been reused.
     pub fn pid(&self) -> Option<Pid> {
         let number: i32 = fs::read_to_string(self.pid_file())
             .ok()?
@@ -111,13 +110,13 @@ impl Member {
             .parse()
             .ok()?;
         let name = fs::read_to_string(format!("/proc/{number}/comm")).ok()?;
-        // A process that has ended and that nobody has looked after yet still has a name.
+        // A zombie still has its name.
         let status = fs::read_to_string(format!("/proc/{number}/stat")).ok()?;
         let is_over = status.rsplit(')').next()?.trim_start().starts_with('Z');
         Pid::from_raw(number).filter(|_| name.trim() == PROCESS && !is_over)
     }
 
-    /// Starts it in the background, where no Ctrl-C of this terminal reaches it.
+    /// Starts the member in its own process group, so that Ctrl-C does not reach it.
     pub fn spawn(&self, flags: &[OsString]) -> Result<Child, Error> {
         fs::create_dir_all(&self.folder)
             .map_err(|source| file_error("create", &self.folder, source))?;
@@ -146,9 +145,9 @@ impl Member {
         Ok(child)
     }
 
-    /// Waits until it says that it serves.
-    pub async fn until_serving(&self, child: &mut Child, patience: Duration) -> Result<(), Error> {
-        let deadline = Instant::now() + patience;
+    /// Waits until the member prints that it is serving.
+    pub async fn until_serving(&self, child: &mut Child, timeout: Duration) -> Result<(), Error> {
+        let deadline = Instant::now() + timeout;
         loop {
             let ended = child.try_wait().map_err(Error::Runtime)?;
             let printed = fs::read_to_string(self.output_file()).unwrap_or_default();
@@ -161,12 +160,12 @@ impl Member {
             if Instant::now() > deadline {
                 return Err(LocalError::DoesNotServe(self.id, self.output_file()).into());
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Asks it to stop in order.
-    pub fn ask_to_stop(&self) -> Result<(), Error> {
+    /// Sends SIGTERM.
+    pub fn terminate(&self) -> Result<(), Error> {
         match self.pid() {
             Some(pid) => {
                 kill_process(pid, Signal::TERM).map_err(|error| Error::Runtime(error.into()))
@@ -175,14 +174,14 @@ impl Member {
         }
     }
 
-    /// Waits for its end.
-    pub async fn until_stopped(&self, patience: Duration) -> Result<(), Error> {
-        let deadline = Instant::now() + patience;
+    /// Waits for the process to exit.
+    pub async fn until_stopped(&self, timeout: Duration) -> Result<(), Error> {
+        let deadline = Instant::now() + timeout;
         while self.pid().is_some() {
             if Instant::now() > deadline {
                 return Err(LocalError::StillRuns(self.id).into());
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -197,10 +196,10 @@ impl Member {
 }
 
 fn program() -> PathBuf {
-    let beside = env::current_exe().map(|own| own.with_file_name(PROGRAM));
+    let beside = env::current_exe().map(|own| own.with_file_name(BINARY));
     match beside {
         Ok(beside) if beside.is_file() => beside,
-        _ => PathBuf::from(PROGRAM),
+        _ => PathBuf::from(BINARY),
     }
 }
 
@@ -217,14 +216,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_those_of_the_examples() {
+    fn ports_match_example_configuration() {
         let ports = Ports::of(3).expect("there are some");
         assert_eq!((ports.grpc, ports.http, ports.peer), (8891, 8991, 8892));
         assert!(Ports::of(5_700).is_err() && Ports::of(u64::MAX).is_err());
     }
 
     #[test]
-    fn a_number_of_another_program_is_not_ours() {
+    fn pid_of_another_process_is_ignored() {
         let folder = tempfile::tempdir().expect("a folder");
         let member = Member::new(1, folder.path()).expect("it has ports");
         assert!(member.pid().is_none());

@@ -1,4 +1,4 @@
-//! The command line of cluster control: clusters of brokers, and what is in them.
+//! Arguments of the placement commands: clusters, brokers, groups, shards, operators and plans.
 
 mod policy;
 
@@ -15,88 +15,88 @@ use super::recover::Recover;
 use super::simulate::Simulate;
 use crate::ctl::local::LocalCommand;
 
-/// What to look at or to change.
+/// Top-level placement commands.
 #[derive(Debug, Subcommand)]
 pub enum PlacementCommand {
-    /// Shows and makes clusters of brokers; starts a center on this machine to try things out
+    /// Manage broker clusters, or run a local center for testing
     #[command(
         after_help = "Examples:\n  placement-ctl cluster start\n  placement-ctl cluster list"
     )]
     Cluster {
-        /// What to do with clusters
+        /// Subcommand
         #[command(subcommand)]
         command: ClusterCommand,
     },
-    /// Shows and looks after the brokers of a cluster
+    /// Inspect and manage the brokers of a cluster
     #[command(after_help = "Example:\n  placement-ctl node list")]
     Node(Node),
-    /// Shows, makes and changes groups of shards
+    /// List, create, update and delete shard groups
     #[command(after_help = "Example:\n  placement-ctl group create orders --shards 12")]
     Group(Group),
-    /// Shows shards, tells why they are where they are, and changes who leads them
+    /// Inspect, move and recover shards
     #[command(after_help = "Example:\n  placement-ctl shard explain orders/17")]
     Shard(Shard),
-    /// Shows and ends the changes of single shards that are under way
+    /// List and cancel operators (multi-step shard changes)
     #[command(after_help = "Example:\n  placement-ctl operator list --running")]
     Operator(Operator),
-    /// Makes plans that put a cluster right, and has them carried out
+    /// Create, review and approve rebalancing plans
     #[command(after_help = "Example:\n  placement-ctl plan make && placement-ctl plan approve 1")]
     Plan(Plan),
-    /// Evens out the load now: `plan make`, then `plan approve`
+    /// Rebalance now: `plan make`, then `plan approve`
     #[command(
         after_help = "Examples:\n  placement-ctl rebalance --dry-run\n  placement-ctl rebalance --wait"
     )]
     Rebalance(Rebalance),
-    /// Tells what would happen if brokers were lost or added, and changes nothing
+    /// Preview the effect of losing or adding brokers, without changing anything
     #[command(
         after_help = "Examples:\n  placement-ctl simulate --fail rack=b\n  placement-ctl simulate --fail node=3 --add rack=a --add rack=c"
     )]
     Simulate(Simulate),
-    /// What processes coordinate by
+    /// Coordination commands
     #[command(flatten)]
     Coordination(CoordinationCommand),
 }
 
-/// What to do with clusters.
+/// Subcommands of `cluster`.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// The members of the center itself, on this machine
+    /// Local members of the center itself
     #[command(flatten)]
     Local(LocalCommand),
-    /// Lists the clusters
+    /// List the clusters
     #[command(after_help = "Example:\n  placement-ctl cluster list --output json")]
     List,
-    /// Makes a cluster; the first broker that registers does so, too
+    /// Create a cluster; the first broker to register also creates it
     #[command(after_help = "Example:\n  placement-ctl cluster create mqtt:main")]
     Create {
-        /// What its brokers are, and its name
+        /// Kind of broker, and cluster name
         #[arg(value_name = "KIND:NAME")]
         name: NewCluster,
     },
-    /// Deletes an empty cluster
+    /// Delete an empty cluster
     #[command(after_help = "Example:\n  placement-ctl cluster delete mqtt:typo")]
     Delete {
-        /// Which one, unless --cluster names it
+        /// Cluster to delete [default: --cluster]
         #[arg(value_name = "KIND:NAME")]
         name: Option<String>,
         /// Also delete its brokers, groups and registry entries
         #[arg(long)]
         force: bool,
     },
-    /// Changes who evens out the load: the center, or administrators with plans that they approve
+    /// Choose between automatic rebalancing and manually approved plans
     #[command(after_help = "Example:\n  placement-ctl cluster balance manual")]
     Balance {
-        /// Who
+        /// Rebalancing mode
         #[arg(value_enum, value_name = "HOW")]
         balance: Balance,
-        /// Which one; may be left out while there is one
+        /// Cluster; optional if there is only one
         #[arg(value_name = "KIND:NAME")]
         name: Option<String>,
     },
-    /// Shows which shards accept writes, which brokers are down, and what is blocked
+    /// Show which shards accept writes, which brokers are down, and what is blocked
     #[command(after_help = "Example:\n  placement-ctl cluster health mqtt:main")]
     Health {
-        /// Which one; may be left out while there is one
+        /// Cluster; optional if there is only one
         #[arg(value_name = "KIND:NAME")]
         name: Option<String>,
         /// Exit with code 1 unless the cluster is healthy
@@ -105,84 +105,84 @@ pub enum ClusterCommand {
     },
 }
 
-/// Who evens out the load of a cluster.
+/// The rebalancing mode of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Balance {
-    /// The center, once the brokers have been the same for a while
+    /// The center rebalances once the set of brokers has been stable for a while
     Automatic,
-    /// Administrators
+    /// Only approved plans rebalance
     Manual,
 }
 
 /// `node`
 #[derive(Debug, Args)]
 pub struct Node {
-    /// What to do with brokers
+    /// Subcommand
     #[command(subcommand)]
     pub command: NodeCommand,
 }
 
-/// What to do with brokers.
+/// Subcommands of `node`.
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
-    /// Lists the brokers with what they carry
+    /// List the brokers and their load
     #[command(after_help = "Example:\n  placement-ctl node list --cluster mqtt:main")]
     List,
-    /// Shows all about one broker
+    /// Show the details of a broker
     #[command(after_help = "Example:\n  placement-ctl node show 3")]
     Show {
-        /// Its number or alias
+        /// Broker id or alias
         node: NodeName,
     },
-    /// Tells which brokers own a key that has no shard
+    /// Show which brokers own an unsharded key
     #[command(after_help = "Example:\n  placement-ctl node owner billing --count 2")]
-    Owner(owner::Wanted),
-    /// Gives a broker no new replicas
+    Owner(owner::OwnerQuery),
+    /// Stop placing new replicas on a broker
     #[command(after_help = "Example:\n  placement-ctl node cordon 3")]
     Cordon {
-        /// Its number or alias
+        /// Broker id or alias
         node: NodeName,
     },
-    /// Lets a broker have new replicas again
+    /// Allow new replicas on a broker again
     #[command(after_help = "Example:\n  placement-ctl node uncordon 3")]
     Uncordon {
-        /// Its number or alias
+        /// Broker id or alias
         node: NodeName,
     },
-    /// Moves everything away from a broker
+    /// Move all replicas off a broker
     #[command(after_help = "Example:\n  placement-ctl node drain 3 --wait")]
     Drain {
-        /// Its number or alias
+        /// Broker id or alias
         node: NodeName,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Stops moving things away from a broker
+    /// Stop draining a broker
     #[command(after_help = "Example:\n  placement-ctl node undrain 3")]
     Undrain {
-        /// Its number or alias
+        /// Broker id or alias
         node: NodeName,
     },
-    /// Has a broker lead nothing for a while, and leaves its replicas where they are; one broker at a time
+    /// Move leadership off a broker temporarily, keeping its replicas; one broker at a time
     #[command(
         after_help = "Examples:\n  placement-ctl node maintenance 3 --minutes 30\n  placement-ctl node maintenance 3 --end"
     )]
     Maintenance(Maintenance),
-    /// Sets a broker's share of the load; most have 100
+    /// Set a broker's relative share of the load; the default weight is 100
     #[command(after_help = "Example:\n  placement-ctl node weight 3 200")]
     Weight {
-        /// Its number or alias
+        /// Broker id or alias
         node: NodeName,
-        /// Its share against that of the others
+        /// Weight relative to the other brokers
         #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
         weight: u32,
     },
-    /// Forgets a broker that is gone for good
+    /// Remove a broker permanently
     #[command(after_help = "Example:\n  placement-ctl node drain 3; placement-ctl node remove 3")]
     Remove {
-        /// Its number or alias
+        /// Broker id or alias
         node: NodeName,
-        /// Even if it has replicas, which are lost then
+        /// Remove it even if it has replicas, which are then lost
         #[arg(long)]
         force: bool,
     },
@@ -191,9 +191,9 @@ pub enum NodeCommand {
 /// `node maintenance`
 #[derive(Debug, Args)]
 pub struct Maintenance {
-    /// Its number or alias
+    /// Broker id or alias
     pub node: NodeName,
-    /// When it ends by itself
+    /// End the maintenance automatically after this many minutes
     #[arg(
         long,
         value_name = "N",
@@ -202,7 +202,7 @@ pub struct Maintenance {
     )]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=44_640))]
     pub minutes: Option<u32>,
-    /// Now
+    /// End the maintenance now
     #[arg(long)]
     pub end: bool,
     #[command(flatten)]
@@ -212,25 +212,25 @@ pub struct Maintenance {
 /// `group`
 #[derive(Debug, Args)]
 pub struct Group {
-    /// What to do with groups
+    /// Subcommand
     #[command(subcommand)]
     pub command: GroupCommand,
 }
 
-/// What to do with groups of shards.
+/// Subcommands of `group`.
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
-    /// Lists the groups
+    /// List the groups
     #[command(after_help = "Example:\n  placement-ctl group list")]
     List,
-    /// Makes a group and places its shards
+    /// Create a group and place its shards
     #[command(
         after_help = "Example:\n  placement-ctl group create orders --shards 12 --replicas 3 --spread rack"
     )]
     Create {
-        /// Unique in its cluster
+        /// Group name, unique in the cluster
         name: String,
-        /// How many; more can be added later
+        /// Number of shards; more can be added later
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
         shards: u32,
         #[command(flatten)]
@@ -240,14 +240,14 @@ pub enum GroupCommand {
         #[arg(long, value_name = "ID")]
         recover_id: Option<u32>,
     },
-    /// Changes how a group is kept, or adds shards; what is not given stays
+    /// Change a group's policy or add shards; omitted settings keep their current values
     #[command(
         after_help = "Example:\n  placement-ctl group update orders --shards 24 --priority 5"
     )]
     Update {
-        /// Its name
+        /// Group name
         name: String,
-        /// How many it has afterwards, not fewer than now
+        /// New total number of shards; cannot decrease
         #[arg(long, value_name = "N")]
         shards: Option<u32>,
         #[command(flatten)]
@@ -255,10 +255,10 @@ pub enum GroupCommand {
         #[command(flatten)]
         wait: Wait,
     },
-    /// Removes a group and its shards
+    /// Delete a group and its shards
     #[command(after_help = "Example:\n  placement-ctl group delete orders")]
     Delete {
-        /// Its name
+        /// Group name
         name: String,
     },
 }
@@ -266,59 +266,59 @@ pub enum GroupCommand {
 /// `shard`
 #[derive(Debug, Args)]
 pub struct Shard {
-    /// What to do with shards
+    /// Subcommand
     #[command(subcommand)]
     pub command: ShardCommand,
 }
 
-/// What to do with shards.
+/// Subcommands of `shard`.
 #[derive(Debug, Subcommand)]
 pub enum ShardCommand {
-    /// Lists shards with their leaders and copies
+    /// List shards with their leaders and replicas
     #[command(
         after_help = "Examples:\n  placement-ctl shard list --group orders\n  placement-ctl shard list --only unavailable"
     )]
     List(ShardList),
-    /// Shows all about one shard
+    /// Show the details of a shard
     #[command(after_help = "Example:\n  placement-ctl shard show orders/17")]
     Show {
-        /// Its group and its number
+        /// Group name and shard number
         #[arg(value_name = "GROUP/N")]
         shard: ShardName,
     },
-    /// Tells why a shard is where it is, and what speaks against every other broker
+    /// Explain a shard's placement, and why each other broker was not chosen
     #[command(after_help = "Example:\n  placement-ctl shard explain orders/17")]
     Explain {
-        /// Its group and its number
+        /// Group name and shard number
         #[arg(value_name = "GROUP/N")]
         shard: ShardName,
     },
-    /// Has another copy lead; the preferred one when none is named
+    /// Transfer leadership to another replica
     #[command(after_help = "Example:\n  placement-ctl shard transfer orders/17 --to 3")]
     Transfer {
-        /// Its group and its number
+        /// Group name and shard number
         #[arg(value_name = "GROUP/N")]
         shard: ShardName,
-        /// Number of the broker
+        /// Id of the new leader [default: the preferred leader]
         #[arg(long, value_name = "NODE")]
         to: Option<u32>,
     },
-    /// Moves a copy to another broker; the old one goes once the new one is complete
+    /// Move a replica to another broker; the old one is removed once the new one has caught up
     #[command(after_help = "Example:\n  placement-ctl shard move orders/17 --from 1 --to 4")]
     Move {
-        /// Its group and its number
+        /// Group name and shard number
         #[arg(value_name = "GROUP/N")]
         shard: ShardName,
-        /// Number of the broker that gives its copy away
+        /// Id of the source broker
         #[arg(long, value_name = "NODE")]
         from: u32,
-        /// Number of the broker that gets one
+        /// Id of the target broker
         #[arg(long, value_name = "NODE")]
         to: u32,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Has a copy lead that may lack records, when no complete one is left; what it lacks is lost
+    /// Elect a possibly incomplete replica when no complete one is left; records that it lacks are lost
     #[command(
         after_help = "Examples:\n  placement-ctl shard recover orders/17 --copy 3\n  placement-ctl shard recover --all --dry-run"
     )]
@@ -328,59 +328,59 @@ pub enum ShardCommand {
 /// `shard list`
 #[derive(Debug, Args)]
 pub struct ShardList {
-    /// Only those of this group
+    /// Only shards of this group
     #[arg(long, value_name = "NAME")]
     pub group: Option<String>,
-    /// Only those with a copy on this broker
+    /// Only shards with a replica on this broker
     #[arg(long, value_name = "NODE")]
     pub node: Option<u32>,
-    /// Only those with this defect
+    /// Only shards with this problem
     #[arg(long, value_enum, value_name = "WHAT")]
     pub only: Option<Defect>,
-    /// Shards at most; 0 lists all and holds them in memory
+    /// Maximum number of shards; 0 lists all and holds them in memory
     #[arg(long, value_name = "N", default_value_t = 1000)]
     pub limit: usize,
 }
 
-/// What can be wrong with a shard.
+/// A problem of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Defect {
     /// There is no leader with a valid lease
     Unavailable,
-    /// Fewer than min ISR replicas are in sync, so writes are refused
+    /// Fewer than min ISR replicas are in sync, so writes are rejected
     UnderMinIsr,
-    /// Writes wait until a dead replica leaves the in-sync set
+    /// Writes wait until a dead replica leaves the ISR
     Stalled,
-    /// Too few copies are in sync
+    /// Not all replicas are in sync
     UnderReplicated,
-    /// Copies stand closer together than necessary
+    /// Replicas share a failure domain unnecessarily
     Crowded,
 }
 
 /// `operator`
 #[derive(Debug, Args)]
 pub struct Operator {
-    /// What to do with operators
+    /// Subcommand
     #[command(subcommand)]
     pub command: OperatorCommand,
 }
 
-/// What to do with changes of single shards.
+/// Subcommands of `operator`.
 #[derive(Debug, Subcommand)]
 pub enum OperatorCommand {
-    /// Lists those that are under way or ended lately, the newest first
+    /// List running and recently finished operators, newest first
     #[command(after_help = "Example:\n  placement-ctl operator list --running")]
     List {
-        /// Only those under way
+        /// Only running operators
         #[arg(long)]
         running: bool,
     },
-    /// Ends one, and removes the copy that it was making
+    /// Cancel an operator and remove the replica that it was creating
     #[command(after_help = "Example:\n  placement-ctl operator cancel 42 --reason 'disk is slow'")]
     Cancel {
-        /// Its number
+        /// Operator id
         operator: u64,
-        /// For whoever looks at it later
+        /// Reason to record
         #[arg(
             long,
             value_name = "TEXT",
@@ -394,50 +394,50 @@ pub enum OperatorCommand {
 /// `plan`
 #[derive(Debug, Args)]
 pub struct Plan {
-    /// What to do with plans
+    /// Subcommand
     #[command(subcommand)]
     pub command: PlanCommand,
 }
 
-/// What to do with plans.
+/// Subcommands of `plan`.
 #[derive(Debug, Subcommand)]
 pub enum PlanCommand {
-    /// Computes the fewest moves that put a cluster right, and keeps them for approval
+    /// Compute the fewest moves that repair and balance a cluster, and save them for approval
     #[command(after_help = "Example:\n  placement-ctl plan make && placement-ctl plan show 1")]
     Make {
-        /// Plan for the groups that are spread over this
+        /// Plan for the groups that are spread over this failure domain
         #[arg(long, value_enum, value_name = "WHAT", default_value = "rack")]
         spread: Spread,
     },
-    /// Lists the plans, the newest first
+    /// List the plans, newest first
     #[command(after_help = "Example:\n  placement-ctl plan list")]
     List,
-    /// Shows the moves that are left of a plan
+    /// Show the remaining moves of a plan
     #[command(after_help = "Example:\n  placement-ctl plan show 1")]
     Show {
-        /// Its number
+        /// Plan id
         plan: u64,
     },
-    /// Has a plan carried out, unless the cluster has changed since
+    /// Approve and run a plan, unless the cluster has changed since it was made
     #[command(after_help = "Example:\n  placement-ctl plan approve 1")]
     Approve {
-        /// Its number
+        /// Plan id
         plan: u64,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Ends a plan; moves under way are finished
+    /// Cancel a plan; moves in progress still finish
     #[command(after_help = "Example:\n  placement-ctl plan cancel 1")]
     Cancel {
-        /// Its number
+        /// Plan id
         plan: u64,
     },
-    /// Plans the way back from a plan that has ended; to be approved as any other
+    /// Create a plan that undoes a finished or cancelled plan; it needs approval like any other
     #[command(
         after_help = "Example:\n  placement-ctl cluster balance manual && placement-ctl plan revert 1"
     )]
     Revert {
-        /// Its number
+        /// Plan id
         plan: u64,
     },
 }

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
-use super::{Place, listed, segment};
+use super::{ClusterApi, listed, segment};
 use arguments::*;
 
-/// Performs one of the commands.
+/// Runs a coordination command.
 pub async fn run(
     client: &Client,
     output: &Output,
@@ -33,7 +33,7 @@ fn claims(
     Claim { command }: &Claim,
     list: &str,
 ) -> Result<(), Error> {
-    let place = Place::find(client, output, None)?;
+    let cluster_api = ClusterApi::find(client, output, None)?;
     match command {
         ClaimCommand::List { prefix } => {
             let path = format!("/{list}?prefix={}", segment(prefix));
@@ -45,23 +45,23 @@ fn claims(
                 ("TOKEN", "/token"),
             ];
             let print = |all: &Value| listed(&all[list], &columns);
-            Ok(output.print(&place.pages(&path, list, 0)?, print)?)
+            Ok(output.print(&cluster_api.pages(&path, list, 0)?, print)?)
         }
-        ClaimCommand::Show { name } => place.show(&format!("/{list}/{}", segment(name))),
+        ClaimCommand::Show { name } => cluster_api.show(&format!("/{list}/{}", segment(name))),
         ClaimCommand::Release { name } => {
-            let path = format!("{}/{list}/{}", place.path, segment(name));
-            let answer: Value = client.delete(&path)?;
-            let told = match answer["released"] == true {
-                true => format!("{name} taken away"),
-                false => format!("{name} has changed hands meanwhile: nothing was done"),
+            let path = format!("{}/{list}/{}", cluster_api.path, segment(name));
+            let response: Value = client.delete(&path)?;
+            let message = match response["released"] == true {
+                true => format!("{name} released"),
+                false => format!("{name} changed holder in the meantime and was not released"),
             };
-            place.done(&answer, &told)
+            cluster_api.done(&response, &message)
         }
     }
 }
 
 fn services(client: &Client, output: &Output, Service { command }: &Service) -> Result<(), Error> {
-    let place = Place::find(client, output, None)?;
+    let cluster_api = ClusterApi::find(client, output, None)?;
     match command {
         ServiceCommand::List => {
             let columns = [
@@ -72,7 +72,7 @@ fn services(client: &Client, output: &Output, Service { command }: &Service) -> 
                 ("CHECK", "/check/probe"),
             ];
             let print = |all: &Value| listed(&all["services"], &columns);
-            Ok(output.print(&place.pages("/services", "services", 0)?, print)?)
+            Ok(output.print(&cluster_api.pages("/services", "services", 0)?, print)?)
         }
         ServiceCommand::Instances { service, usable } => {
             let path = format!("/services/{}/instances?usable={usable}", segment(service));
@@ -85,18 +85,22 @@ fn services(client: &Client, output: &Output, Service { command }: &Service) -> 
                 ("OWNER", "/owner"),
             ];
             let print = |all: &Value| listed(&all["instances"], &columns);
-            Ok(output.print(&place.pages(&path, "instances", 0)?, print)?)
+            Ok(output.print(&cluster_api.pages(&path, "instances", 0)?, print)?)
         }
         ServiceCommand::Check(options) => {
-            let path = format!("{}/services/{}", place.path, segment(&options.service));
-            let answer = client.put(&path, Some(&setting(options)))?;
-            place.done(&answer, &format!("checks of {} set", options.service))
+            let path = format!(
+                "{}/services/{}",
+                cluster_api.path,
+                segment(&options.service)
+            );
+            let response = client.put(&path, Some(&check_settings(options)))?;
+            cluster_api.done(&response, &format!("checks of {} set", options.service))
         }
     }
 }
 
-/// What is to be set, as the HTTP API wants it.
-fn setting(options: &CheckOptions) -> Value {
+/// The request body for a service's check settings.
+fn check_settings(options: &CheckOptions) -> Value {
     let CheckOptions {
         probe,
         interval,
@@ -122,7 +126,7 @@ fn broadcasts(
     output: &Output,
     Broadcast { command }: &Broadcast,
 ) -> Result<(), Error> {
-    let place = Place::find(client, output, None)?;
+    let cluster_api = ClusterApi::find(client, output, None)?;
     match command {
         BroadcastCommand::List => {
             let columns = [
@@ -134,7 +138,7 @@ fn broadcasts(
                 ("FAILED", "/failed"),
             ];
             let print = |all: &Value| listed(&all["broadcasts"], &columns);
-            Ok(output.print(&place.pages("/broadcasts", "broadcasts", 0)?, print)?)
+            Ok(output.print(&cluster_api.pages("/broadcasts", "broadcasts", 0)?, print)?)
         }
         BroadcastCommand::Send {
             subject,
@@ -143,8 +147,9 @@ fn broadcasts(
         } => {
             let body =
                 json!({ "subject": subject, "payload": payload, "timeout_ms": within * 1000 });
-            let sent: Value = client.post(&format!("{}/broadcasts", place.path), Some(&body))?;
-            place.done(&sent, &format!("broadcast {} sent", sent["id"]))
+            let sent: Value =
+                client.post(&format!("{}/broadcasts", cluster_api.path), Some(&body))?;
+            cluster_api.done(&sent, &format!("broadcast {} sent", sent["id"]))
         }
     }
 }
@@ -154,7 +159,7 @@ async fn restarts(
     output: &Output,
     Restart { command }: &Restart,
 ) -> Result<(), Error> {
-    let place = Place::find(client, output, None)?;
+    let cluster_api = ClusterApi::find(client, output, None)?;
     match command {
         RestartCommand::List => {
             let columns = [
@@ -166,21 +171,26 @@ async fn restarts(
                 ("REASON", "/reason"),
             ];
             let print = |all: &Value| listed(&all["restarts"], &columns);
-            Ok(output.print(&place.pages("/restarts", "restarts", 0)?, print)?)
+            Ok(output.print(&cluster_api.pages("/restarts", "restarts", 0)?, print)?)
         }
         RestartCommand::Start { nodes, wait } => {
             let body = json!({ "nodes": nodes });
-            let begun: Value = client.post(&format!("{}/restarts", place.path), Some(&body))?;
-            let id = begun["id"].clone();
-            let accepted = format!("restart {id} began");
-            place
-                .started((begun, &accepted), ("rolling_restart", &id), *wait)
+            let restart_started: Value =
+                client.post(&format!("{}/restarts", cluster_api.path), Some(&body))?;
+            let id = restart_started["id"].clone();
+            let accepted = format!("restart {id} started");
+            cluster_api
+                .started(
+                    (restart_started, &accepted),
+                    ("rolling_restart", &id),
+                    *wait,
+                )
                 .await
         }
         RestartCommand::Stop { restart, reason } => {
-            let path = format!("{}/restarts/{restart}/stop", place.path);
-            let answer = client.post(&path, Some(&json!({ "reason": reason })))?;
-            place.done(&answer, &format!("restart {restart} stopped"))
+            let path = format!("{}/restarts/{restart}/stop", cluster_api.path);
+            let response = client.post(&path, Some(&json!({ "reason": reason })))?;
+            cluster_api.done(&response, &format!("restart {restart} stopped"))
         }
     }
 }

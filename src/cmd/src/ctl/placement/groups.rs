@@ -7,15 +7,15 @@ use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
 use super::arguments::{Group, GroupCommand, Policy};
-use super::{Place, listed, segment};
+use super::{ClusterApi, listed, segment};
 
-/// Performs one of the commands on groups.
+/// Runs a `group` subcommand.
 pub async fn run(client: &Client, output: &Output, Group { command }: &Group) -> Result<(), Error> {
-    let place = Place::find(client, output, None)?;
-    let path = |name: &str| format!("{}/groups/{}", place.path, segment(name));
+    let cluster_api = ClusterApi::find(client, output, None)?;
+    let path = |name: &str| format!("{}/groups/{}", cluster_api.path, segment(name));
     match command {
         GroupCommand::List => {
-            let groups = place.pages("/groups", "groups", 0)?;
+            let groups = cluster_api.pages("/groups", "groups", 0)?;
             output.print(&groups, |groups| {
                 let columns = [
                     ("GROUP", "/name"),
@@ -37,12 +37,13 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             policy,
             recover_id,
         } => {
-            let mut body = json!({ "name": name, "shards": shards, "policy": wishes(policy) });
+            let mut body =
+                json!({ "name": name, "shards": shards, "policy": policy_patch(policy) });
             if let Some(id) = recover_id {
                 body["recover_id"] = json!(id);
             }
-            let created = client.post(&format!("{}/groups", place.path), Some(&body))?;
-            place.done(&created, &format!("group {name} created"))
+            let created = client.post(&format!("{}/groups", cluster_api.path), Some(&body))?;
+            cluster_api.done(&created, &format!("group {name} created"))
         }
         GroupCommand::Update {
             name,
@@ -50,26 +51,26 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             policy,
             wait,
         } => {
-            let body = json!({ "shards": shards, "policy": wishes(policy) });
+            let body = json!({ "shards": shards, "policy": policy_patch(policy) });
             let updated = client.patch(&path(name), &body)?;
             let accepted = format!("group {name} updated");
             if policy.replicas.is_none() {
-                return place.done(&updated, &accepted);
+                return cluster_api.done(&updated, &accepted);
             }
             let group: Value = client.get(&path(name))?;
-            place
+            cluster_api
                 .started((updated, &accepted), ("replica_count", &group["id"]), *wait)
                 .await
         }
         GroupCommand::Delete { name } => {
             let deleted = client.delete(&path(name))?;
-            place.done(&deleted, &format!("group {name} deleted"))
+            cluster_api.done(&deleted, &format!("group {name} deleted"))
         }
     }
 }
 
-/// What was said about a policy; null if nothing was.
-fn wishes(policy: &Policy) -> Value {
+/// The policy fields that were given; null if there are none.
+fn policy_patch(policy: &Policy) -> Value {
     let Policy {
         replicas,
         min_isr,
@@ -97,7 +98,7 @@ fn wishes(policy: &Policy) -> Value {
     }
 }
 
-/// The API has the words of the command line, with `_` for `-`.
+/// The API spelling of a flag value: the same, with `_` for `-`.
 pub(super) fn word(value: impl ValueEnum) -> Value {
     let name = value.to_possible_value();
     name.map(|name| name.get_name().replace('-', "_")).into()

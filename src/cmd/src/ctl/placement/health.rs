@@ -4,9 +4,9 @@ use serde_json::Value;
 
 use super::super::Error;
 use super::super::output::table;
-use super::{Place, cell, entries, intents};
+use super::{ClusterApi, cell, entries, intents};
 
-/// The rows of the table, as far as the member reports them.
+/// Table rows; those that the member does not report are skipped.
 const FIELDS: [&str; 11] = [
     "healthy",
     "shards",
@@ -22,10 +22,10 @@ const FIELDS: [&str; 11] = [
 ];
 
 /// Prints the health of a cluster. With `check`, an unhealthy one is an error.
-pub fn run(place: &Place<'_>, check: bool) -> Result<(), Error> {
-    let health = place.get("/health")?;
-    place.output.print(&health, text)?;
-    // A member of version 0.1.0 gives no verdict.
+pub fn run(cluster_api: &ClusterApi<'_>, check: bool) -> Result<(), Error> {
+    let health = cluster_api.get("/health")?;
+    cluster_api.output.print(&health, text)?;
+    // A member of version 0.1.0 does not report `healthy`.
     let has_no_defect = || health["unavailable"] == 0 && health["under_replicated"] == 0;
     match check && !health["healthy"].as_bool().unwrap_or_else(has_no_defect) {
         true => Err(Error::Unfinished("the cluster is unhealthy".to_owned())),
@@ -62,7 +62,7 @@ fn text(health: &Value) -> String {
     if let next @ Value::Object(_) = &health["one_more_lost"] {
         let percent = next["permille_of_fair"].as_u64().unwrap_or_default() / 10;
         text += &format!(
-            "\nif one more node were lost, another would lead {} shards at most, {percent} % of a fair share; {} shards \
+            "\nif one more node were lost, another would lead at most {} shards, {percent} % of a fair share; {} shards \
              would be without a leader",
             cell(&next["most_leaders"]),
             cell(&next["leaderless"]),
@@ -77,18 +77,18 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn health_tells_what_one_more_loss_would_bring() {
+    fn health_shows_effect_of_one_more_loss() {
         let next =
             json!({ "node": 3, "most_leaders": 5, "permille_of_fair": 1250, "leaderless": 0 });
-        let told = text(&json!({ "crowded": 0, "one_more_lost": next }));
-        let foreseen = "if one more node were lost, another would lead 5 shards at most, 125 % of a fair share; 0 \
+        let message = text(&json!({ "crowded": 0, "one_more_lost": next }));
+        let expected = "if one more node were lost, another would lead at most 5 shards, 125 % of a fair share; 0 \
                         shards would be without a leader";
-        assert_eq!(told, format!("WHAT     VALUE\ncrowded  0\n{foreseen}"));
+        assert_eq!(message, format!("WHAT     VALUE\ncrowded  0\n{expected}"));
         assert_eq!(text(&json!({ "crowded": 0 })), "WHAT     VALUE\ncrowded  0");
     }
 
     #[test]
-    fn the_id_of_a_broker_does_not_read_as_a_count() {
+    fn broker_id_is_not_shown_as_a_count() {
         let printed = text(&json!({ "nodes_not_serving": [3] }));
         assert!(
             printed.ends_with("nodes not serving  1 (id 3)"),

@@ -1,4 +1,4 @@
-//! The status of work that takes time: printed by the command that starts it, and followed by `--wait`.
+//! The status of long-running work: printed by the command that starts it, and followed by `--wait`.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::super::Error;
 use super::super::output::printable;
 use super::super::progress::Progress;
-use super::{Place, cell, entries};
+use super::{ClusterApi, cell, entries};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long `--wait` tolerates work that is blocked, or a center that does not respond. A failover takes less.
@@ -24,27 +24,27 @@ pub struct Wait {
 }
 
 /// The `kind` and `id` of an intent.
-pub type Wanted<'a> = (&'static str, &'a Value);
+pub type IntentKey<'a> = (&'static str, &'a Value);
 
-impl Place<'_> {
-    /// Prints that a change was accepted, and how the work stands that it starts.
+impl ClusterApi<'_> {
+    /// Prints that a change was accepted, and the status of the work that it starts.
     pub(super) async fn started(
         &self,
-        (mut answer, accepted): (Value, &str),
-        wanted: Wanted<'_>,
+        (mut response, accepted): (Value, &str),
+        key: IntentKey<'_>,
         Wait { wait }: Wait,
     ) -> Result<(), Error> {
         let intent = match wait {
-            true => self.follow(wanted).await?,
-            false => match self.intent(wanted) {
+            true => self.follow(key).await?,
+            false => match self.intent(key) {
                 Ok(intent) => intent,
-                // The change was made all the same. A member of version 0.1.0 has no intents.
-                Err(_) => return self.done(&answer, accepted),
+                // The change still succeeded. A member of version 0.1.0 has no intents.
+                Err(_) => return self.done(&response, accepted),
             },
         };
-        answer["intent"] = intent.clone();
+        response["intent"] = intent.clone();
         let text = format!("{}\n{}", printable(accepted), status(&intent));
-        self.output.print(&answer, |_| text)?;
+        self.output.print(&response, |_| text)?;
         match wait && intent["state"] != "done" {
             true => Err(Error::Unfinished(format!(
                 "the work is {}",
@@ -55,7 +55,7 @@ impl Place<'_> {
     }
 
     /// Work that is not listed is done.
-    fn intent(&self, (kind, id): Wanted<'_>) -> Result<Value, Error> {
+    fn intent(&self, (kind, id): IntentKey<'_>) -> Result<Value, Error> {
         let all = self.get("/intents")?;
         let mut intents = entries(&all["intents"]).iter();
         let found = intents.find(|it| it["kind"] == kind && it["id"] == *id);
@@ -65,11 +65,11 @@ impl Place<'_> {
     }
 
     /// Polls until the work has ended or has not been seen to progress for [`GRACE`].
-    async fn follow(&self, wanted: Wanted<'_>) -> Result<Value, Error> {
+    async fn follow(&self, key: IntentKey<'_>) -> Result<Value, Error> {
         let remaining = |intent: &Value| intent["remaining"].as_u64().unwrap_or_default();
-        let mut polled = self.intent(wanted);
+        let mut polled = self.intent(key);
         let total = polled.as_ref().map_or(0, remaining);
-        let mut progress = Progress::of_steps(wanted.0, total);
+        let mut progress = Progress::of_steps(key.0, total);
         let mut progressed = Instant::now();
         loop {
             match polled {
@@ -82,12 +82,12 @@ impl Place<'_> {
                 _ => {}
             }
             sleep(POLL_INTERVAL).await;
-            polled = self.intent(wanted);
+            polled = self.intent(key);
         }
     }
 }
 
-/// How an intent stands, with the constraint and the remedy if it is blocked.
+/// Formats an intent's status, with the constraint and the remedy if it is blocked.
 pub fn status(intent: &Value) -> String {
     let field = |name: &str| cell(&intent[name]);
     let left = format!("{} {} left", field("remaining"), field("unit"));

@@ -1,5 +1,5 @@
-//! `placement-ctl cluster`, `node`, `group`, `shard`, `operator`, `plan` and `simulate`: cluster control of brokers.
-//! Prints what the HTTP API answers, complete as JSON, in its essence as a table.
+//! The placement commands: `cluster`, `node`, `group`, `shard`, `operator`, `plan` and `simulate`. They print the HTTP
+//! API's response in full as JSON, or summarized as a table.
 
 pub mod arguments;
 mod coordination;
@@ -25,7 +25,7 @@ use super::output::{Output, escaped, table};
 use arguments::{ClusterCommand, PlacementCommand};
 use names::NewCluster;
 
-/// Performs one of the commands.
+/// Runs a placement command.
 pub async fn run(
     client: &Client,
     output: &Output,
@@ -39,27 +39,27 @@ pub async fn run(
         PlacementCommand::Operator(operator) => plans::operators(client, output, operator),
         PlacementCommand::Plan(plan) => plans::plans(client, output, plan).await,
         PlacementCommand::Rebalance(flags) => plans::rebalance(client, output, flags).await,
-        PlacementCommand::Simulate(question) => simulate::run(client, output, question),
+        PlacementCommand::Simulate(scenario) => simulate::run(client, output, scenario),
         PlacementCommand::Coordination(command) => coordination::run(client, output, command).await,
     }
 }
 
-/// A cluster, and how it is asked about.
-struct Place<'a> {
+/// A cluster, with the client and output to use for it.
+struct ClusterApi<'a> {
     client: &'a Client,
     output: &'a Output,
-    /// Its path.
+    /// The cluster's API path.
     path: String,
 }
 
-impl<'a> Place<'a> {
+impl<'a> ClusterApi<'a> {
     /// The cluster that an argument or `--cluster` names, or the only one.
     fn find(client: &'a Client, output: &'a Output, named: Option<&str>) -> Result<Self, Error> {
         let path = match named {
             Some(name) => cluster_path(name),
             None => only_path(client)?,
         };
-        Ok(Place {
+        Ok(ClusterApi {
             client,
             output,
             path,
@@ -74,18 +74,18 @@ impl<'a> Place<'a> {
         pages(self.client, &format!("{}{rest}", self.path), list, limit)
     }
 
-    /// Prints one thing with all that is known of it.
+    /// Prints all fields of a resource.
     fn show(&self, rest: &str) -> Result<(), Error> {
         Ok(self.output.print(&self.get(rest)?, facts)?)
     }
 
     /// Prints that a change was made.
-    fn done(&self, answer: &Value, told: &str) -> Result<(), Error> {
-        Ok(self.output.message(answer, told)?)
+    fn done(&self, response: &Value, message: &str) -> Result<(), Error> {
+        Ok(self.output.message(response, message)?)
     }
 }
 
-/// Up to `limit` entries of a list, a page after the other; 0: all.
+/// Fetches pages of a list until it has at least `limit` entries; 0 fetches all.
 pub fn pages(client: &Client, path: &str, list: &str, limit: usize) -> Result<Value, Error> {
     let mut whole: Value = client.get(path)?;
     while let Some(next) = whole["next"].as_str().map(str::to_owned) {
@@ -115,8 +115,8 @@ pub fn only_path(client: &Client) -> Result<String, Error> {
     })
 }
 
-fn only_cluster(answer: &Value) -> Result<String, Error> {
-    let names: Vec<&str> = entries(&answer["clusters"])
+fn only_cluster(response: &Value) -> Result<String, Error> {
+    let names: Vec<&str> = entries(&response["clusters"])
         .iter()
         .filter_map(|cluster| cluster["cluster"].as_str())
         .collect();
@@ -151,14 +151,14 @@ async fn clusters(client: &Client, output: &Output, command: &ClusterCommand) ->
             output.message(&created, &format!("cluster {kind}:{name} created"))?;
         }
         ClusterCommand::Balance { balance, name } => {
-            let place = Place::find(client, output, name.as_deref())?;
+            let cluster_api = ClusterApi::find(client, output, name.as_deref())?;
             let balance = groups::word(*balance);
-            let path = format!("{}/balance", place.path);
+            let path = format!("{}/balance", cluster_api.path);
             let changed = client.put(&path, Some(&json!({ "balance": balance })))?;
-            place.done(&changed, &format!("the balance is {}", cell(&balance)))?;
+            cluster_api.done(&changed, &format!("balance mode set to {}", cell(&balance)))?;
         }
         ClusterCommand::Delete { name, force } => {
-            // Never by default: the only cluster may not be the one that is meant.
+            // No default: the only cluster may not be the intended one.
             let name = name.as_ref().or(client.cluster.as_ref());
             let name =
                 name.ok_or_else(|| Error::Center("name the cluster to delete".to_owned()))?;
@@ -167,17 +167,17 @@ async fn clusters(client: &Client, output: &Output, command: &ClusterCommand) ->
             output.message(&deleted, &format!("cluster {name} deleted"))?;
         }
         ClusterCommand::Health { name, check } => {
-            health::run(&Place::find(client, output, name.as_deref())?, *check)?;
+            health::run(&ClusterApi::find(client, output, name.as_deref())?, *check)?;
         }
     }
     Ok(())
 }
 
-/// A table of things: titles, and where in a thing the value is.
-pub fn listed(things: &Value, columns: &[(&str, &str)]) -> String {
+/// Formats a JSON array as a table. Each column is a title and a JSON pointer.
+pub fn listed(items: &Value, columns: &[(&str, &str)]) -> String {
     let titles: Vec<&str> = columns.iter().map(|(title, _)| *title).collect();
-    let rows = entries(things).iter().map(|thing| {
-        let cells = columns.iter().map(|(_, pointer)| thing.pointer(pointer));
+    let rows = entries(items).iter().map(|item| {
+        let cells = columns.iter().map(|(_, pointer)| item.pointer(pointer));
         cells
             .map(|value| cell(value.unwrap_or(&Value::Null)))
             .collect()
@@ -185,9 +185,9 @@ pub fn listed(things: &Value, columns: &[(&str, &str)]) -> String {
     table(&titles, rows)
 }
 
-/// A table of everything that is known of one thing.
-pub fn facts(thing: &Value) -> String {
-    let fields = thing.as_object().into_iter().flatten();
+/// Formats a JSON object as a table of its fields.
+pub fn facts(item: &Value) -> String {
+    let fields = item.as_object().into_iter().flatten();
     let rows = fields.map(|(name, value)| vec![name.replace('_', " "), cell(value)]);
     table(&["WHAT", "VALUE"], rows)
 }
@@ -222,7 +222,7 @@ pub fn entries(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// One segment of a path. A name may hold what has a meaning there.
+/// Percent-encodes a name as one path segment.
 fn segment(name: &str) -> String {
     utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
 }
@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_value_has_a_cell() {
+    fn every_json_value_formats_as_a_cell() {
         let cases = [
             (json!(null), "-"),
             (json!([]), "-"),
@@ -248,15 +248,21 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_must_be_named_where_there_are_several() {
-        let answer = |names: &[&str]| {
+    fn cluster_must_be_named_if_there_are_several() {
+        let response = |names: &[&str]| {
             let clusters = names.iter().map(|name| json!({ "cluster": name }));
             json!({ "clusters": clusters.collect::<Vec<_>>() })
         };
-        assert_eq!(only_cluster(&answer(&["a:b"])).ok().as_deref(), Some("a:b"));
-        let several = only_cluster(&answer(&["a:b", "c:b"])).expect_err("two");
+        assert_eq!(
+            only_cluster(&response(&["a:b"])).ok().as_deref(),
+            Some("a:b")
+        );
+        let several = only_cluster(&response(&["a:b", "c:b"])).expect_err("two");
         assert_eq!(several.exit_code(), 2);
         assert!(several.to_string().contains("a:b, c:b"), "{several}");
-        assert_eq!(only_cluster(&answer(&[])).expect_err("none").exit_code(), 3);
+        assert_eq!(
+            only_cluster(&response(&[])).expect_err("none").exit_code(),
+            3
+        );
     }
 }

@@ -1,14 +1,14 @@
-//! How people name clusters, brokers and shards in a command line.
+//! Parsers for cluster, broker and shard names.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// A broker as people name it.
+/// A broker id or alias.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeName {
-    /// By its number.
+    /// An id.
     Id(u32),
-    /// By its alias.
+    /// An alias.
     Alias(String),
 }
 
@@ -33,10 +33,10 @@ impl fmt::Display for NodeName {
     }
 }
 
-/// Kind and name of a cluster that is to be made.
+/// Kind and name of a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewCluster {
-    /// What its brokers are.
+    /// The kind of broker.
     pub kind: String,
     /// Unique within the kind.
     pub name: String,
@@ -56,12 +56,12 @@ impl FromStr for NewCluster {
     }
 }
 
-/// A shard as people write it.
+/// A shard name: `GROUP/N`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardName {
-    /// Name of its group, which may hold slashes.
+    /// Group name, which may contain slashes.
     pub group: String,
-    /// Its number there.
+    /// Shard number within the group.
     pub number: u32,
 }
 

@@ -9,40 +9,42 @@ use super::super::suggest;
 use super::arguments::{Maintenance, Node, NodeCommand};
 use super::intents::Wait;
 use super::names::NodeName;
-use super::{Place, cell, entries, facts, intents, owner};
+use super::{ClusterApi, cell, entries, facts, intents, owner};
 
-/// Performs one of the commands on brokers.
+/// Runs a `node` subcommand.
 pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> Result<(), Error> {
-    let place = Place::find(client, output, None)?;
+    let cluster_api = ClusterApi::find(client, output, None)?;
     let path = |node: &NodeName, rest: &str| -> Result<String, Error> {
         Ok(format!(
             "{}/nodes/{}{rest}",
-            place.path,
-            number(&place, node)?
+            cluster_api.path,
+            resolve_id(&cluster_api, node)?
         ))
     };
-    let mark = |node: &NodeName, mark: &str, told: &str| {
-        let answer = client.post(&path(node, mark)?, None)?;
-        place.done(&answer, &format!("node {node} {told}"))
+    let mark = |node: &NodeName, mark: &str, message: &str| {
+        let response = client.post(&path(node, mark)?, None)?;
+        cluster_api.done(&response, &format!("node {node} {message}"))
     };
-    let started = async |answer, node: &NodeName, accepted: &str, kind, wait| {
+    let started = async |response, node: &NodeName, accepted: &str, kind, wait| {
         let (accepted, id) = (
             format!("node {node} {accepted}"),
-            number(&place, node)?.into(),
+            resolve_id(&cluster_api, node)?.into(),
         );
-        place.started((answer, &accepted), (kind, &id), wait).await
+        cluster_api
+            .started((response, &accepted), (kind, &id), wait)
+            .await
     };
     match command {
-        NodeCommand::List => Ok(output.print(&place.get("/nodes")?, nodes_table)?),
+        NodeCommand::List => Ok(output.print(&cluster_api.get("/nodes")?, nodes_table)?),
         NodeCommand::Show { node } => Ok(output.print(&client.get(&path(node, "")?)?, details)?),
-        NodeCommand::Owner(wanted) => owner::run(&place, wanted),
+        NodeCommand::Owner(options) => owner::run(&cluster_api, options),
         NodeCommand::Cordon { node } => mark(node, "/cordon", "gets no new replicas"),
         NodeCommand::Uncordon { node } => mark(node, "/uncordon", "may get new replicas"),
         NodeCommand::Drain { node, wait } => {
-            let answer = client.post(&path(node, "/drain")?, None)?;
-            started(answer, node, "is being emptied", "drain", *wait).await
+            let response = client.post(&path(node, "/drain")?, None)?;
+            started(response, node, "is draining", "drain", *wait).await
         }
-        NodeCommand::Undrain { node } => mark(node, "/undrain", "keeps what it has"),
+        NodeCommand::Undrain { node } => mark(node, "/undrain", "is no longer draining"),
         NodeCommand::Maintenance(Maintenance {
             node,
             minutes,
@@ -52,40 +54,41 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
             let path = path(node, "/maintenance")?;
             match minutes {
                 Some(minutes) => {
-                    let answer = client.post(&path, Some(&json!({ "minutes": minutes })))?;
+                    let response = client.post(&path, Some(&json!({ "minutes": minutes })))?;
                     let accepted = format!("is under maintenance for {minutes} minutes");
-                    started(answer, node, &accepted, "maintenance", *wait).await
+                    started(response, node, &accepted, "maintenance", *wait).await
                 }
                 None => {
-                    let answer = client.delete(&path)?;
-                    place.done(&answer, &format!("maintenance of node {node} ended"))
+                    let response = client.delete(&path)?;
+                    cluster_api.done(&response, &format!("maintenance of node {node} ended"))
                 }
             }
         }
         NodeCommand::Weight { node, weight } => {
-            let answer = client.patch(&path(node, "")?, &json!({ "weight": weight }))?;
-            place.done(&answer, &format!("node {node} has weight {weight}"))
+            let response = client.patch(&path(node, "")?, &json!({ "weight": weight }))?;
+            cluster_api.done(&response, &format!("node {node} has weight {weight}"))
         }
-        NodeCommand::Remove { node, force: false } => place.done(
+        NodeCommand::Remove { node, force: false } => cluster_api.done(
             &client.delete(&path(node, "")?)?,
             &format!("node {node} removed"),
         ),
         NodeCommand::Remove { node, force: true } => {
             // The alias may be gone afterwards.
-            let node = NodeName::Id(u32::try_from(number(&place, node)?).unwrap_or_default());
-            let answer = client.delete(&path(&node, "?force")?)?;
-            started(answer, &node, "removed", "repair", Wait::default()).await
+            let node =
+                NodeName::Id(u32::try_from(resolve_id(&cluster_api, node)?).unwrap_or_default());
+            let response = client.delete(&path(&node, "?force")?)?;
+            started(response, &node, "removed", "repair", Wait::default()).await
         }
     }
 }
 
-/// The number of a broker that is named by its alias.
-fn number(place: &Place<'_>, node: &NodeName) -> Result<u64, Error> {
+/// Resolves a broker id or alias to an id.
+fn resolve_id(cluster_api: &ClusterApi<'_>, node: &NodeName) -> Result<u64, Error> {
     let alias = match node {
         NodeName::Id(id) => return Ok(u64::from(*id)),
         NodeName::Alias(alias) => alias,
     };
-    let nodes = place.pages("/nodes", "nodes", 0)?;
+    let nodes = cluster_api.pages("/nodes", "nodes", 0)?;
     let nodes = entries(&nodes["nodes"]);
     let named = nodes.iter().find(|node| node["alias"] == **alias);
     named.and_then(|node| node["id"].as_u64()).ok_or_else(|| {
@@ -102,12 +105,12 @@ fn details(node: &Value) -> String {
     facts(&node) + &intents::lines(entries(&work.unwrap_or_default()))
 }
 
-fn nodes_table(answer: &Value) -> String {
-    let rows = entries(&answer["nodes"]).iter().map(|node| {
+fn nodes_table(response: &Value) -> String {
+    let rows = entries(&response["nodes"]).iter().map(|node| {
         vec![
             cell(&node["id"]),
             cell(&node["alias"]),
-            standing(node),
+            state_cell(node),
             cell(&node["labels"]["rack"]),
             cell(&node["weight"]),
             cell(&node["replicas"]),
@@ -130,8 +133,8 @@ fn nodes_table(answer: &Value) -> String {
     )
 }
 
-/// The state of a broker, and what it is spared.
-fn standing(node: &Value) -> String {
+/// A broker's state and its flags, comma-separated.
+fn state_cell(node: &Value) -> String {
     // A member of version 0.1.0 has no status.
     let mut words = vec![cell(node.get("status").unwrap_or(&node["state"]))];
     if node["fencing_frozen"] == true {

@@ -1,4 +1,4 @@
-//! `placement-ctl node owner`: who owns a key that has no shard.
+//! `placement-ctl node owner`: finds the owners of an unsharded key.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -8,37 +8,39 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use serde_json::Value;
 
 use super::super::Error;
-use super::{Place, entries, listed};
+use super::{ClusterApi, entries, listed};
 
 /// `node owner`
 #[derive(Debug, Args)]
-pub struct Wanted {
-    /// What brokers own, such as the name of a consumer group
+pub struct OwnerQuery {
+    /// Key to look up, such as the name of a consumer group
     pub key: OsString,
-    /// How many owners, in different racks as far as there are any
+    /// Number of owners, in different racks where possible
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=16))]
     pub count: Option<u32>,
-    /// Puts keys into so many partitions, so that no broker owns much more than its share
+    /// Hash keys into this many partitions, so that no broker owns much more than its share
     #[arg(long, value_name = "N", conflicts_with = "count")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=4096))]
     pub partitions: Option<u32>,
 }
 
-/// Asks who owns a key, and prints where these brokers are.
-pub fn run(place: &Place<'_>, wanted: &Wanted) -> Result<(), Error> {
-    let key = percent_encode(wanted.key.as_bytes(), NON_ALPHANUMERIC);
+/// Prints the owners of a key and their addresses.
+pub fn run(cluster_api: &ClusterApi<'_>, options: &OwnerQuery) -> Result<(), Error> {
+    let key = percent_encode(options.key.as_bytes(), NON_ALPHANUMERIC);
     let mut path = format!("/owners?key={key}");
-    for (name, given) in [("count", wanted.count), ("partitions", wanted.partitions)] {
+    for (name, given) in [("count", options.count), ("partitions", options.partitions)] {
         if let Some(number) = given {
             path.push_str(&format!("&{name}={number}"));
         }
     }
-    Ok(place.output.print(&place.get(&path)?, told)?)
+    Ok(cluster_api
+        .output
+        .print(&cluster_api.get(&path)?, owners_table)?)
 }
 
-fn told(found: &Value) -> String {
+fn owners_table(found: &Value) -> String {
     if entries(&found["owners"]).is_empty() {
-        return "no broker serves".to_owned();
+        return "no broker is serving".to_owned();
     }
     let columns = [
         ("NODE", "/node"),

@@ -1,4 +1,4 @@
-//! `placement-ctl plan` and `operator`: what is to be moved, and what is moving.
+//! `placement-ctl plan`, `rebalance` and `operator`: planned and running moves.
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -9,18 +9,18 @@ use super::super::output::Output;
 use super::arguments::{Operator, OperatorCommand, Plan, PlanCommand, Spread};
 use super::groups::word;
 use super::intents::Wait;
-use super::{Place, cell, entries, listed};
+use super::{ClusterApi, cell, entries, listed};
 
-/// Performs one of the commands on operators.
+/// Runs an `operator` subcommand.
 pub fn operators(
     client: &Client,
     output: &Output,
     Operator { command }: &Operator,
 ) -> Result<(), Error> {
-    let place = Place::find(client, output, None)?;
+    let cluster_api = ClusterApi::find(client, output, None)?;
     match command {
         OperatorCommand::List { running } => {
-            let operators = place.get(&format!("/operators?running={running}"))?;
+            let operators = cluster_api.get(&format!("/operators?running={running}"))?;
             output.print(&operators, |operators| {
                 let columns = [
                     ("ID", "/id"),
@@ -37,24 +37,24 @@ pub fn operators(
             Ok(())
         }
         OperatorCommand::Cancel { operator, reason } => {
-            let path = format!("{}/operators/{operator}/cancel", place.path);
-            let answer = client.post(&path, Some(&json!({ "reason": reason })))?;
-            place.done(&answer, &format!("operator {operator} cancelled"))
+            let path = format!("{}/operators/{operator}/cancel", cluster_api.path);
+            let response = client.post(&path, Some(&json!({ "reason": reason })))?;
+            cluster_api.done(&response, &format!("operator {operator} cancelled"))
         }
     }
 }
 
-/// Performs one of the commands on plans.
+/// Runs a `plan` subcommand.
 pub async fn plans(client: &Client, output: &Output, Plan { command }: &Plan) -> Result<(), Error> {
-    let place = Place::find(client, output, None)?;
+    let cluster_api = ClusterApi::find(client, output, None)?;
     match command {
         PlanCommand::Make { spread } => {
             let body = json!({ "spread": word(*spread) });
-            let made = client.post(&format!("{}/plans", place.path), Some(&body))?;
-            Ok(output.print(&made, made_plan)?)
+            let created = client.post(&format!("{}/plans", cluster_api.path), Some(&body))?;
+            Ok(output.print(&created, plan_summary)?)
         }
         PlanCommand::List => {
-            output.print(&place.get("/plans")?, |plans| {
+            output.print(&cluster_api.get("/plans")?, |plans| {
                 let columns = [
                     ("ID", "/id"),
                     ("STATE", "/state"),
@@ -66,7 +66,7 @@ pub async fn plans(client: &Client, output: &Output, Plan { command }: &Plan) ->
             Ok(())
         }
         PlanCommand::Show { plan } => {
-            output.print(&place.get(&format!("/plans/{plan}"))?, |plan| {
+            output.print(&cluster_api.get(&format!("/plans/{plan}"))?, |plan| {
                 let moves = [("SHARD", "/shard"), ("FROM", "/from"), ("TO", "/to")];
                 let state = cell(&plan["state"]);
                 let left = cell(&plan["moves_left"]);
@@ -77,98 +77,99 @@ pub async fn plans(client: &Client, output: &Output, Plan { command }: &Plan) ->
             })?;
             Ok(())
         }
-        PlanCommand::Approve { plan, wait } => approve(&place, &json!(plan), *wait).await,
+        PlanCommand::Approve { plan, wait } => approve(&cluster_api, &json!(plan), *wait).await,
         PlanCommand::Cancel { plan } => {
-            let answer = client.post(&format!("{}/plans/{plan}/cancel", place.path), None)?;
-            place.done(&answer, &format!("plan {plan} cancelled"))
+            let response =
+                client.post(&format!("{}/plans/{plan}/cancel", cluster_api.path), None)?;
+            cluster_api.done(&response, &format!("plan {plan} cancelled"))
         }
         PlanCommand::Revert { plan } => {
-            let path = format!("{}/plans/{plan}/revert", place.path);
-            let answer: Value = client.post(&path, None)?;
-            let told = format!(
-                "plan {0} leads back; placement-ctl plan approve {0} has it carried out",
-                cell(&answer["id"])
+            let path = format!("{}/plans/{plan}/revert", cluster_api.path);
+            let response: Value = client.post(&path, None)?;
+            let text_of = format!(
+                "plan {0} reverts it; to run it: placement-ctl plan approve {0}",
+                cell(&response["id"])
             );
-            place.done(&answer, &told)
+            cluster_api.done(&response, &text_of)
         }
     }
 }
 
-async fn approve(place: &Place<'_>, plan: &Value, wait: Wait) -> Result<(), Error> {
-    let answer = place
+async fn approve(cluster_api: &ClusterApi<'_>, plan: &Value, wait: Wait) -> Result<(), Error> {
+    let response = cluster_api
         .client
-        .post(&format!("{}/plans/{plan}/approve", place.path), None)?;
+        .post(&format!("{}/plans/{plan}/approve", cluster_api.path), None)?;
     let accepted = format!("plan {plan} approved");
-    place
-        .started((answer, &accepted), ("rebalance", plan), wait)
+    cluster_api
+        .started((response, &accepted), ("rebalance", plan), wait)
         .await
 }
 
 /// `rebalance`
 #[derive(Debug, Args)]
 pub struct Rebalance {
-    /// Plan for the groups that are spread over this
+    /// Plan for the groups that are spread over this failure domain
     #[arg(long, value_enum, value_name = "WHAT", default_value = "rack")]
     spread: Spread,
-    /// Only make the plan, as `plan make` does
+    /// Only create the plan, like `plan make`
     #[arg(long, conflicts_with = "wait")]
     dry_run: bool,
     #[command(flatten)]
     wait: Wait,
 }
 
-/// Makes a plan and approves it, or reports the plan that is under way.
+/// Creates and approves a plan, or reports the one that is already running.
 pub async fn rebalance(client: &Client, output: &Output, flags: &Rebalance) -> Result<(), Error> {
-    let place = Place::find(client, output, None)?;
-    let all = place.get("/plans")?;
+    let cluster_api = ClusterApi::find(client, output, None)?;
+    let all = cluster_api.get("/plans")?;
     let is_under_way = |plan: &&Value| plan["state"] == "approved" || plan["state"] == "automatic";
     if let Some(plan) = entries(&all["plans"]).iter().find(is_under_way) {
         let accepted = format!("plan {} is under way", plan["id"]);
-        let wanted = ("rebalance", &plan["id"]);
-        return place
-            .started((plan.clone(), &accepted), wanted, flags.wait)
+        let options = ("rebalance", &plan["id"]);
+        return cluster_api
+            .started((plan.clone(), &accepted), options, flags.wait)
             .await;
     }
     let body = json!({ "spread": word(flags.spread) });
-    let made: Value = client.post(&format!("{}/plans", place.path), Some(&body))?;
-    match flags.dry_run || made["id"].is_null() {
-        true => Ok(output.print(&made, made_plan)?),
-        false => approve(&place, &made["id"], flags.wait).await,
+    let created: Value = client.post(&format!("{}/plans", cluster_api.path), Some(&body))?;
+    match flags.dry_run || created["id"].is_null() {
+        true => Ok(output.print(&created, plan_summary)?),
+        false => approve(&cluster_api, &created["id"], flags.wait).await,
     }
 }
 
-/// What a new plan is good for, or that none is needed.
-fn made_plan(made: &Value) -> String {
-    let told = |field: &str| cell(&made[field]);
-    let left = made["left"].as_u64().unwrap_or_default();
-    let (moves, copies, bound) = (told("moves"), told("copies"), told("lower_bound"));
-    let mut lines = match made["id"].as_u64() {
+/// Summarizes a new plan, or says that none is needed.
+fn plan_summary(created: &Value) -> String {
+    let text_of = |field: &str| cell(&created[field]);
+    let left = created["left"].as_u64().unwrap_or_default();
+    let (moves, copies, bound) = (text_of("moves"), text_of("copies"), text_of("lower_bound"));
+    let mut lines = match created["id"].as_u64() {
         Some(id) => vec![
             format!(
-                "plan {id}: {moves} moves, {copies} of them copies; no plan does with fewer than {bound}"
+                "plan {id}: {moves} moves, {copies} of them copy a replica (lower bound: {bound})"
             ),
-            format!("placement-ctl plan approve {id} has it carried out"),
+            format!("to run it: placement-ctl plan approve {id}"),
         ],
         None => vec!["nothing has to be moved".to_owned()],
     };
     if left > 0 {
-        let plan = told("id");
+        let plan = text_of("id");
         lines[0] = format!(
-            "plan {plan}: {moves} of the moves that are needed; {copies} copies move in all, {bound} at least"
+            "plan {plan}: {moves} of the required moves; {copies} replicas move in total (lower bound: {bound})"
         );
         lines.push(format!(
             "make another plan for the other {left} when this one is done"
         ));
     }
-    lines.extend(obstacles(made));
+    lines.extend(obstacles(created));
     lines.join("\n")
 }
 
-/// What the planner could not put right.
+/// One line for each constraint that the planner could not satisfy.
 pub(super) fn obstacles(outcome: &Value) -> impl Iterator<Item = String> {
     entries(&outcome["blocked"]).iter().map(|blocked| {
         let (shards, example) = (cell(&blocked["shards"]), cell(&blocked["example"]));
         let reason = cell(&blocked["reason"]);
-        format!("{shards} shards cannot be put right, such as {example}: {reason}")
+        format!("{shards} shards cannot be repaired, such as {example}: {reason}")
     })
 }

@@ -1,5 +1,5 @@
-//! `placement-ctl shard recover`: a copy leads that may lack records, because no complete one is left. Shows what may be
-//! lost, and wants somebody to agree.
+//! `placement-ctl shard recover`: elects a possibly incomplete replica when no complete one is left. Shows what may be
+//! lost and asks for confirmation.
 
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::str::FromStr;
@@ -11,16 +11,16 @@ use super::super::Error;
 use super::super::output::notify;
 use super::names::ShardName;
 use super::shards::path;
-use super::{Place, entries, listed, recover_many};
+use super::{ClusterApi, entries, listed, recover_many};
 
-/// Longest answer that is read.
-const ANSWER_BYTES_MAX: u64 = 1024;
+/// Bounds the read of the confirmation.
+const REPLY_BYTES_MAX: u64 = 1024;
 
 /// `shard recover`
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("which").required(true).args(["shard", "group", "all"])))]
 pub struct Recover {
-    /// Its group and its number
+    /// Group name and shard number
     #[arg(value_name = "GROUP/N")]
     pub shard: Option<ShardName>,
     /// Every shard of this group that has no leader
@@ -32,76 +32,76 @@ pub struct Recover {
     /// Only show, for each shard, the replica that would lead and whether all replicas agree
     #[arg(long)]
     pub dry_run: bool,
-    /// Broker whose copy is to lead; of several, or of all if none is named, the one whose log has the latest epoch,
-    /// then the most records
+    /// Broker whose replica becomes leader. Among several (or all, if omitted), the log with the latest epoch wins,
+    /// then the longest
     #[arg(long = "copy", value_name = "NODE[:EPOCH:END]", conflicts_with_all = ["group", "all", "dry_run"])]
-    pub copies: Vec<CopyLog>,
-    /// Agree that records are lost for good, acknowledged ones too; asked for at a terminal
+    pub copies: Vec<Candidate>,
+    /// Accept the permanent loss of records, including acknowledged ones, without a prompt
     #[arg(long)]
     pub accept_loss: bool,
 }
 
-/// A copy to choose, and how far its log goes.
+/// A candidate replica, optionally with its log end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CopyLog {
+pub struct Candidate {
     node: u32,
-    /// Leader epoch of the last record, and the offset behind it.
+    /// Leader epoch of the last record, and the log end offset.
     log: Option<(u64, u64)>,
 }
 
-impl FromStr for CopyLog {
+impl FromStr for Candidate {
     type Err = &'static str;
 
-    fn from_str(text: &str) -> Result<CopyLog, &'static str> {
+    fn from_str(text: &str) -> Result<Candidate, &'static str> {
         let parts: Vec<&str> = text.split(':').collect();
-        let copy = match parts[..] {
-            [node] => node.parse().ok().map(|node| CopyLog { node, log: None }),
+        let candidate = match parts[..] {
+            [node] => node.parse().ok().map(|node| Candidate { node, log: None }),
             [node, epoch, end] => node.parse().ok().and_then(|node| {
                 let log = Some((epoch.parse().ok()?, end.parse().ok()?));
-                Some(CopyLog { node, log })
+                Some(Candidate { node, log })
             }),
             _ => None,
         };
-        copy.ok_or("expected the number of a broker, such as 3, or with its log, such as 3:7:1200")
+        candidate.ok_or("expected a broker id such as 3, or NODE:EPOCH:END such as 3:7:1200")
     }
 }
 
-/// Has a copy lead, once somebody has agreed to what that may cost.
-pub fn run(place: &Place<'_>, wanted: &Recover) -> Result<(), Error> {
-    let Some(one) = wanted.shard.as_ref().filter(|_| !wanted.dry_run) else {
-        return recover_many::run(place, wanted);
+/// Elects a replica after the operator has accepted the possible loss.
+pub fn run(cluster_api: &ClusterApi<'_>, options: &Recover) -> Result<(), Error> {
+    let Some(one) = options.shard.as_ref().filter(|_| !options.dry_run) else {
+        return recover_many::run(cluster_api, options);
     };
     let ShardName { group, number } = one;
     let name = format!("{group}/{number}");
-    let explained = place.get(&path(one, "/explain"))?;
+    let explained = cluster_api.get(&path(one, "/explain"))?;
     let shard = &explained["shard"];
-    // One that is led loses nothing: the center refuses, and says so.
+    // A shard with a leader needs no warning: the center rejects the request.
     if shard["leader"].is_null() {
-        notify(&warning(&name, &explained, &place.get("/nodes")?));
+        notify(&warning(&name, &explained, &cluster_api.get("/nodes")?));
         if let Some(logs) = logs(&explained) {
             notify(&logs);
         }
-        if !wanted.accept_loss {
+        if !options.accept_loss {
             confirm(&name)?;
         }
     }
-    let copies = wanted.copies.iter().map(|copy| {
-        let (last_epoch, end) = copy.log.unzip();
-        json!({ "node": copy.node, "last_epoch": last_epoch, "end": end })
+    let copies = options.copies.iter().map(|candidate| {
+        let (last_epoch, end) = candidate.log.unzip();
+        json!({ "node": candidate.node, "last_epoch": last_epoch, "end": end })
     });
     let body = json!({
         "copies": copies.collect::<Vec<_>>(),
         "accept_loss": true,
-        // What was agreed to is what was shown.
+        // Fail if the shard changed after the warning was shown.
         "expected_shard_epoch": shard["shard_epoch"],
     });
-    let path = format!("{}{}", place.path, path(one, "/recover"));
-    let answer = place.client.post(&path, Some(&body))?;
-    let told = format!("shard {name} goes on with an incomplete copy");
-    place.done(&answer, &told)
+    let path = format!("{}{}", cluster_api.path, path(one, "/recover"));
+    let reply = cluster_api.client.post(&path, Some(&body))?;
+    let message = format!("shard {name} recovered from a possibly incomplete replica");
+    cluster_api.done(&reply, &message)
 }
 
-/// What may be lost, and who might still have it.
+/// Describes what may be lost, and which brokers may still have it.
 fn warning(name: &str, explained: &Value, brokers: &Value) -> String {
     let was_complete = |node: &&Value| matches!(node["sync"].as_str(), Some(sync) if sync != "no");
     let is_down = |node: &&Value| {
@@ -115,11 +115,11 @@ fn warning(name: &str, explained: &Value, brokers: &Value) -> String {
     let is_known = complete.clone().next().is_some();
     let complete: Vec<Value> = complete.filter(is_down).cloned().collect();
     let lost = format!(
-        "Shard {name} has no leader. What the copy that is to lead lacks will be lost for good, also records that \
-         clients were told are safe."
+        "Shard {name} has no leader. Records that the new leader lacks will be lost permanently, including \
+         acknowledged ones."
     );
     if !is_known {
-        return format!("{lost}\nNo copy is known to be complete.");
+        return format!("{lost}\nNo replica is known to be complete.");
     }
     if complete.is_empty() {
         return format!(
@@ -129,11 +129,11 @@ fn warning(name: &str, explained: &Value, brokers: &Value) -> String {
     let columns = [("NODE", "/node"), ("NOW", "/reason")];
     let table = listed(&complete.into(), &columns);
     format!(
-        "{lost}\nThese copies were complete last; start one of them, if that is possible at all:\n{table}"
+        "{lost}\nThese replicas were last in sync; start one of them if at all possible:\n{table}"
     )
 }
 
-/// How far the copies go, where their brokers have said it.
+/// The log ends that brokers have reported.
 fn logs(explained: &Value) -> Option<String> {
     let nodes = entries(&explained["nodes"]).iter();
     let known: Vec<Value> = nodes
@@ -148,22 +148,22 @@ fn logs(explained: &Value) -> Option<String> {
     let is_known = !known.is_empty();
     is_known.then(|| {
         format!(
-            "So far go the copies that could lead:\n{}",
+            "Log ends of the candidate replicas:\n{}",
             listed(&known.into(), &columns)
         )
     })
 }
 
-/// Has somebody type `name`.
+/// Asks the operator to type `name` as confirmation.
 pub fn confirm(name: &str) -> Result<(), Error> {
     if !io::stdin().is_terminal() {
         return Err(Error::LossNotAccepted);
     }
-    write!(io::stderr(), "Write {name} to go on: ")?;
-    let mut answer = String::new();
-    let mut input = io::stdin().lock().take(ANSWER_BYTES_MAX);
-    input.read_line(&mut answer).map_err(Error::Terminal)?;
-    match answer.trim() == name {
+    write!(io::stderr(), "Type {name} to continue: ")?;
+    let mut reply = String::new();
+    let mut input = io::stdin().lock().take(REPLY_BYTES_MAX);
+    input.read_line(&mut reply).map_err(Error::Terminal)?;
+    match reply.trim() == name {
         true => Ok(()),
         false => Err(Error::LossNotAccepted),
     }
@@ -174,34 +174,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_is_a_broker_and_perhaps_how_far_its_log_goes() {
-        let copy = |node, log| Ok(CopyLog { node, log });
-        assert_eq!("3".parse(), copy(3, None));
-        assert_eq!("3:7:1200".parse(), copy(3, Some((7, 1200))));
+    fn candidate_parses_broker_and_optional_log_end() {
+        let candidate = |node, log| Ok(Candidate { node, log });
+        assert_eq!("3".parse(), candidate(3, None));
+        assert_eq!("3:7:1200".parse(), candidate(3, Some((7, 1200))));
         for wrong in ["", "a", "3:7", "3:7:", "3:7:1:2", "-3"] {
-            assert!(wrong.parse::<CopyLog>().is_err(), "{wrong:?}");
+            assert!(wrong.parse::<Candidate>().is_err(), "{wrong:?}");
         }
     }
 
     #[test]
-    fn who_had_everything_last_is_named() {
+    fn warning_names_last_in_sync_replicas() {
         let node = |node: u32, sync: &str| json!({ "node": node, "sync": sync, "reason": "gone" });
         let explained = json!({ "nodes": [node(1, "formerly"), node(2, "no"), { "node": 3 }] });
-        let told = warning("a/0", &explained, &Value::Null);
-        assert!(told.ends_with("\nNODE  NOW\n1     gone"), "{told}");
-        let told = warning("a/0", &json!({ "nodes": [node(2, "no")] }), &Value::Null);
-        assert!(told.ends_with("No copy is known to be complete."), "{told}");
+        let message = warning("a/0", &explained, &Value::Null);
+        assert!(message.ends_with("\nNODE  NOW\n1     gone"), "{message}");
+        let message = warning("a/0", &json!({ "nodes": [node(2, "no")] }), &Value::Null);
+        assert!(
+            message.ends_with("No replica is known to be complete."),
+            "{message}"
+        );
         let running = json!({ "nodes": [{ "id": 1, "state": "serving" }] });
-        let told = warning("a/0", &explained, &running);
-        assert!(told.ends_with("so waiting gains nothing."), "{told}");
+        let message = warning("a/0", &explained, &running);
+        assert!(message.ends_with("so waiting gains nothing."), "{message}");
     }
 
     #[test]
-    fn it_is_told_how_far_the_copies_go() {
+    fn reported_log_ends_are_listed() {
         let far = json!({ "node": 2, "log": { "last_epoch": 7, "end": 1200 } });
-        let told = logs(&json!({ "nodes": [{ "node": 1, "log": null }, far] }));
-        let told = told.expect("one is known");
-        assert!(told.ends_with("\n2     7           1200"), "{told}");
+        let message = logs(&json!({ "nodes": [{ "node": 1, "log": null }, far] }));
+        let message = message.expect("one is known");
+        assert!(message.ends_with("\n2     7           1200"), "{message}");
         assert_eq!(logs(&json!({ "nodes": [{ "node": 1 }] })), None);
     }
 }

@@ -6,31 +6,31 @@ use super::super::Error;
 use super::super::output::{notify, table};
 use super::super::progress::Progress;
 use super::recover::{Recover, confirm};
-use super::{Place, cell, entries, listed, segment};
+use super::{ClusterApi, cell, entries, listed, segment};
 
 /// Shards per request: few enough to be recovered well within a timeout.
 const BATCH: usize = 200;
 
-/// Shows what would be chosen, and recovers exactly that once somebody has agreed.
-pub fn run(place: &Place<'_>, wanted: &Recover) -> Result<(), Error> {
-    let group = wanted
+/// Shows the replicas that would be elected and, after confirmation, elects exactly those.
+pub fn run(cluster_api: &ClusterApi<'_>, options: &Recover) -> Result<(), Error> {
+    let group = options
         .shard
         .as_ref()
         .map(|it| &it.group)
-        .or(wanted.group.as_ref());
+        .or(options.group.as_ref());
     let query = group.map_or_else(String::new, |name| format!("?group={}", segment(name)));
-    let mut preview = place.pages(&format!("/recovery{query}"), "shards", 0)?;
-    if let Some((one, shards)) = wanted.shard.as_ref().zip(preview["shards"].as_array_mut()) {
+    let mut preview = cluster_api.pages(&format!("/recovery{query}"), "shards", 0)?;
+    if let Some((one, shards)) = options.shard.as_ref().zip(preview["shards"].as_array_mut()) {
         shards.retain(|it| it["shard"] == format!("{}/{}", one.group, one.number));
     }
     let shards = entries(&preview["shards"]);
-    if wanted.dry_run || shards.is_empty() {
-        return Ok(place.output.print(&preview, text)?);
+    if options.dry_run || shards.is_empty() {
+        return Ok(cluster_api.output.print(&preview, text)?);
     }
     notify(&text(&preview));
     let (ready, held): (Vec<&Value>, Vec<&Value>) =
         shards.iter().partition(|it| !it["chosen"].is_null());
-    if !wanted.accept_loss && !ready.is_empty() {
+    if !options.accept_loss && !ready.is_empty() {
         confirm(&format!("recover {}", ready.len()))?;
     }
     let held = held
@@ -44,16 +44,16 @@ pub fn run(place: &Place<'_>, wanted: &Recover) -> Result<(), Error> {
             .iter()
             .map(|it| json!({ "shard": it["shard"], "shard_epoch": it["shard_epoch"] }));
         let body = json!({ "shards": batch.collect::<Value>(), "accept_loss": true });
-        let outcomes: Value = place
+        let outcomes: Value = cluster_api
             .client
-            .post(&format!("{}/recovery", place.path), Some(&body))?;
+            .post(&format!("{}/recovery", cluster_api.path), Some(&body))?;
         let outcomes = entries(&outcomes["shards"]).iter();
         failed.extend(outcomes.filter(|it| !it["error"].is_null()).cloned());
     }
     progress.clear();
     let (recovered, left) = (shards.len() - failed.len(), failed.len());
     let result = json!({ "recovered": recovered, "failed": failed });
-    place.output.print(&result, |result| match left {
+    cluster_api.output.print(&result, |result| match left {
         0 => format!("{recovered} shards recovered"),
         _ => {
             let failed = listed(
@@ -74,7 +74,7 @@ pub fn run(place: &Place<'_>, wanted: &Recover) -> Result<(), Error> {
 fn text(preview: &Value) -> String {
     let shards = entries(&preview["shards"]);
     if shards.is_empty() {
-        return "no shard waits for a recovery".to_owned();
+        return "no shard needs recovery".to_owned();
     }
     let rows = shards.iter().map(|shard| {
         let logs = entries(&shard["logs"]).iter();
@@ -109,7 +109,7 @@ fn text(preview: &Value) -> String {
         .count();
     format!(
         "{}\n{} shards have no leader; all replicas agree in {agreeing}. Records that a chosen replica lacks are lost \
-         for good, acknowledged ones too.",
+         permanently, including acknowledged ones.",
         table(&header, rows),
         shards.len(),
     )

@@ -8,30 +8,33 @@ use super::super::output::Output;
 use super::arguments::{Shard, ShardCommand, ShardList};
 use super::groups::word;
 use super::names::ShardName;
-use super::{Place, cell, listed, recover, segment};
+use super::{ClusterApi, cell, listed, recover, segment};
 
-/// Most shards of a page.
+/// Maximum shards per page.
 const PAGE_MAX: usize = 10_000;
 
-/// Performs one of the commands on shards.
+/// Runs a `shard` subcommand.
 pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) -> Result<(), Error> {
-    let place = Place::find(client, output, None)?;
+    let cluster_api = ClusterApi::find(client, output, None)?;
     match command {
-        ShardCommand::List(wanted) => list(&place, wanted),
-        ShardCommand::Show { shard } => place.show(&path(shard, "")),
+        ShardCommand::List(options) => list(&cluster_api, options),
+        ShardCommand::Show { shard } => cluster_api.show(&path(shard, "")),
         ShardCommand::Explain { shard } => {
-            let explained = place.get(&path(shard, "/explain"))?;
+            let explained = cluster_api.get(&path(shard, "/explain"))?;
             Ok(output.print(&explained, explanation)?)
         }
         ShardCommand::Transfer { shard, to } => {
-            let path = format!("{}{}", place.path, path(shard, "/leader"));
-            let answer = client.post(&path, Some(&json!({ "to": to })))?;
-            let heir = to.map_or_else(
+            let path = format!("{}{}", cluster_api.path, path(shard, "/leader"));
+            let response = client.post(&path, Some(&json!({ "to": to })))?;
+            let leader = to.map_or_else(
                 || "its preferred node".to_owned(),
                 |to| format!("node {to}"),
             );
             let ShardName { group, number } = shard;
-            place.done(&answer, &format!("shard {group}/{number} is led by {heir}"))
+            cluster_api.done(
+                &response,
+                &format!("shard {group}/{number} is led by {leader}"),
+            )
         }
         ShardCommand::Move {
             shard,
@@ -39,42 +42,44 @@ pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) ->
             to,
             wait,
         } => {
-            let path = format!("{}{}", place.path, path(shard, "/move"));
-            let answer: Value = client.post(&path, Some(&json!({ "from": from, "to": to })))?;
+            let path = format!("{}{}", cluster_api.path, path(shard, "/move"));
+            let response: Value = client.post(&path, Some(&json!({ "from": from, "to": to })))?;
             let ShardName { group, number } = shard;
-            let operator = cell(&answer["operator"]);
-            let told = format!(
+            let operator = cell(&response["operator"]);
+            let message = format!(
                 "operator {operator} moves shard {group}/{number} from node {from} to node {to}"
             );
-            let id = answer["operator"].clone();
-            place.started((answer, &told), ("move", &id), *wait).await
+            let id = response["operator"].clone();
+            cluster_api
+                .started((response, &message), ("move", &id), *wait)
+                .await
         }
-        ShardCommand::Recover(wanted) => recover::run(&place, wanted),
+        ShardCommand::Recover(options) => recover::run(&cluster_api, options),
     }
 }
 
-/// The path of a shard below that of its cluster.
+/// The API path of a shard, relative to its cluster.
 pub(super) fn path(ShardName { group, number }: &ShardName, rest: &str) -> String {
     format!("/shards/{}/{number}{rest}", segment(group))
 }
 
-fn list(place: &Place<'_>, wanted: &ShardList) -> Result<(), Error> {
-    let page = match wanted.limit {
+fn list(cluster_api: &ClusterApi<'_>, options: &ShardList) -> Result<(), Error> {
+    let page = match options.limit {
         0 => PAGE_MAX,
         limit => limit.min(PAGE_MAX),
     };
     let mut query = format!("/shards?limit={page}");
-    if let Some(group) = &wanted.group {
+    if let Some(group) = &options.group {
         query.push_str(&format!("&group={}", segment(group)));
     }
-    if let Some(node) = wanted.node {
+    if let Some(node) = options.node {
         query.push_str(&format!("&node={node}"));
     }
-    if let Some(Value::String(only)) = wanted.only.map(word) {
+    if let Some(Value::String(only)) = options.only.map(word) {
         query.push_str(&format!("&only={only}"));
     }
-    let shards = place.pages(&query, "shards", wanted.limit)?;
-    place.output.print(&shards, |shards| {
+    let shards = cluster_api.pages(&query, "shards", options.limit)?;
+    cluster_api.output.print(&shards, |shards| {
         let columns = [
             ("SHARD", "/shard"),
             ("LEADER", "/leader"),
@@ -104,8 +109,8 @@ fn explanation(explained: &Value) -> String {
     ];
     let mut lines = vec![listed(&explained["nodes"], &columns)];
     let notes = [
-        ("operator at work", "operator"),
-        ("it waits", "waits_for"),
+        ("running operator", "operator"),
+        ("waiting", "waits_for"),
         ("limit reached", "limit"),
     ];
     let notes = notes

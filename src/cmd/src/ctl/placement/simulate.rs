@@ -1,4 +1,4 @@
-//! `placement-ctl simulate`: what would happen if.
+//! `placement-ctl simulate`: previews the loss or addition of brokers.
 
 use std::str::FromStr;
 
@@ -11,81 +11,81 @@ use super::super::output::Output;
 use super::arguments::Spread;
 use super::groups::word;
 use super::plans::obstacles;
-use super::{Place, cell, listed};
+use super::{ClusterApi, cell, listed};
 
 /// `simulate`
 #[derive(Debug, Args)]
 pub struct Simulate {
-    /// What is lost for good: a broker by its number, or all of a rack, zone or host
+    /// Lose a broker, or a whole rack, zone or host, permanently
     #[arg(long = "fail", value_name = "node=N|rack=NAME|zone=NAME|host=NAME")]
-    pub fail: Vec<Whereabouts>,
-    /// Where a broker is added; an empty name has it stand for itself
+    pub fail: Vec<Selector>,
+    /// Add a broker in this failure domain; an empty name gives it a domain of its own
     #[arg(long = "add", value_name = "rack=NAME|zone=NAME|host=NAME", value_parser = added)]
-    pub add: Vec<Whereabouts>,
+    pub add: Vec<Selector>,
 }
 
-/// A broker, or what some have in common.
+/// A broker or a failure domain.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Whereabouts {
-    /// The broker of this number.
+pub enum Selector {
+    /// The broker with this id.
     Node(u32),
-    /// Those with this label.
+    /// All brokers with this label.
     Label(Spread, String),
 }
 
-impl FromStr for Whereabouts {
+impl FromStr for Selector {
     type Err = &'static str;
 
-    fn from_str(text: &str) -> Result<Whereabouts, &'static str> {
-        let wanted = "expected node=N, rack=NAME, zone=NAME or host=NAME, such as rack=b";
-        let (what, name) = text.split_once('=').ok_or(wanted)?;
+    fn from_str(text: &str) -> Result<Selector, &'static str> {
+        let options = "expected node=N, rack=NAME, zone=NAME or host=NAME, such as rack=b";
+        let (what, name) = text.split_once('=').ok_or(options)?;
         let spread = match what {
-            "node" => return name.parse().map(Whereabouts::Node).map_err(|_| wanted),
+            "node" => return name.parse().map(Selector::Node).map_err(|_| options),
             "rack" => Spread::Rack,
             "zone" => Spread::Zone,
             "host" => Spread::Host,
-            _ => return Err(wanted),
+            _ => return Err(options),
         };
-        Ok(Whereabouts::Label(spread, name.to_owned()))
+        Ok(Selector::Label(spread, name.to_owned()))
     }
 }
 
-/// Where a new broker stands.
-fn added(text: &str) -> Result<Whereabouts, &'static str> {
+/// Parses the failure domain of a new broker.
+fn added(text: &str) -> Result<Selector, &'static str> {
     match text.parse()? {
-        Whereabouts::Node(_) => {
-            Err("a new broker has no number yet: say where it stands, such as rack=b")
+        Selector::Node(_) => {
+            Err("a new broker has no id yet: give its failure domain, such as rack=b")
         }
-        place => Ok(place),
+        selector => Ok(selector),
     }
 }
 
-/// Asks what would happen, and prints what would be done about it.
-pub fn run(client: &Client, output: &Output, question: &Simulate) -> Result<(), Error> {
-    let body = asked(question)?;
-    let place = Place::find(client, output, None)?;
-    let path = format!("{}/simulate", place.path);
-    let foreseen = client.post(&path, Some(&body))?;
-    Ok(output.print(&foreseen, told)?)
+/// Runs the simulation and prints the outcome.
+pub fn run(client: &Client, output: &Output, scenario: &Simulate) -> Result<(), Error> {
+    let body = request_body(scenario)?;
+    let cluster_api = ClusterApi::find(client, output, None)?;
+    let path = format!("{}/simulate", cluster_api.path);
+    let outcome = client.post(&path, Some(&body))?;
+    Ok(output.print(&outcome, summary)?)
 }
 
-fn asked(Simulate { fail, add, .. }: &Simulate) -> Result<Value, Error> {
-    let label = |place: &Whereabouts| match place {
-        Whereabouts::Label(spread, _) => Some(*spread),
-        Whereabouts::Node(_) => None,
+fn request_body(Simulate { fail, add, .. }: &Simulate) -> Result<Value, Error> {
+    let label = |selector: &Selector| match selector {
+        Selector::Label(spread, _) => Some(*spread),
+        Selector::Node(_) => None,
     };
     let mut spreads = fail.iter().chain(add).filter_map(label);
     let spread = spreads.next().unwrap_or(Spread::Rack);
     if spreads.any(|other| other != spread) {
-        return Err(Error::MixedPlaces);
+        return Err(Error::MixedDomains);
     }
-    let lost = fail.iter().map(|place| match place {
-        Whereabouts::Node(node) => json!({ "lose_node": node }),
-        Whereabouts::Label(_, name) => json!({ "lose_domain": name }),
+    let lost = fail.iter().map(|selector| match selector {
+        Selector::Node(node) => json!({ "lose_node": node }),
+        Selector::Label(_, name) => json!({ "lose_domain": name }),
     });
-    let added = add.iter().filter_map(|place| match place {
-        Whereabouts::Node(_) => None,
-        Whereabouts::Label(_, name) => Some(json!({ "add_node": { "label": name } })),
+    let added = add.iter().filter_map(|selector| match selector {
+        Selector::Node(_) => None,
+        Selector::Label(_, name) => Some(json!({ "add_node": { "label": name } })),
     });
     Ok(json!({
         "spread": word(spread),
@@ -93,26 +93,26 @@ fn asked(Simulate { fail, add, .. }: &Simulate) -> Result<Value, Error> {
     }))
 }
 
-fn told(foreseen: &Value) -> String {
+fn summary(outcome: &Value) -> String {
     let columns = [
         ("NODE", "/node"),
         ("REPLICAS", "/replicas"),
         ("LEADERS", "/leaders"),
     ];
-    let next = &foreseen["one_more_lost"];
+    let next = &outcome["one_more_lost"];
     let mut lines = vec![
         format!(
-            "{} copies would be made, no plan does with fewer than {}; {} shards would be without a leader",
-            cell(&foreseen["copies"]),
-            cell(&foreseen["lower_bound"]),
-            cell(&foreseen["after"]["leaderless"]),
+            "{} replicas would be created (lower bound: {}); {} shards would be without a leader",
+            cell(&outcome["copies"]),
+            cell(&outcome["lower_bound"]),
+            cell(&outcome["after"]["leaderless"]),
         ),
-        listed(&foreseen["nodes"], &columns),
+        listed(&outcome["nodes"], &columns),
         format!(
-            "if one more were lost then, a node would lead {} shards at most",
+            "after one more loss, a node would lead at most {} shards",
             cell(&next["most_leaders"])
         ),
     ];
-    lines.extend(obstacles(foreseen));
+    lines.extend(obstacles(outcome));
     lines.join("\n")
 }

@@ -1,4 +1,4 @@
-//! Completion in the shell: commands and flags as clap knows them, members and brokers as the center does.
+//! Tab completion: commands and flags from clap, and member, broker, user and role names from the center.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -12,20 +12,20 @@ use crate::ctl::center::{Center, CenterArguments};
 use crate::ctl::output::needs_escape;
 use crate::ctl::{Error, placement};
 
-/// Longest wait for names at a key press.
-const PATIENCE: Duration = Duration::from_millis(300);
+/// Timeout for fetching names on a key press.
+const FETCH_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// How long names are taken for current.
-const NAMES_TIME: Duration = Duration::from_secs(5);
+/// How long fetched names are cached.
+const NAMES_TTL: Duration = Duration::from_secs(5);
 
-/// An argument that names something, by its name in our own command line.
+/// An argument whose values are fetched from the center, by its clap id.
 struct Named {
     argument: &'static str,
-    /// What the center is asked for; `None`: the list of the only cluster of brokers.
+    /// The API path; `None` for a list of the selected broker cluster.
     path: Option<&'static str>,
-    /// The list in the answer.
+    /// The list's field in the response.
     list: &'static str,
-    /// What names an entry of it.
+    /// The fields that name an entry.
     fields: &'static [&'static str],
 }
 
@@ -50,43 +50,43 @@ const NAMED: [Named; 4] = [
     named("role", Some("/v1/roles"), "roles", &["name"]),
 ];
 
-/// What can stand in a line.
-pub struct Words {
+/// The source of completions.
+pub struct Completions {
     root: Command,
     center: CenterArguments,
-    /// What was asked last, when, and the names that came.
+    /// The last lookup: its argument, time and result.
     names: RefCell<Option<(&'static str, Instant, Vec<String>)>>,
 }
 
-impl Words {
-    /// Names come from this center.
-    pub fn new(center: CenterArguments) -> Words {
+impl Completions {
+    /// Completes with names from this center.
+    pub fn new(center: CenterArguments) -> Completions {
         let mut root = Arguments::command();
         root.build();
-        Words {
+        Completions {
             root,
             center: CenterArguments {
-                timeout: Some(PATIENCE),
+                timeout: Some(FETCH_TIMEOUT),
                 ..center
             },
             names: RefCell::new(None),
         }
     }
 
-    /// The word that has begun at the end of a line, and all that it can become.
+    /// The partial word at the end of a line, and its completions.
     pub fn complete<'a>(&self, line: &'a str) -> (&'a str, Vec<String>) {
         let start = line.rfind(char::is_whitespace).map_or(0, |at| at + 1);
         let before: Vec<&str> = line[..start].split_whitespace().collect();
         (&line[start..], self.candidates(&before, &line[start..]))
     }
 
-    /// Everything that may follow the words before it and begins with `begun`.
-    fn candidates(&self, before: &[&str], begun: &str) -> Vec<String> {
+    /// All words that start with `prefix` and may follow `before`.
+    fn candidates(&self, before: &[&str], prefix: &str) -> Vec<String> {
         let mut command = &self.root;
         let mut positionals = 0;
         for word in before {
             match command.find_subcommand(word) {
-                Some(below) => (command, positionals) = (below, 0),
+                Some(subcommand) => (command, positionals) = (subcommand, 0),
                 None if word.starts_with('-') => {}
                 None => positionals += 1,
             }
@@ -97,7 +97,7 @@ impl Words {
             let mut flags = command.get_arguments();
             flags.find(|known| known.get_long() == Some(flag) && known.get_action().takes_values())
         });
-        if begun.starts_with('-') {
+        if prefix.starts_with('-') {
             let flags = command.get_arguments().filter(|known| !known.is_hide_set());
             words.extend(flags.filter_map(|known| Some(format!("--{}", known.get_long()?))));
         } else if let Some(argument) = flag.or_else(|| command.get_positionals().nth(positionals)) {
@@ -108,20 +108,20 @@ impl Words {
             words.extend(
                 command
                     .get_subcommands()
-                    .map(|below| below.get_name().to_owned()),
+                    .map(|subcommand| subcommand.get_name().to_owned()),
             );
             if before.is_empty() {
                 words.extend(["use", "exit"].map(str::to_owned));
             }
         }
         // A name with control characters cannot be typed, and must not reach the terminal.
-        words.retain(|word| word.starts_with(begun) && !word.contains(needs_escape));
+        words.retain(|word| word.starts_with(prefix) && !word.contains(needs_escape));
         words.sort();
         words.dedup();
         words
     }
 
-    /// The names that an argument can have. None when the center does not answer at once.
+    /// The values of an argument; empty if the center does not respond quickly.
     fn names_of(&self, argument: &str) -> Vec<String> {
         let Some(named) = NAMED.iter().find(|named| named.argument == argument) else {
             return Vec::new();
@@ -129,25 +129,25 @@ impl Words {
         let mut known = self.names.borrow_mut();
         if let Some((of, at, names)) = &*known
             && *of == named.argument
-            && at.elapsed() < NAMES_TIME
+            && at.elapsed() < NAMES_TTL
         {
             return names.clone();
         }
-        let names = named.ask(&self.center).unwrap_or_default();
+        let names = named.fetch(&self.center).unwrap_or_default();
         *known = Some((named.argument, Instant::now(), names.clone()));
         names
     }
 }
 
 impl Named {
-    fn ask(&self, center: &CenterArguments) -> Result<Vec<String>, Error> {
+    fn fetch(&self, center: &CenterArguments) -> Result<Vec<String>, Error> {
         let client = Center::new(center.clone()).client()?;
         let path = match self.path {
             Some(path) => path.to_owned(),
             None => format!("{}/{}", placement::only_path(&client)?, self.list),
         };
-        let answer: Value = client.get(&path)?;
-        let entries = answer[self.list].as_array().into_iter().flatten();
+        let response: Value = client.get(&path)?;
+        let entries = response[self.list].as_array().into_iter().flatten();
         let names = entries.flat_map(|entry| self.fields.iter().map(|field| word(&entry[*field])));
         Ok(names.flatten().collect())
     }
@@ -166,13 +166,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_completed_where_they_stand() {
-        let nobody = CenterArguments {
+    fn completion_depends_on_position() {
+        let unreachable = CenterArguments {
             endpoint: "127.0.0.1:1".parse().ok(),
             ..CenterArguments::default()
         };
-        let words = Words::new(nobody);
-        for (before, begun, expected) in [
+        let words = Completions::new(unreachable);
+        for (before, prefix, expected) in [
             (&[][..], "memb", &["member"][..]),
             (&["member"], "pro", &["promote"]),
             (&["kv", "list"], "--key", &["--key", "--keys-only"]),
@@ -182,9 +182,9 @@ mod tests {
             (&["no-such-thing"], "x", &[]),
         ] {
             assert_eq!(
-                words.candidates(before, begun),
+                words.candidates(before, prefix),
                 expected,
-                "{before:?} {begun}"
+                "{before:?} {prefix}"
             );
         }
     }

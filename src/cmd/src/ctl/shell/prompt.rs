@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use console::{Term, measure_text_width, truncate_str};
 
-use super::complete::Words;
+use super::complete::Completions;
 use super::line::{Line, Typed};
 
 const PROMPT: &str = "placement> ";
@@ -47,7 +47,7 @@ impl Prompt {
     }
 
     /// The next line; `None` at the end.
-    pub fn read(&mut self, words: &Words) -> io::Result<Option<String>> {
+    pub fn read(&mut self, words: &Completions) -> io::Result<Option<String>> {
         let Some(terminal) = &self.terminal else {
             let mut line = String::new();
             let read = io::stdin().lock().read_line(&mut line)?;
@@ -114,7 +114,7 @@ fn draw(terminal: &Term, line: &Line) -> io::Result<()> {
 }
 
 /// Adds what is certain of the word that has begun; shows the choice when nothing is.
-fn complete(terminal: &Term, line: &mut Line, words: &Words) -> io::Result<()> {
+fn complete(terminal: &Term, line: &mut Line, words: &Completions) -> io::Result<()> {
     let before = line.before();
     let (begun, candidates) = words.complete(&before);
     let Some(first) = candidates.first() else {

@@ -1,4 +1,4 @@
-//! `snapshot restore`: the data directory of a new cluster that goes on with a backup.
+//! `snapshot restore`: creates the data directory of a new cluster from a backup.
 
 use std::io::BufReader;
 
@@ -10,7 +10,7 @@ use crate::ctl::arguments::RestoreSnapshot;
 use crate::ctl::output::{Output, table};
 use crate::ctl::progress::Progress;
 
-/// What was made.
+/// The printed result.
 #[derive(Debug, Serialize)]
 struct View {
     data_path: String,
@@ -30,7 +30,7 @@ pub fn run(output: &Output, arguments: &RestoreSnapshot) -> Result<(), Error> {
         data_path: arguments.data_path.clone(),
         node_id: arguments.node_id,
         cluster_name: arguments.cluster_name.clone(),
-        nodes: arguments.founders(),
+        nodes: arguments.initial_members(),
         attempt: arguments.attempt,
         bump: arguments.bump.into(),
     };

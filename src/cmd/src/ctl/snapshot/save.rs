@@ -1,4 +1,4 @@
-//! `snapshot save`: a backup of a running center in a file, which appears when it is whole and checked.
+//! `snapshot save`: downloads a backup. The file appears only once it is complete and verified.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -14,10 +14,10 @@ use crate::ctl::output::Output;
 use crate::ctl::progress::Progress;
 use crate::ctl::session::{Effect, Session};
 
-/// Longest silence of the server. Before the first byte it reads all that it has, which may take minutes.
-const SILENCE_MAX: Duration = Duration::from_secs(600);
+/// Idle timeout of the stream. The server scans all its data before the first byte, which may take minutes.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Saves a backup. Only its owner can read the file: it holds everything that the center knows.
+/// Saves a backup. Only the owner can read the file, as it holds all of the center's data.
 pub async fn run(session: Session, output: &Output, path: &Path) -> Result<(), Error> {
     let failed = |operation: &'static str| {
         move |source: io::Error| Error::File {
@@ -45,7 +45,7 @@ pub async fn run(session: Session, output: &Output, path: &Path) -> Result<(), E
     let placed = file.persist_noclobber(path);
     placed.map_err(|error| failed("create")(error.error))?;
     let synced = std::fs::File::open(parent).and_then(|parent| parent.sync_all());
-    synced.map_err(failed("make durable"))?;
+    synced.map_err(failed("sync"))?;
     Ok(output.print(&View::new(&backup), View::table)?)
 }
 
@@ -56,31 +56,33 @@ enum Failed {
 
 async fn receive(session: &Session, file: &mut NamedTempFile) -> Result<(), Failed> {
     let mut client = session.maintenance();
-    let opening = client.snapshot(session.request_without_end(SnapshotRequest {}));
-    let opened = session.answer(Effect::Read, opening).await;
-    let mut pieces = opened.map_err(Failed::Receive)?;
+    let opening = client.snapshot(session.streaming_request(SnapshotRequest {}));
+    let opened = session.wait(Effect::Read, opening).await;
+    let mut chunks = opened.map_err(Failed::Receive)?;
     let mut progress = None;
     let mut received = 0;
     loop {
         let endpoint = session.endpoint().to_string();
-        let piece = match timeout(SILENCE_MAX, pieces.message()).await {
-            Ok(Ok(Some(piece))) => piece,
+        let chunk = match timeout(IDLE_TIMEOUT, chunks.message()).await {
+            Ok(Ok(Some(chunk))) => chunk,
             Ok(Ok(None)) => return Ok(()),
             Ok(Err(status)) => {
-                return Err(Failed::Receive(Error::of_status(endpoint, &status, false)));
+                return Err(Failed::Receive(Error::from_status(
+                    endpoint, &status, false,
+                )));
             }
             Err(_) => {
                 return Err(Failed::Receive(Error::Timeout {
                     endpoint,
-                    time: SILENCE_MAX,
+                    time: IDLE_TIMEOUT,
                     write: false,
                 }));
             }
         };
-        received += piece.blob.len() as u64;
-        let total = received + piece.remaining_bytes;
+        received += chunk.blob.len() as u64;
+        let total = received + chunk.remaining_bytes;
         let progress = progress.get_or_insert_with(|| Progress::new("saving", total));
-        file.write_all(&piece.blob).map_err(Failed::Write)?;
+        file.write_all(&chunk.blob).map_err(Failed::Write)?;
         progress.reached(received);
     }
 }

@@ -1,4 +1,4 @@
-//! `snapshot status`: what a backup holds, after all of it was checked.
+//! `snapshot status`: verifies and summarizes a backup.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use super::View;
 use crate::ctl::Error;
 use crate::ctl::output::Output;
 
-/// Checks a backup and prints what it is.
+/// Verifies a backup and prints its summary.
 pub fn run(output: &Output, file: &Path) -> Result<(), Error> {
     let backup = super::verify(file, "checking")?;
     Ok(output.print(&View::new(&backup), View::table)?)

@@ -1,4 +1,4 @@
-//! `placement-ctl status --all`: every member at once, and how those that lag come on.
+//! `placement-ctl status --all`: the status of every member, and the progress of lagging ones.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use crate::ctl::http::Client;
 use crate::ctl::member::{contact, dash, lag, role};
 use crate::ctl::output::{Output, table};
 
-/// Pause between two looks of `--watch`.
+/// Refresh interval of `--watch`.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
 
-/// Entries a member may lack and still count as caught up: under load there are always some on their way.
+/// Maximum lag that counts as caught up: under load some entries are always in flight.
 const LAG_ENTRIES_SMALL: u64 = 1000;
 
 /// Characters of a full progress bar.
@@ -26,33 +26,33 @@ const MIB: f64 = 1024.0 * 1024.0;
 /// All members.
 #[derive(Debug, Deserialize, Serialize)]
 pub struct Cluster {
-    /// In the order of their numbers.
-    pub members: Vec<Standing>,
+    /// Sorted by id.
+    pub members: Vec<MemberReport>,
 }
 
-/// One member, and where it stands or why it does not say.
+/// One member's status, or the error from querying it.
 #[derive(Debug, Deserialize, Serialize)]
-pub struct Standing {
-    /// What the leader knows of it.
+pub struct MemberReport {
+    /// The leader's view of the member.
     pub member: MemberView,
-    /// What it says itself.
+    /// The member's own report.
     pub status: Option<NodeStatus>,
-    /// Why it does not.
+    /// Why there is no report.
     pub error: Option<String>,
 }
 
 impl Cluster {
-    /// Whether nobody is on the way to anything: all vote, answer, and have nearly everything.
+    /// Whether all members respond, are voters and have caught up.
     fn is_settled(&self) -> bool {
-        self.members.iter().all(|standing| {
-            standing.status.is_some()
-                && standing.member.role != MemberRole::Learner
-                && !standing.member.progress.as_ref().is_some_and(lags)
+        self.members.iter().all(|report| {
+            report.status.is_some()
+                && report.member.role != MemberRole::Learner
+                && !report.member.progress.as_ref().is_some_and(lags)
         })
     }
 }
 
-/// Shows all members; with `--watch` again and again, until all have caught up.
+/// Shows all members; with `--watch`, repeatedly until all have caught up.
 pub async fn run(client: &Client, output: &Output, arguments: &Status) -> Result<(), Error> {
     loop {
         let cluster: Cluster = client.get("/v1/status?all=true")?;
@@ -86,9 +86,11 @@ fn text(cluster: &Cluster) -> String {
     text
 }
 
-fn row(standing: &Standing) -> Vec<String> {
-    let (member, progress) = (&standing.member, standing.member.progress.as_ref());
-    let of = |figure: fn(&NodeStatus) -> String| standing.status.as_ref().map_or_else(dash, figure);
+fn row(report: &MemberReport) -> Vec<String> {
+    let (member, progress) = (&report.member, report.member.progress.as_ref());
+    let of = |format_field: fn(&NodeStatus) -> String| {
+        report.status.as_ref().map_or_else(dash, format_field)
+    };
     vec![
         member.id.to_string(),
         member.alias.clone(),
@@ -106,11 +108,11 @@ fn row(standing: &Standing) -> Vec<String> {
         progress.map_or_else(dash, contact),
         of(|status| status.oldest_entry_age_ms.map_or_else(dash, age)),
         of(|status| status.version.clone()),
-        standing.error.clone().unwrap_or_default(),
+        report.error.clone().unwrap_or_default(),
     ]
 }
 
-/// A time in the unit that fits.
+/// Formats a duration in seconds, minutes or hours.
 pub fn age(ms: u64) -> String {
     match ms / 1000 {
         seconds @ 0..120 => format!("{seconds} s"),
@@ -119,14 +121,14 @@ pub fn age(ms: u64) -> String {
     }
 }
 
-/// Whether a member is on the way to something.
+/// Whether a member is receiving a snapshot or is far behind.
 pub fn lags(progress: &ProgressView) -> bool {
     progress.snapshot.is_some() || progress.lag_entries > LAG_ENTRIES_SMALL
 }
 
-/// How far a member is that still has a way to go.
-fn bar(standing: &Standing) -> Option<String> {
-    let progress = standing.member.progress.as_ref()?;
+/// The progress bar of a member that is catching up.
+fn bar(report: &MemberReport) -> Option<String> {
+    let progress = report.member.progress.as_ref()?;
     let (done, all, what) = match progress.snapshot {
         Some((sent, all)) => {
             let (sent_mib, all_mib) = (sent as f64 / MIB, all as f64 / MIB);
@@ -136,7 +138,7 @@ fn bar(standing: &Standing) -> Option<String> {
                 format!("snapshot, {sent_mib:.1} of {all_mib:.1} MiB"),
             )
         }
-        None if lags(progress) || standing.member.role == MemberRole::Learner => {
+        None if lags(progress) || report.member.role == MemberRole::Learner => {
             let all = progress.matched.saturating_add(progress.lag_entries);
             (
                 progress.matched,
@@ -151,11 +153,11 @@ fn bar(standing: &Standing) -> Option<String> {
     } else {
         (done as f64 / all as f64).min(1.0)
     };
-    // A full bar means done: rounding up must not say so early.
+    // Round down, so that a full bar means done.
     let (filled, percent) = ((share * BAR_WIDTH as f64) as usize, (share * 100.0) as u32);
     Some(format!(
         "member {} [{}{}] {percent:>3} % {what}",
-        standing.member.id,
+        report.member.id,
         "#".repeat(filled),
         ".".repeat(BAR_WIDTH - filled)
     ))
@@ -166,7 +168,7 @@ mod tests {
     use super::*;
     use placement_center::admin::ReplicationState;
 
-    fn standing(role: MemberRole, progress: Option<ProgressView>, answers: bool) -> Standing {
+    fn report(role: MemberRole, progress: Option<ProgressView>, responds: bool) -> MemberReport {
         let status = NodeStatus {
             node_id: 4,
             alias: "four".to_owned(),
@@ -185,7 +187,7 @@ mod tests {
             integrity: None,
             features: Vec::new(),
         };
-        Standing {
+        MemberReport {
             member: MemberView {
                 id: 4,
                 alias: "four".to_owned(),
@@ -197,8 +199,8 @@ mod tests {
                 progress,
                 unreachable: None,
             },
-            status: answers.then_some(status),
-            error: (!answers).then(|| "connection refused".to_owned()),
+            status: responds.then_some(status),
+            error: (!responds).then(|| "connection refused".to_owned()),
         }
     }
 
@@ -213,9 +215,9 @@ mod tests {
     }
 
     #[test]
-    fn a_bar_shows_how_far_a_member_is() {
+    fn bar_shows_catch_up_progress() {
         use MemberRole::{Learner, Voter};
-        let shown = |role, progress| bar(&standing(role, Some(progress), true));
+        let shown = |role, progress| bar(&report(role, Some(progress), true));
         let half = "###############...............";
         assert_eq!(
             shown(Voter, progress(0, 9, Some((5 << 20, 10 << 20)))),
@@ -230,32 +232,24 @@ mod tests {
         assert_eq!(shown(Voter, progress(1, LAG_ENTRIES_SMALL, None)), None);
         let empty = shown(Voter, progress(0, 0, Some((7, 0)))).expect("a snapshot");
         assert!(empty.contains("]   0 % snapshot"), "{empty}");
-        assert_eq!(bar(&standing(MemberRole::Leader, None, true)), None);
+        assert_eq!(bar(&report(MemberRole::Leader, None, true)), None);
     }
 
     #[test]
-    fn a_cluster_is_settled_when_nobody_is_on_the_way() {
+    fn cluster_is_settled_when_all_voters_caught_up() {
         use MemberRole::{Leader, Learner, Voter};
-        let settled = |standing| {
+        let settled = |report| {
             Cluster {
-                members: vec![standing],
+                members: vec![report],
             }
             .is_settled()
         };
-        assert!(settled(standing(Leader, None, true)));
-        assert!(settled(standing(Voter, Some(progress(9, 1, None)), true)));
-        assert!(!settled(standing(Leader, None, false)));
-        assert!(!settled(standing(
-            Learner,
-            Some(progress(9, 0, None)),
-            true
-        )));
-        assert!(!settled(standing(
-            Voter,
-            Some(progress(9, 1001, None)),
-            true
-        )));
-        assert!(!settled(standing(
+        assert!(settled(report(Leader, None, true)));
+        assert!(settled(report(Voter, Some(progress(9, 1, None)), true)));
+        assert!(!settled(report(Leader, None, false)));
+        assert!(!settled(report(Learner, Some(progress(9, 0, None)), true)));
+        assert!(!settled(report(Voter, Some(progress(9, 1001, None)), true)));
+        assert!(!settled(report(
             Voter,
             Some(progress(9, 0, Some((1, 2)))),
             true
@@ -263,11 +257,11 @@ mod tests {
     }
 
     #[test]
-    fn the_table_has_a_row_for_a_member_that_does_not_answer() {
+    fn unreachable_member_has_a_row() {
         let cluster = Cluster {
             members: vec![
-                standing(MemberRole::Voter, Some(progress(9, 1, None)), true),
-                standing(MemberRole::Voter, None, false),
+                report(MemberRole::Voter, Some(progress(9, 1, None)), true),
+                report(MemberRole::Voter, None, false),
             ],
         };
         let text = text(&cluster);
@@ -305,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn ages_are_told_in_the_unit_that_fits() {
+    fn age_uses_a_fitting_unit() {
         for (ms, expected) in [
             (0, "0 s"),
             (119_999, "119 s"),

@@ -17,102 +17,102 @@ Examples:
   placement-ctl role add app && placement-ctl role grant app readwrite --prefix app/
   placement-ctl role grant app read --key shared";
 
-/// What to do with users.
+/// Subcommands of `user`.
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
-    /// Lists the users with their roles
+    /// List the users and their roles
     #[command(after_help = "Example:\n  placement-ctl user list")]
     List,
-    /// Adds a user; its password is asked for
+    /// Add a user; prompts for the password
     #[command(
         after_help = "Examples:\n  placement-ctl user add ann\n  placement-ctl user add app --new-password-file app.txt"
     )]
     Add {
-        /// Its name
+        /// User name
         user: String,
         /// Where the password comes from
         #[command(flatten)]
         new_password: NewPassword,
     },
-    /// Gives a user another password; it has to log in again then
+    /// Change a user's password; the user must log in again
     #[command(after_help = "Example:\n  placement-ctl user password ann")]
     Password {
-        /// Its name
+        /// User name
         user: String,
         /// Where the password comes from
         #[command(flatten)]
         new_password: NewPassword,
     },
-    /// Deletes a user
+    /// Delete a user
     #[command(after_help = "Example:\n  placement-ctl user delete ann")]
     Delete {
-        /// Its name
+        /// User name
         user: String,
     },
-    /// Grants a role to a user
+    /// Grant a role to a user
     #[command(after_help = "Example:\n  placement-ctl user grant ann app")]
     Grant {
-        /// Name of the user
+        /// User name
         user: String,
-        /// Name of the role; root may do everything
+        /// Role name; root has all permissions
         role: String,
     },
-    /// Takes a role from a user
+    /// Revoke a role from a user
     #[command(after_help = "Example:\n  placement-ctl user revoke ann app")]
     Revoke {
-        /// Name of the user
+        /// User name
         user: String,
-        /// Name of the role
+        /// Role name
         role: String,
     },
 }
 
-/// Where a new password comes from, when not from the terminal.
+/// Alternatives to prompting for a new password.
 #[derive(Debug, Args)]
 #[group(multiple = false)]
 pub struct NewPassword {
-    /// The new password is the first line of this file; - is the standard input
+    /// Read the new password from the first line of this file; - is standard input
     #[arg(long, value_name = "FILE")]
     pub new_password_file: Option<PathBuf>,
-    /// The user cannot log in; it is known by its certificate alone
+    /// Set no password; the user can authenticate only with a client certificate
     #[arg(long)]
     pub no_password: bool,
 }
 
-/// What to do with roles.
+/// Subcommands of `role`.
 #[derive(Debug, Subcommand)]
 pub enum RoleCommand {
-    /// Lists the roles with what they may do
+    /// List the roles and their permissions
     #[command(after_help = "Example:\n  placement-ctl role list")]
     List,
-    /// Adds a role that may do nothing yet
+    /// Add a role without permissions
     #[command(after_help = "Example:\n  placement-ctl role add app")]
     Add {
-        /// Its name
+        /// Role name
         role: String,
     },
-    /// Deletes a role, and takes it from its users
+    /// Delete a role and revoke it from its users
     #[command(after_help = "Example:\n  placement-ctl role delete app")]
     Delete {
-        /// Its name
+        /// Role name
         role: String,
     },
-    /// Allows a role something
+    /// Grant a role access to keys
     #[command(after_help = "Example:\n  placement-ctl role grant app readwrite --prefix app/")]
     Grant {
-        /// Name of the role
+        /// Role name
         role: String,
-        /// What is allowed
+        /// Kind of access
         #[arg(value_enum)]
         access: Access,
         /// The keys
         #[command(flatten)]
         keys: Keys,
     },
-    /// Takes back what was granted for exactly these keys
+    /// Revoke the permission for exactly these keys
     #[command(after_help = "Example:\n  placement-ctl role revoke app --prefix app/")]
     Revoke {
-        /// Name of the role
+        /// Role name
         role: String,
         /// The keys
         #[command(flatten)]
@@ -132,7 +132,7 @@ pub enum Access {
 }
 
 impl Access {
-    /// As the HTTP API has it.
+    /// The spelling in the HTTP API.
     pub fn name(self) -> &'static str {
         match self {
             Access::Read => "read",
@@ -146,24 +146,24 @@ impl Access {
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("keys").required(true).args(["prefix", "key"]))]
 pub struct Keys {
-    /// All keys that begin with this; an empty one is all keys
+    /// All keys with this prefix; an empty prefix means all keys
     #[arg(long, value_name = "PREFIX")]
     pub prefix: Option<OsString>,
-    /// This key
+    /// A single key
     #[arg(long, value_name = "KEY", value_parser = key())]
     pub key: Option<OsString>,
-    /// With --key: all keys from there on, below this
+    /// With --key: the range from that key up to, but excluding, this one
     #[arg(long, value_name = "KEY", requires = "key", conflicts_with = "prefix")]
     pub range_end: Option<OsString>,
 }
 
-/// What to do with access as a whole.
+/// Subcommands of `access`.
 #[derive(Debug, Subcommand)]
 pub enum AccessCommand {
-    /// Tells whether access is restricted
+    /// Show whether authentication is enabled
     #[command(after_help = "Example:\n  placement-ctl access show")]
     Show,
-    /// From now on every request needs a user; there must be a user root with the role root
+    /// Enable authentication; requires a user root with the role root
     ///
     /// Warns about running brokers that would be locked out, and then asks for confirmation if on a terminal.
     #[command(after_help = "Example:\n  placement-ctl access restrict")]
@@ -172,7 +172,7 @@ pub enum AccessCommand {
         #[arg(short, long)]
         yes: bool,
     },
-    /// From now on everybody may do everything
+    /// Disable authentication, allowing every request
     #[command(after_help = "Example:\n  placement-ctl --user root access open")]
     Open,
 }

@@ -1,4 +1,4 @@
-//! Rolling by time with a clock of the test's own, and the units of the file.
+//! Tests of rotation by time, with a fake clock, and of unit parsing.
 
 use std::fs;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use log4rs::encode::pattern::PatternEncoder;
 use super::*;
 
 #[test]
-fn a_file_rolls_when_its_interval_has_passed() {
+fn file_rotates_when_interval_has_passed() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let path = directory.path().join("a.log");
     let rolled = directory.path().join("a.{}.log").display().to_string();
@@ -30,7 +30,7 @@ fn a_file_rolls_when_its_interval_has_passed() {
         .encoder(Box::new(PatternEncoder::new("{m}{n}")))
         .build(&path, Box::new(policy))
         .expect("the file can be opened");
-    let say = |seconds: u64, message: &str| {
+    let write_at = |seconds: u64, message: &str| {
         now.store(seconds, Ordering::Relaxed);
         let mut record = Record::builder();
         appender
@@ -43,12 +43,12 @@ fn a_file_rolls_when_its_interval_has_passed() {
             .expect("the line can be written");
     };
     let day = 86_400;
-    say(3 * day + 100, "first day");
-    say(4 * day - 1, "first day, last second");
-    say(4 * day, "second day");
-    say(4 * day - 5, "the clock was set back");
-    say(4 * day + 9, "the clock was set right");
-    say(6 * day, "two days later");
+    write_at(3 * day + 100, "first day");
+    write_at(4 * day - 1, "first day, last second");
+    write_at(4 * day, "second day");
+    write_at(4 * day - 5, "the clock was set back");
+    write_at(4 * day + 9, "the clock was set right");
+    write_at(6 * day, "two days later");
 
     let text =
         |name: &str| fs::read_to_string(directory.path().join(name)).expect("the file exists");

@@ -1,4 +1,4 @@
-//! The rows. Order: as the file writes them, keys without a section first.
+//! The table of keys, in file order: top-level keys first.
 
 use std::time::Duration;
 
@@ -8,8 +8,7 @@ use super::{Key, Kind};
 
 const MIB: u64 = 1024 * 1024;
 
-/// All keys. A range that fits the field is what makes each `as` below exact; a test stores both ends
-/// of every range and reads them back.
+/// All keys. Each range fits its field, which makes the casts below exact; a test round-trips both ends of every range.
 pub const KEYS: &[Key] = &[
     Key {
         name: "cluster_name",
@@ -26,14 +25,14 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.node_id,
             set: |s, n| s.node.node_id = n,
         },
-        help: "Number of this member: unique in the cluster, never reused.",
+        help: "Id of this member: unique in the cluster, never reused.",
     },
     Key {
         name: "node_alias",
         kind: Kind::Text {
             field: |s| &mut s.node.node_alias,
         },
-        help: "Name of this member for people; node-<node_id> when not set.",
+        help: "Human-readable name of this member; node-<node_id> if not set.",
     },
     Key {
         name: "addr",
@@ -47,7 +46,7 @@ pub const KEYS: &[Key] = &[
         kind: Kind::Address {
             field: |s| &mut s.node.peer_addr,
         },
-        help: "Address that the peer listener binds. When not set: addr, but 127.0.0.1 without a cluster token.",
+        help: "Address that the peer listener binds. If not set: addr, or 127.0.0.1 without a cluster token.",
     },
     Key {
         name: "grpc_port",
@@ -84,7 +83,7 @@ pub const KEYS: &[Key] = &[
         kind: Kind::Address {
             field: |s| &mut s.node.metrics_addr,
         },
-        help: "Address that the metrics listener binds. When not set: addr.",
+        help: "Address that the metrics listener binds. If not set: addr.",
     },
     Key {
         name: "metrics_port",
@@ -94,21 +93,21 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.metrics_port.map_or(0, u64::from),
             set: |s, n| s.node.metrics_port = (n != 0).then_some(n as u16),
         },
-        help: "Port that serves health and metrics only, without TLS, for probes and Prometheus; 0: none.",
+        help: "Port that serves health and metrics only, without TLS, for probes and Prometheus; 0 disables it.",
     },
     Key {
         name: "data_path",
         kind: Kind::Path {
             field: |s| &mut s.node.data_path,
         },
-        help: "Directory of everything durable, relative to the working directory.",
+        help: "Data directory, relative to the working directory.",
     },
     Key {
         name: "nodes",
         kind: Kind::Members {
             field: |s| &mut s.node.nodes,
         },
-        help: "Founding members and their peer addresses, node_id included; when not set, this node alone. \
+        help: "Initial members and their peer addresses, including this one; if not set, only this member. \
                Read once, when data_path is new; see advertise_peer.",
     },
     Key {
@@ -116,8 +115,8 @@ pub const KEYS: &[Key] = &[
         kind: Kind::Addresses {
             field: |s| &mut s.node.join,
         },
-        help: "Peer addresses of members to join by, instead of nodes; any one is enough. Read until data_path \
-               holds something of the cluster.",
+        help: "Peer addresses of an existing cluster to join, instead of nodes; one is enough. Ignored once data_path \
+               holds the cluster's state.",
     },
     Key {
         name: "cluster_token",
@@ -132,49 +131,49 @@ pub const KEYS: &[Key] = &[
         kind: Kind::File {
             field: |s| &mut s.cluster_token_file,
         },
-        help: "File that holds the cluster token alone.",
+        help: "File that contains the cluster token.",
     },
     Key {
         name: "advertise_peer",
         kind: Kind::Target {
             field: |s| &mut s.node.advertise.peer,
         },
-        help: "Where other members reach this one. When not set: as nodes lists it, else peer_addr and peer_port.",
+        help: "Peer address advertised to other members. If not set: the entry in nodes, else peer_addr and peer_port.",
     },
     Key {
         name: "advertise_client",
         kind: Kind::Target {
             field: |s| &mut s.node.advertise.client,
         },
-        help: "Where clients reach the gRPC services. When not set: addr and grpc_port.",
+        help: "gRPC address advertised to clients. If not set: addr and grpc_port.",
     },
     Key {
         name: "advertise_http",
         kind: Kind::Target {
             field: |s| &mut s.node.advertise.http,
         },
-        help: "Where clients reach the HTTP API. When not set: addr and http_port.",
+        help: "HTTP address advertised to clients. If not set: addr and http_port.",
     },
     Key {
         name: "allowed_origins",
         kind: Kind::Origins {
             field: |s| &mut s.node.allowed_origins,
         },
-        help: "Origins of other sites whose pages may use the HTTP API and the JSON gateway through a browser.",
+        help: "Browser origins allowed to call the HTTP API and the JSON gateway (CORS).",
     },
     Key {
         name: "insecure_listen",
         kind: Kind::Switch {
             field: |s| &mut s.insecure_listen,
         },
-        help: "Allow addr and peer_addr beyond loopback although who connects needs no certificate.",
+        help: "Allow a non-loopback addr or peer_addr without requiring client certificates.",
     },
     Key {
         name: "tls.cert",
         kind: Kind::File {
             field: |s| &mut s.node.tls.client.cert,
         },
-        help: "Certificate that the client ports show, PEM; with it they speak TLS alone.",
+        help: "Server certificate of the client ports (PEM); makes them TLS-only.",
     },
     Key {
         name: "tls.key",
@@ -188,21 +187,21 @@ pub const KEYS: &[Key] = &[
         kind: Kind::File {
             field: |s| &mut s.node.tls.client.ca,
         },
-        help: "Authorities of clients, PEM; with them every client needs a certificate.",
+        help: "CA certificates for clients (PEM); makes a client certificate mandatory.",
     },
     Key {
         name: "tls.client_crl",
         kind: Kind::File {
             field: |s| &mut s.node.tls.client.crl,
         },
-        help: "Revocation lists of those authorities, PEM.",
+        help: "Revocation lists of tls.client_ca (PEM).",
     },
     Key {
         name: "tls.peer_cert",
         kind: Kind::File {
             field: |s| &mut s.node.tls.peer.cert,
         },
-        help: "Certificate that this member shows to others, PEM; with it members speak TLS alone.",
+        help: "This member's peer certificate (PEM); makes peer connections TLS-only.",
     },
     Key {
         name: "tls.peer_key",
@@ -216,14 +215,14 @@ pub const KEYS: &[Key] = &[
         kind: Kind::File {
             field: |s| &mut s.node.tls.peer.ca,
         },
-        help: "Authorities of members, PEM, which sign for nobody else.",
+        help: "CA certificates for members (PEM); these CAs must not sign anything else.",
     },
     Key {
         name: "tls.peer_crl",
         kind: Kind::File {
             field: |s| &mut s.node.tls.peer.crl,
         },
-        help: "Revocation lists of those authorities, PEM.",
+        help: "Revocation lists of tls.peer_ca (PEM).",
     },
     Key {
         name: "tls.peer_name",
@@ -237,14 +236,14 @@ pub const KEYS: &[Key] = &[
         kind: Kind::File {
             field: |s| &mut s.node.auth.jwt_public_key,
         },
-        help: "Key that the tokens of users are checked with, PEM; with it they are signed (JWT) instead of random.",
+        help: "Public key that verifies user tokens (PEM); switches from random tokens to JWTs.",
     },
     Key {
         name: "auth.jwt_private_key",
         kind: Kind::File {
             field: |s| &mut s.node.auth.jwt_private_key,
         },
-        help: "Private key of auth.jwt_public_key; without it users log in at other members.",
+        help: "Private key of auth.jwt_public_key; without it, users must log in at other members.",
     },
     Key {
         name: "auth.token_ttl_ms",
@@ -254,28 +253,28 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.auth.token_ttl.as_millis() as u64,
             set: |s, n| s.node.auth.token_ttl = Duration::from_millis(n),
         },
-        help: "How long the token of a user is good for after its last use; a signed one, after the login.",
+        help: "Lifetime of a user token after its last use; of a JWT, after the login.",
     },
     Key {
         name: "auth.anonymous_status",
         kind: Kind::Switch {
             field: |s| &mut s.node.auth.anonymous_status,
         },
-        help: "Serve the Status RPC without a login while access is restricted; RabbitMQ calls it before it logs in.",
+        help: "Serve the Status RPC without a login when authentication is enabled; RabbitMQ calls it before logging in.",
     },
     Key {
         name: "log.log_config",
         kind: Kind::Path {
             field: |s| &mut s.log.config,
         },
-        help: "log4rs configuration. If the default file is missing, a built-in copy of it serves.",
+        help: "log4rs configuration. If the default file is missing, a built-in copy is used.",
     },
     Key {
         name: "log.log_path",
         kind: Kind::Path {
             field: |s| &mut s.log.path,
         },
-        help: "Directory of all log files; takes the place of ${log_path} in the log4rs configuration.",
+        help: "Directory of all log files; replaces ${log_path} in the log4rs configuration.",
     },
     Key {
         name: "log.level",
@@ -302,7 +301,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.raft.election.as_millis() as u64,
             set: |s, n| s.node.raft.election = Duration::from_millis(n),
         },
-        help: "Silence after which a member calls an election; at least 3 heartbeats.",
+        help: "Election timeout; at least 3 heartbeat intervals.",
     },
     Key {
         name: "raft.log_retention_entries",
@@ -312,7 +311,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.raft.log_retention_entries,
             set: |s, n| s.node.raft.log_retention_entries = n,
         },
-        help: "Applied log entries kept for members that lag.",
+        help: "Applied log entries kept for lagging members.",
     },
     Key {
         name: "raft.log_retention_mib",
@@ -322,7 +321,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.raft.log_retention_bytes / MIB,
             set: |s, n| s.node.raft.log_retention_bytes = n * MIB,
         },
-        help: "MiB of applied log entries kept at most.",
+        help: "Maximum MiB of applied log entries kept.",
     },
     Key {
         name: "raft.snapshot_bytes_per_second",
@@ -332,7 +331,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.raft.snapshot_bytes_per_second,
             set: |s, n| s.node.raft.snapshot_bytes_per_second = n,
         },
-        help: "Bytes of a snapshot sent to one member in a second.",
+        help: "Rate limit for sending a snapshot to one member.",
     },
     Key {
         name: "raft.peer_queue_bytes",
@@ -342,7 +341,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.raft.peer_queue_bytes as u64,
             set: |s, n| s.node.raft.peer_queue_bytes = n as usize,
         },
-        help: "Bytes of messages that wait for one member; more are dropped and sent again later.",
+        help: "Maximum bytes of messages queued for one member; further ones are dropped and resent later.",
     },
     Key {
         name: "storage.block_cache_mib",
@@ -352,7 +351,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.storage.block_cache_bytes as u64 / MIB,
             set: |s, n| s.node.storage.block_cache_bytes = (n * MIB) as usize,
         },
-        help: "MiB of memory that caches what is read from disk.",
+        help: "Size of the block cache in MiB.",
     },
     Key {
         name: "storage.write_buffer_mib",
@@ -362,7 +361,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.storage.write_buffer_bytes as u64 / MIB,
             set: |s, n| s.node.storage.write_buffer_bytes = (n * MIB) as usize,
         },
-        help: "MiB of memory for each family of the state that collect writes before they are flushed, 64 at most.",
+        help: "Write buffer of each column family in MiB; capped at 64.",
     },
     Key {
         name: "storage.quota_mib",
@@ -372,7 +371,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.storage.quota_bytes / MIB,
             set: |s, n| s.node.storage.quota_bytes = n * MIB,
         },
-        help: "MiB of keys and values, old versions included, above which writes that grow the store are refused.",
+        help: "MiB of keys and values, old versions included, above which writes that grow the store are rejected.",
     },
     Key {
         name: "storage.auto_compaction_revisions",
@@ -382,7 +381,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.storage.auto_compaction_revisions,
             set: |s, n| s.node.storage.auto_compaction_revisions = n,
         },
-        help: "Newest revisions that stay readable when the center compacts by itself; 0: all.",
+        help: "Number of latest revisions that auto-compaction keeps; 0 disables it.",
     },
     Key {
         name: "storage.auto_compaction_period_ms",
@@ -392,7 +391,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.storage.auto_compaction_period.as_millis() as u64,
             set: |s, n| s.node.storage.auto_compaction_period = Duration::from_millis(n),
         },
-        help: "How long every state stays readable when the center compacts by itself; 0: for ever.",
+        help: "Period of history that auto-compaction keeps; 0 disables it.",
     },
     Key {
         name: "storage.corruption_check_interval_ms",
@@ -403,7 +402,7 @@ pub const KEYS: &[Key] = &[
             set: |s, n| s.node.storage.corruption_check_interval = Duration::from_millis(n),
         },
         help: "How often each member verifies its stored state and the leader compares the members' state hashes; \
-               at least 100, or 0: never.",
+               at least 100, or 0 to disable.",
     },
     Key {
         name: "limits.request_bytes_max",
@@ -413,7 +412,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.request_bytes_max as u64,
             set: |s, n| s.node.limits.request_bytes_max = n as usize,
         },
-        help: "Largest request in bytes, up to 12 MiB; the same on every member.",
+        help: "Maximum request size in bytes, up to 12 MiB; the same on every member.",
     },
     Key {
         name: "limits.range_bytes_max",
@@ -423,7 +422,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.range_bytes_max as u64,
             set: |s, n| s.node.limits.range_bytes_max = n as usize,
         },
-        help: "Memory of one answer to a range request; longer ranges are read in parts.",
+        help: "Maximum size of one range response; read larger ranges in pages.",
     },
     Key {
         name: "limits.txn_ops_max",
@@ -433,7 +432,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.txn_ops_max as u64,
             set: |s, n| s.node.limits.txn_ops_max = n as usize,
         },
-        help: "Operations in one branch of a transaction, with those of all transactions within.",
+        help: "Maximum operations in one branch of a transaction, including nested transactions.",
     },
     Key {
         name: "limits.leases_max",
@@ -443,7 +442,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.leases_max as u64,
             set: |s, n| s.node.limits.leases_max = n as usize,
         },
-        help: "Leases that live at the same time; each takes some 300 bytes of memory.",
+        help: "Maximum number of live leases; each takes about 300 bytes of memory.",
     },
     Key {
         name: "limits.proposals_count_max",
@@ -453,7 +452,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.proposals_count_max as u64,
             set: |s, n| s.node.limits.proposals_count_max = n as usize,
         },
-        help: "Writes that wait for consensus; ordinary ones are refused at once beyond three quarters of it.",
+        help: "Maximum pending proposals; ordinary writes are rejected above three quarters of this.",
     },
     Key {
         name: "limits.proposals_bytes_max",
@@ -463,7 +462,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.proposals_bytes_max as u64,
             set: |s, n| s.node.limits.proposals_bytes_max = n as usize,
         },
-        help: "Bytes of the writes that wait for consensus; at least limits.request_bytes_max.",
+        help: "Maximum bytes of pending proposals; at least limits.request_bytes_max.",
     },
     Key {
         name: "limits.concurrent_streams_max",
@@ -473,7 +472,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.concurrent_streams_max as u64,
             set: |s, n| s.node.limits.concurrent_streams_max = n as u32,
         },
-        help: "Concurrent requests on one client connection.",
+        help: "Maximum concurrent requests per client connection.",
     },
     Key {
         name: "limits.connections_max",
@@ -483,7 +482,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.connections_max as u64,
             set: |s, n| s.node.limits.connections_max = n as usize,
         },
-        help: "Client connections of each listener.",
+        help: "Maximum client connections per listener.",
     },
     Key {
         name: "limits.connections_per_address_max",
@@ -493,7 +492,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.connections_per_address_max as u64,
             set: |s, n| s.node.limits.connections_per_address_max = n as usize,
         },
-        help: "Those of them that come from one address.",
+        help: "Maximum client connections per listener from one IP address.",
     },
     Key {
         name: "limits.keepalive_ms",
@@ -503,7 +502,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.keepalive.as_millis() as u64,
             set: |s, n| s.node.limits.keepalive = Duration::from_millis(n),
         },
-        help: "Silence after which a gRPC client is asked whether it lives; after as much again it is gone.",
+        help: "Idle time before a gRPC client is pinged, and the time it has to respond.",
     },
     Key {
         name: "limits.idle_timeout_ms",
@@ -513,7 +512,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.idle_timeout.as_millis() as u64,
             set: |s, n| s.node.limits.idle_timeout = Duration::from_millis(n),
         },
-        help: "How long a gRPC connection is kept on which nothing is asked; never one with a request or a stream.",
+        help: "Time after which a gRPC connection without requests or streams is closed.",
     },
     Key {
         name: "limits.handshakes_max",
@@ -523,7 +522,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.handshakes_max as u64,
             set: |s, n| s.node.limits.handshakes_max = n as usize,
         },
-        help: "TLS handshakes that wait for their clients; one more costs the longest waiting one its place.",
+        help: "Maximum pending TLS handshakes; a new one evicts the oldest.",
     },
     Key {
         name: "limits.pipeline_window",
@@ -533,7 +532,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.pipeline_window as u64,
             set: |s, n| s.node.limits.pipeline_window = n as usize,
         },
-        help: "Operations of one Pipeline stream read ahead of their answers.",
+        help: "Maximum operations in flight per Pipeline stream.",
     },
     Key {
         name: "limits.watchers_per_stream_max",
@@ -543,7 +542,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.watchers_per_stream_max as u64,
             set: |s, n| s.node.limits.watchers_per_stream_max = n as usize,
         },
-        help: "Watchers of one Watch stream.",
+        help: "Maximum watchers per Watch stream.",
     },
     Key {
         name: "limits.watchers_max",
@@ -553,7 +552,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.watchers_max as u64,
             set: |s, n| s.node.limits.watchers_max = n as usize,
         },
-        help: "Watchers of this node.",
+        help: "Maximum watchers on this member.",
     },
     Key {
         name: "limits.watch_key_bytes_max",
@@ -563,7 +562,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.watch_key_bytes_max as u64,
             set: |s, n| s.node.limits.watch_key_bytes_max = n as usize,
         },
-        help: "Bytes of the key and the range end of one watcher.",
+        help: "Maximum bytes of a watcher's key and range end.",
     },
     Key {
         name: "limits.watch_progress_interval_ms",
@@ -573,7 +572,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.watch_progress_interval.as_millis() as u64,
             set: |s, n| s.node.limits.watch_progress_interval = Duration::from_millis(n),
         },
-        help: "How often a watcher that asked for it is told how far it has seen.",
+        help: "Interval of progress notifications for watchers that request them.",
     },
     Key {
         name: "limits.request_timeout_ms",
@@ -583,7 +582,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.limits.request_timeout.as_millis() as u64,
             set: |s, n| s.node.limits.request_timeout = Duration::from_millis(n),
         },
-        help: "Deadline of a request whose client set none, and the longest one granted.",
+        help: "Default and maximum deadline of a request.",
     },
     Key {
         name: "limits.shutdown_timeout_ms",
@@ -603,7 +602,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.placement.lease.as_millis() as u64,
             set: |s, n| s.node.placement.lease = Duration::from_millis(n),
         },
-        help: "How long a broker may lead after a heartbeat; at least 2 placement.heartbeat_ms.",
+        help: "How long a broker may lead after a heartbeat; at least twice placement.heartbeat_ms.",
     },
     Key {
         name: "placement.heartbeat_ms",
@@ -613,7 +612,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.placement.heartbeat.as_millis() as u64,
             set: |s, n| s.node.placement.heartbeat = Duration::from_millis(n),
         },
-        help: "How often brokers are told to send heartbeats.",
+        help: "Heartbeat interval of brokers.",
     },
     Key {
         name: "placement.drift_ms",
@@ -623,7 +622,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.placement.drift.as_millis() as u64,
             set: |s, n| s.node.placement.drift = Duration::from_millis(n),
         },
-        help: "What the clocks of a broker and of the center may differ by within a lease.",
+        help: "Tolerated clock drift between a broker and the center over one lease.",
     },
     Key {
         name: "placement.probe_ms",
@@ -633,7 +632,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.placement.probe.as_millis() as u64,
             set: |s, n| s.node.placement.probe = Duration::from_millis(n),
         },
-        help: "What a silent broker gets beyond its lease if it still accepts connections; 0: nobody tries.",
+        help: "Grace period after lease expiry for a broker that still accepts connections; 0 disables probing.",
     },
     Key {
         name: "placement.fence_percent",
@@ -643,7 +642,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.placement.fence_percent as u64,
             set: |s, n| s.node.placement.fence_percent = n as u32,
         },
-        help: "Share of a cluster that may be fenced within placement.fence_window_ms.",
+        help: "Percentage of a cluster's brokers that may be fenced within placement.fence_window_ms.",
     },
     Key {
         name: "placement.fence_window_ms",
@@ -653,7 +652,7 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.placement.fence_window.as_millis() as u64,
             set: |s, n| s.node.placement.fence_window = Duration::from_millis(n),
         },
-        help: "Time within which placement.fence_percent holds.",
+        help: "Time window for placement.fence_percent.",
     },
     Key {
         name: "placement.unclean_wait_ms",
@@ -663,6 +662,6 @@ pub const KEYS: &[Key] = &[
             get: |s| s.node.placement.unclean_wait.as_millis() as u64,
             set: |s, n| s.node.placement.unclean_wait = Duration::from_millis(n),
         },
-        help: "How long a shard waits for its complete copies before an incomplete one leads, where its group allows that.",
+        help: "How long a shard waits for a complete replica before an unclean election, if its group allows one.",
     },
 ];

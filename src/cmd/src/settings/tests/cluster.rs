@@ -1,8 +1,8 @@
-//! What the settings have to do with other members: the token, founding, joining, derived addresses.
+//! Tests of the cluster settings: token, bootstrap, joining and derived addresses.
 
 use std::fs;
 
-use super::{TOKEN, load, refusal};
+use super::{TOKEN, load, load_error};
 use crate::settings::Effective;
 
 fn node(arguments: &[&str]) -> placement_center::config::Config {
@@ -10,7 +10,7 @@ fn node(arguments: &[&str]) -> placement_center::config::Config {
 }
 
 #[test]
-fn a_lone_node_is_the_founder_by_default() {
+fn nodes_defaults_to_this_member() {
     let config = node(&["--node-id=7", "--peer-port=9000"]);
     assert_eq!(config.nodes_text(), "{ 7 = \"127.0.0.1:9000\" }");
     let config = node(&["--advertise-peer=localhost:1"]);
@@ -18,7 +18,7 @@ fn a_lone_node_is_the_founder_by_default() {
 }
 
 #[test]
-fn who_joins_founds_nothing() {
+fn join_excludes_nodes() {
     let config = node(&[
         "--node-id=4",
         "--peer-port=9000",
@@ -27,16 +27,16 @@ fn who_joins_founds_nothing() {
     assert!(config.nodes.is_empty());
     assert_eq!(config.join, ["127.0.0.1:8872", "[::1]:8872"]);
     let both = ["--nodes=1=localhost:1", "--join=localhost:2"];
-    let told = refusal(&both, &[], None);
+    let message = load_error(&both, &[], None);
     assert!(
-        told.starts_with("join = [\"localhost:2\"] is not allowed"),
-        "{told}"
+        message.starts_with("join = [\"localhost:2\"] is not allowed"),
+        "{message}"
     );
-    assert!(told.ends_with("(flag --join)"), "{told}");
+    assert!(message.ends_with("(flag --join)"), "{message}");
 }
 
 #[test]
-fn a_data_directory_that_exists_outlives_its_founding_settings() {
+fn existing_data_directory_ignores_bootstrap_settings() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let data = format!("--data-path={}", directory.path().display());
     let both = [
@@ -45,7 +45,7 @@ fn a_data_directory_that_exists_outlives_its_founding_settings() {
         "--nodes=1=localhost:1",
         "--join=localhost:2",
     ];
-    refusal(&both, &[], None);
+    load_error(&both, &[], None);
     fs::write(directory.path().join("identity"), "of somebody").expect("writable");
     let effective = load(&both, &[], None).expect("both are ignored");
     assert_eq!(effective.ignored(), ["nodes", "join"]);
@@ -65,15 +65,15 @@ fn the_peer_listener_follows_addr_only_with_a_token() {
         node(&["--addr=127.8.8.8"]).peer_addr.to_string(),
         "127.8.8.8"
     );
-    let told = refusal(&["--peer-addr=192.0.2.1", "--insecure-listen"], &[], None);
+    let message = load_error(&["--peer-addr=192.0.2.1", "--insecure-listen"], &[], None);
     assert!(
-        told.starts_with("cluster_token = \"\" is not allowed"),
-        "{told}"
+        message.starts_with("cluster_token = \"\" is not allowed"),
+        "{message}"
     );
-    let told = refusal(&["--addr=0.0.0.0", "--insecure-listen", TOKEN], &[], None);
+    let message = load_error(&["--addr=0.0.0.0", "--insecure-listen", TOKEN], &[], None);
     assert!(
-        told.starts_with("nodes = ") && told.contains("nobody can connect"),
-        "{told}"
+        message.starts_with("nodes = ") && message.contains("nobody can connect"),
+        "{message}"
     );
 }
 
@@ -100,24 +100,24 @@ fn the_token_is_never_shown() {
         )),
         shown(load(&[], &[], Some(&line))),
         shown(load(&[&by_file], &[], None)),
-        refusal(&[&flag, &by_file], &[], None),
-        refusal(
+        load_error(&[&flag, &by_file], &[], None),
+        load_error(
             &[],
             &[],
             Some(&format!("cluster_token = \"{SECRET} {SECRET}\"")),
         ),
-        refusal(&[], &[], Some(&format!("cluster_token = [\"{SECRET}\"]"))),
-        refusal(&[], &[("PLACEMENT_CENTER_CLUSTER_TOKEN", "hunter2")], None),
-        refusal(&[], &[], Some(&format!("cluster_token = \"{SECRET}"))),
-        refusal(&[], &[], Some(&format!("{line}{line}"))),
-        refusal(&[], &[], Some(&format!("cluster_tokem = \"{SECRET}\""))),
+        load_error(&[], &[], Some(&format!("cluster_token = [\"{SECRET}\"]"))),
+        load_error(&[], &[("PLACEMENT_CENTER_CLUSTER_TOKEN", "hunter2")], None),
+        load_error(&[], &[], Some(&format!("cluster_token = \"{SECRET}"))),
+        load_error(&[], &[], Some(&format!("{line}{line}"))),
+        load_error(&[], &[], Some(&format!("cluster_tokem = \"{SECRET}\""))),
     ] {
         assert!(!text.contains("hunter2"), "{text}");
     }
 }
 
 #[test]
-fn what_check_config_prints_loads_without_the_token() {
+fn check_config_output_loads_without_the_token() {
     let first = load(&[TOKEN], &[], None).expect("valid");
     let second = load(&[], &[], Some(&first.to_toml())).expect("the token is a comment");
     assert!(!second.settings.node.cluster_token.is_set());
@@ -125,7 +125,7 @@ fn what_check_config_prints_loads_without_the_token() {
 
 #[cfg(unix)]
 #[test]
-fn a_token_that_is_not_text_is_not_shown_either() {
+fn non_utf8_token_is_not_shown() {
     use crate::settings::Layers;
     use std::os::unix::ffi::OsStringExt;
     let bytes = [b"hunter2hunter2hunter2".as_slice(), &[0xff]].concat();
@@ -136,39 +136,39 @@ fn a_token_that_is_not_text_is_not_shown_either() {
         )],
         ..Layers::default()
     };
-    let told = Effective::load(&layers).expect_err("not UTF-8").to_string();
-    assert!(!told.contains("hunter2"), "{told}");
+    let message = Effective::load(&layers).expect_err("not UTF-8").to_string();
+    assert!(!message.contains("hunter2"), "{message}");
 }
 
 #[test]
-fn a_token_file_holds_a_token() {
+fn invalid_token_file_is_rejected() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let path = directory.path().join("token");
     let flag = format!("--cluster-token-file={}", path.display());
     for (content, expected) in [
         ("", "it is empty"),
         ("\n", "it is empty"),
-        ("short", "its content is no token: expected 16 to"),
+        ("short", "it does not contain a valid token: expected 16 to"),
         (
             "0123456789abcdef\n0123456789abcdef",
-            "its content is no token",
+            "it does not contain a valid token",
         ),
     ] {
         fs::write(&path, content).expect("writable");
-        let told = refusal(&[&flag], &[], None);
+        let message = load_error(&[&flag], &[], None);
         assert!(
-            told.starts_with("cluster_token_file = ") && told.contains(expected),
-            "{told}"
+            message.starts_with("cluster_token_file = ") && message.contains(expected),
+            "{message}"
         );
-        assert!(content.is_empty() || !told.contains("0123"), "{told}");
+        assert!(content.is_empty() || !message.contains("0123"), "{message}");
     }
     fs::write(&path, b"\xff0123456789abcdef").expect("writable");
-    assert!(refusal(&[&flag], &[], None).contains("cannot read it"));
-    assert!(refusal(&["--cluster-token-file=/dev/zero"], &[], None).contains("no token"));
+    assert!(load_error(&[&flag], &[], None).contains("cannot read it"));
+    assert!(load_error(&["--cluster-token-file=/dev/zero"], &[], None).contains("a valid token"));
 }
 
 #[test]
-fn wrong_values_of_a_cluster_are_named_with_their_line() {
+fn cluster_setting_errors_give_key_and_line() {
     let table = [
         ("join = 5", "join = 5 is not allowed: expected addresses"),
         (
@@ -201,14 +201,14 @@ fn wrong_values_of_a_cluster_are_named_with_their_line() {
         ),
     ];
     for (text, expected) in table {
-        let told = refusal(&[], &[], Some(&format!("# a comment\n{text}\n")));
+        let message = load_error(&[], &[], Some(&format!("# a comment\n{text}\n")));
         assert!(
-            told.contains(expected),
-            "{text}\n  told:     {told}\n  expected: {expected}"
+            message.contains(expected),
+            "{text}\n  got:      {message}\n  expected: {expected}"
         );
         assert!(
-            told.contains("test.toml:2") || told.contains("(default)"),
-            "{told}"
+            message.contains("test.toml:2") || message.contains("(default)"),
+            "{message}"
         );
     }
 }

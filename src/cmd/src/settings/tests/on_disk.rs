@@ -1,5 +1,4 @@
-//! What the settings have to do with files and directories: unreadable files, directories that cannot
-//! be used, and the files of config/.
+//! Tests of unreadable files, unusable directories and the files in config/.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +9,7 @@ use super::load;
 use crate::settings::{Effective, KEYS, Layers, Origin, Settings};
 
 #[test]
-fn files_that_cannot_be_read_are_named() {
+fn unreadable_files_are_named() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let not_utf8 = directory.path().join("latin1.toml");
     fs::write(&not_utf8, b"cluster_name = \"caf\xe9\"").expect("the temporary file can be written");
@@ -25,18 +24,18 @@ fn files_that_cannot_be_read_are_named() {
             file: Some(path.clone()),
             ..Layers::default()
         };
-        let told = Effective::load(&layers)
+        let message = Effective::load(&layers)
             .expect_err("unreadable")
             .to_string();
         assert!(
-            told.contains(expected) && told.contains(path.to_str().expect("UTF-8")),
-            "{told}"
+            message.contains(expected) && message.contains(path.to_str().expect("UTF-8")),
+            "{message}"
         );
     }
 }
 
 #[test]
-fn directories_are_checked_and_left_alone() {
+fn directory_checks_leave_no_files() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let path = |name: &str| directory.path().join(name).display().to_string();
     fs::write(path("file"), "").expect("the temporary file can be written");
@@ -54,30 +53,30 @@ fn directories_are_checked_and_left_alone() {
     );
     assert_eq!(fs::read_dir(directory.path()).expect("readable").count(), 1);
 
-    let told = check(&path("file"), &good)
+    let message = check(&path("file"), &good)
         .expect_err("a file is no directory")
         .to_string();
     assert!(
-        told.starts_with("data_path = ") && told.contains("is not a directory"),
-        "{told}"
+        message.starts_with("data_path = ") && message.contains("is not a directory"),
+        "{message}"
     );
-    let told = check(&path("file/below"), &good)
+    let message = check(&path("file/below"), &good)
         .expect_err("nothing fits below a file")
         .to_string();
     assert!(
-        told.starts_with("data_path = ") && told.contains("is not a directory"),
-        "{told}"
+        message.starts_with("data_path = ") && message.contains("is not a directory"),
+        "{message}"
     );
-    let told = check(&good, "/proc/logs")
+    let message = check(&good, "/proc/logs")
         .expect_err("procfs takes no files")
         .to_string();
     assert!(
-        told.starts_with("log.log_path = ") && told.contains("cannot write in /proc"),
-        "{told}"
+        message.starts_with("log.log_path = ") && message.contains("cannot write in /proc"),
+        "{message}"
     );
 }
 
-fn config_folder() -> PathBuf {
+fn config_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../config")
 }
 
@@ -91,7 +90,7 @@ fn load_file(path: &Path) -> Effective {
 
 #[test]
 fn the_reference_file_documents_every_key() {
-    let path = config_folder().join("placement-center.toml");
+    let path = config_dir().join("placement-center.toml");
     let effective = load_file(&path);
     assert_eq!(
         effective.settings,
@@ -100,7 +99,7 @@ fn the_reference_file_documents_every_key() {
     );
     let text = fs::read_to_string(&path).expect("readable");
     for key in KEYS {
-        // A default that follows another key's value stands there as a comment: set, it would not follow.
+        // A derived default must be commented out there, or it would stop following the other key.
         let commented = text
             .lines()
             .any(|line| line.starts_with(&format!("# {} = ", key.leaf())));
@@ -110,14 +109,10 @@ fn the_reference_file_documents_every_key() {
 }
 
 #[test]
-fn the_files_of_a_cluster_fit_together() {
-    let folder = config_folder().join("cluster");
+fn example_cluster_files_are_consistent() {
+    let dir = config_dir().join("cluster");
     let nodes: Vec<Config> = (1..=3)
-        .map(|id| {
-            load_file(&folder.join(format!("node{id}.toml")))
-                .settings
-                .node
-        })
+        .map(|id| load_file(&dir.join(format!("node{id}.toml"))).settings.node)
         .collect();
     let ports = [(8871, 8971, 8872), (8881, 8981, 8882), (8891, 8991, 8892)];
     for (node, (id, ports)) in nodes.iter().zip((1..).zip(ports)) {
@@ -127,15 +122,15 @@ fn the_files_of_a_cluster_fit_together() {
         assert_eq!(node.cluster_name, nodes[0].cluster_name);
         assert_eq!(node.nodes[&id], format!("127.0.0.1:{}", node.peer_port));
         assert_eq!(node.data_path, Path::new(&format!("./run/node{id}/data")));
-        // A directory that holds others is not new to a single node started beside them.
+        // Otherwise the default data directory would not be empty for a single node started in the same place.
         assert!(!node.data_path.starts_with(Config::default().data_path));
     }
     assert_eq!(nodes[0].nodes.len(), 3);
 }
 
-/// The blocks of the manual that are whole configurations of a member.
-fn configurations_of_the_manual() -> Vec<String> {
-    let path = config_folder().join("../docs/operations.md");
+/// The complete member configurations in docs/operations.md.
+fn documented_configurations() -> Vec<String> {
+    let path = config_dir().join("../docs/operations.md");
     let manual = fs::read_to_string(path).expect("readable");
     let blocks = manual.split("```toml\n").skip(1);
     let blocks = blocks.filter_map(|rest| rest.split("```").next());
@@ -144,11 +139,11 @@ fn configurations_of_the_manual() -> Vec<String> {
 }
 
 #[test]
-fn members_start_with_the_configurations_of_the_manual() {
+fn documented_configurations_load() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let path = |name: &str| directory.path().join(name).display().to_string();
     fs::write(path("token"), "0123456789abcdef").expect("the temporary file can be written");
-    let configurations = configurations_of_the_manual();
+    let configurations = documented_configurations();
     for key in ["nodes = ", "join = "] {
         let is_given = |line: &str| line.trim_start().starts_with(key);
         let has = |text: &String| text.lines().any(is_given);

@@ -1,9 +1,9 @@
 //! Peer addresses that have the port of another listener.
 
-use super::{TOKEN, load, refusal};
+use super::{TOKEN, load, load_error};
 
 #[test]
-fn an_address_that_cannot_work_is_refused_with_the_listener_it_leads_to() {
+fn address_of_wrong_listener_is_rejected() {
     let table = [
         ("--nodes=1=a:8871,2=b:8871,3=c:8871", "nodes", "grpc_port"),
         ("--nodes=1=a:8971,2=b:8971,3=c:8971", "nodes", "http_port"),
@@ -16,7 +16,7 @@ fn an_address_that_cannot_work_is_refused_with_the_listener_it_leads_to() {
         ("--join=localhost:8871", "join", "grpc_port"),
     ];
     for (flag, key, listener) in table {
-        let message = refusal(&[TOKEN, flag], &[], None);
+        let message = load_error(&[TOKEN, flag], &[], None);
         assert!(message.starts_with(&format!("{key} = ")), "{message}");
         assert!(message.contains(listener), "{message}");
         assert!(message.contains("peer port"), "{message}");
@@ -24,7 +24,7 @@ fn an_address_that_cannot_work_is_refused_with_the_listener_it_leads_to() {
 }
 
 #[test]
-fn an_address_that_a_proxy_could_make_work_gets_a_warning() {
+fn address_that_needs_a_proxy_gets_a_warning() {
     let table = [
         ("--nodes=1=localhost:8872,2=b:8871", "grpc_port"),
         // Version 0.1.0 starts with these two, and a single member is never dialled.

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{TOKEN, load, refusal};
+use super::{TOKEN, load, load_error};
 use crate::settings::keys::Kind;
 use crate::settings::quantity::Unit;
 use crate::settings::raw::Raw;
@@ -67,7 +67,7 @@ fn spellings(key: &Key) -> Vec<(String, String)> {
 }
 
 #[test]
-fn every_key_takes_the_spellings_of_its_kind_in_every_layer() {
+fn every_key_accepts_alternative_spellings() {
     for key in KEYS {
         for (text, expected) in spellings(key) {
             for settings in in_each_layer(key, &text) {
@@ -90,7 +90,7 @@ fn every_time_and_size_has_its_unit() {
 }
 
 #[test]
-fn units_are_converted_exactly_or_refused() {
+fn units_are_converted_exactly_or_rejected() {
     let table = [
         (Unit::Milliseconds, "10s", Some(10_000)),
         (Unit::Milliseconds, "1.5 s", Some(1500)),
@@ -121,7 +121,7 @@ fn units_are_converted_exactly_or_refused() {
 
 #[test]
 fn the_range_applies_after_the_conversion() {
-    let message = refusal(&["--raft-heartbeat-ms=2m"], &[], None);
+    let message = load_error(&["--raft-heartbeat-ms=2m"], &[], None);
     let expected = "raft.heartbeat_ms = \"2m\" is not allowed: expected a whole number from 1 to 60000 (milliseconds)";
     assert!(message.starts_with(expected), "{message}");
 }
@@ -141,9 +141,9 @@ fn variables_of_an_env_file_may_keep_quotes_and_line_ends() {
 }
 
 #[test]
-fn a_path_that_cannot_be_expanded_is_refused() {
+fn unexpandable_path_is_rejected() {
     for path in ["~ann/data", "$STATE/data"] {
-        let message = refusal(&[&format!("--data-path={path}")], &[], None);
+        let message = load_error(&[&format!("--data-path={path}")], &[], None);
         assert!(message.contains("only ~ and $HOME"), "{message}");
     }
 }
@@ -158,7 +158,7 @@ fn https_without_tls_gets_a_warning() {
 }
 
 #[test]
-fn files_are_read_as_windows_saves_them() {
+fn windows_encodings_are_accepted() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let (config, token) = (directory.path().join("a"), directory.path().join("b"));
     let encodings: [fn(&str) -> Vec<u8>; 3] = [
@@ -181,12 +181,12 @@ fn files_are_read_as_windows_saves_them() {
 }
 
 #[test]
-fn a_character_that_only_looks_like_a_space_or_a_quote_is_named() {
+fn lookalike_characters_are_named() {
     for (line, code) in [
         ("node_id =\u{a0}1", "U+00A0"),
         ("addr = \u{201c}::1\u{201d}", "U+201C"),
     ] {
-        let message = refusal(&[], &[], Some(&format!("# it\u{2019}s fine\n{line}\n")));
+        let message = load_error(&[], &[], Some(&format!("# it\u{2019}s fine\n{line}\n")));
         assert!(message.contains(&format!("line 2 has {code}")), "{message}");
     }
 }

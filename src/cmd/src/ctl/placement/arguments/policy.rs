@@ -2,30 +2,30 @@
 
 use clap::{Args, ValueEnum};
 
-/// How the shards of a group are kept.
+/// The replication and placement policy of a group.
 #[derive(Debug, Args)]
 pub struct Policy {
-    /// Copies of each shard [usually 3]
+    /// Replicas per shard [default: 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=32))]
     pub replicas: Option<u8>,
-    /// Copies that must have a record before it counts [usually a majority]
+    /// Minimum in-sync replicas required to accept writes [default: a majority]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=32))]
     pub min_isr: Option<u8>,
-    /// What the copies of a shard are spread over [usually racks]
+    /// Failure domain to spread a shard's replicas over [default: rack]
     #[arg(long, value_enum, value_name = "WHAT")]
     pub spread: Option<Spread>,
-    /// Whether what cannot be spread is refused, or placed all the same [usually preferred]
+    /// Whether the spread is required or best effort [default: preferred]
     #[arg(long, value_enum, value_name = "HOW")]
     pub strictness: Option<Strictness>,
-    /// Whether a copy may lead that perhaps lacks records, when no other is left [usually ask]
+    /// Whether an incomplete replica may become leader when no other is left [default: ask]
     #[arg(long, value_enum, value_name = "WHEN")]
     pub unclean: Option<Unclean>,
-    /// Greater ones get new leaders first [usually 0]
+    /// Groups with a higher priority get new leaders first [default: 0]
     #[arg(long, value_name = "N")]
     pub priority: Option<u8>,
 }
 
-/// What fails together.
+/// A kind of failure domain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Spread {
     /// A switch or a power supply
@@ -36,22 +36,22 @@ pub enum Spread {
     Host,
 }
 
-/// Whether a spread is a condition or a wish.
+/// Whether a spread is required.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Strictness {
-    /// It is refused
+    /// Reject placements that violate the spread
     Strict,
-    /// It is placed, and repaired when it can be
+    /// Place anyway, and repair when possible
     Preferred,
 }
 
-/// Whether an incomplete copy may lead.
+/// The unclean leader election policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Unclean {
-    /// The shard waits for a complete copy
+    /// Wait for a complete replica
     Never,
-    /// An administrator decides
+    /// Let an administrator decide
     Ask,
-    /// Once those that might know more had their time
+    /// Elect automatically, after waiting for replicas that may have more records
     Allow,
 }

@@ -1,30 +1,30 @@
-//! The command line of coordination: what processes have, and what is done to all brokers.
+//! Arguments of the coordination commands.
 
 use clap::{Args, Subcommand};
 
 use super::super::intents::Wait;
 
-/// What processes coordinate by.
+/// Top-level coordination commands.
 #[derive(Debug, Subcommand)]
 pub enum CoordinationCommand {
-    /// Shows names that processes have registered, and takes them away
+    /// Inspect and release registered names
     #[command(after_help = "Example:\n  placement-ctl name show coordinator")]
     Name(Claim),
-    /// Shows locks with their holders and queues, and takes them away
+    /// Inspect and release locks
     #[command(after_help = "Example:\n  placement-ctl lock list")]
     Lock(Claim),
-    /// Shows who leads what, and takes the lead away
+    /// Inspect elections and force a leader to resign
     #[command(after_help = "Example:\n  placement-ctl election list")]
     Election(Claim),
-    /// Shows services and their instances, and says how to check them
+    /// Inspect services and configure their health checks
     #[command(after_help = "Example:\n  placement-ctl service instances web --usable")]
     Service(Service),
-    /// Tells all brokers something, and shows who has done it
+    /// Send a message to all brokers and track their acknowledgements
     #[command(
         after_help = "Example:\n  placement-ctl broadcast send reload && placement-ctl broadcast list"
     )]
     Broadcast(Broadcast),
-    /// Restarts the brokers of a cluster one after the other
+    /// Run a rolling restart of a cluster's brokers
     #[command(after_help = "Example:\n  placement-ctl restart start && placement-ctl restart list")]
     Restart(Restart),
 }
@@ -32,37 +32,37 @@ pub enum CoordinationCommand {
 /// `name`, `lock` and `election`
 #[derive(Debug, Args)]
 pub struct Claim {
-    /// What to do with them
+    /// Subcommand
     #[command(subcommand)]
     pub command: ClaimCommand,
 }
 
-/// What to do with names, locks and elections.
+/// Subcommands of `name`, `lock` and `election`.
 #[derive(Debug, Subcommand)]
 pub enum ClaimCommand {
-    /// Lists them with their holders
+    /// List entries and their holders
     #[command(
         after_help = "Examples:\n  placement-ctl lock list --prefix jobs/\n  placement-ctl name list\n  placement-ctl election list"
     )]
     List {
-        /// Only those whose names begin so
+        /// Only names with this prefix
         #[arg(long, default_value = "")]
         prefix: String,
     },
-    /// Shows all about one
+    /// Show the details of an entry
     #[command(
         after_help = "Examples:\n  placement-ctl lock show jobs/nightly\n  placement-ctl name show coordinator\n  placement-ctl election show coordinator"
     )]
     Show {
-        /// Its name
+        /// Entry name
         name: String,
     },
-    /// Takes it from whoever has it; the next in the queue has it then
+    /// Release an entry from its holder; it passes to the next in the queue
     #[command(
         after_help = "Examples:\n  placement-ctl lock release jobs/nightly\n  placement-ctl name release coordinator\n  placement-ctl election release coordinator"
     )]
     Release {
-        /// Its name
+        /// Entry name
         name: String,
     },
 }
@@ -70,27 +70,27 @@ pub enum ClaimCommand {
 /// `service`
 #[derive(Debug, Args)]
 pub struct Service {
-    /// What to do with services
+    /// Subcommand
     #[command(subcommand)]
     pub command: ServiceCommand,
 }
 
-/// What to do with services.
+/// Subcommands of `service`.
 #[derive(Debug, Subcommand)]
 pub enum ServiceCommand {
-    /// Lists the services and how many of their instances are healthy
+    /// List the services and their healthy instance counts
     #[command(after_help = "Example:\n  placement-ctl service list")]
     List,
-    /// Lists the instances of a service
+    /// List the instances of a service
     #[command(after_help = "Example:\n  placement-ctl service instances web --usable")]
     Instances {
-        /// Its name
+        /// Service name
         service: String,
-        /// Only those that are to be used: the healthy ones, or all if too few are
+        /// Only usable instances: the healthy ones, or all if too few are healthy
         #[arg(long)]
         usable: bool,
     },
-    /// Says how the instances of a service are checked; without a check they are healthy while their owner lives
+    /// Configure a service's health check; without one, instances are healthy while their owner is alive
     #[command(
         after_help = "Examples:\n  placement-ctl service check web --http /health --protect 30\n  placement-ctl service check web --none"
     )]
@@ -100,32 +100,32 @@ pub enum ServiceCommand {
 /// `service check`
 #[derive(Debug, Args)]
 pub struct CheckOptions {
-    /// Name of the service
+    /// Service name
     pub service: String,
     #[command(flatten)]
     pub probe: ProbeOptions,
-    /// Seconds from one check to the next
+    /// Interval between checks
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u32).range(2..=60))]
     pub interval: u32,
-    /// Share of healthy instances, in percent, below which all are to be used
+    /// Treat all instances as usable when fewer than this percentage are healthy
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=100))]
     pub protect: u32,
 }
 
-/// What a check tries.
+/// The kind of health check.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub struct ProbeOptions {
-    /// To connect
+    /// Check by opening a TCP connection
     #[arg(long)]
     pub tcp: bool,
-    /// To get this path, with status 200
+    /// Check that a GET of this path returns status 200
     #[arg(long, value_name = "PATH")]
     pub http: Option<String>,
-    /// To ask the gRPC health service; without a name for the whole server
+    /// Check with the gRPC health protocol; without SERVICE, for the whole server
     #[arg(long, value_name = "SERVICE", num_args = 0..=1, default_missing_value = "")]
     pub grpc: Option<String>,
-    /// Nothing
+    /// Disable the health check
     #[arg(long)]
     pub none: bool,
 }
@@ -133,26 +133,26 @@ pub struct ProbeOptions {
 /// `broadcast`
 #[derive(Debug, Args)]
 pub struct Broadcast {
-    /// What to do with broadcasts
+    /// Subcommand
     #[command(subcommand)]
     pub command: BroadcastCommand,
 }
 
-/// What to do with broadcasts.
+/// Subcommands of `broadcast`.
 #[derive(Debug, Subcommand)]
 pub enum BroadcastCommand {
-    /// Lists the newest broadcasts with what came of them
+    /// List recent broadcasts and their results
     #[command(after_help = "Example:\n  placement-ctl broadcast list")]
     List,
-    /// Tells all brokers something
+    /// Send a message to all brokers
     #[command(after_help = "Example:\n  placement-ctl broadcast send reload certificates")]
     Send {
-        /// What it is about
+        /// Message subject
         subject: String,
-        /// What it says
+        /// Message payload
         #[arg(default_value = "")]
         payload: String,
-        /// Seconds that brokers have to answer
+        /// Time that brokers have to acknowledge
         #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=86_400))]
         within: u64,
     },
@@ -161,33 +161,33 @@ pub enum BroadcastCommand {
 /// `restart`
 #[derive(Debug, Args)]
 pub struct Restart {
-    /// What to do with restarts
+    /// Subcommand
     #[command(subcommand)]
     pub command: RestartCommand,
 }
 
-/// What to do with restarts.
+/// Subcommands of `restart`.
 #[derive(Debug, Subcommand)]
 pub enum RestartCommand {
-    /// Lists the newest restarts
+    /// List recent rolling restarts
     #[command(after_help = "Example:\n  placement-ctl restart list")]
     List,
-    /// Begins to restart brokers, one at a time; stops by itself when another one fails
+    /// Restart brokers one at a time; stops automatically if another broker fails
     #[command(
         after_help = "Examples:\n  placement-ctl restart start\n  placement-ctl restart start 3 1"
     )]
     Start {
-        /// Their numbers, in order; none: all that serve
+        /// Broker ids in restart order [default: all serving brokers]
         nodes: Vec<u32>,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Ends a restart; the broker that is at it finishes
+    /// Stop a rolling restart; the broker that is restarting finishes
     #[command(after_help = "Example:\n  placement-ctl restart stop 1234 --reason \"too busy\"")]
     Stop {
-        /// Its number
+        /// Restart id
         restart: u64,
-        /// Why, for people
+        /// Reason to record
         #[arg(long, default_value = "")]
         reason: String,
     },

@@ -1,13 +1,12 @@
-//! What to do about the reasons for which a server does not start: the errors of the node say what
-//! failed, these say what a person can do.
+//! Adds remedies to the node's startup and runtime errors.
 
 use std::io::ErrorKind;
 
 use anyhow::anyhow;
 use placement_center::node::{BindError, RunError, StartError};
 
-/// A port that could not be bound.
-pub fn of_bind(error: &BindError) -> anyhow::Error {
+/// Explains a bind error.
+pub fn explain_bind(error: &BindError) -> anyhow::Error {
     let (key, address) = (error.key, error.address);
     let flag = key.replace('_', "-");
     match error.source.kind() {
@@ -34,8 +33,8 @@ pub fn of_bind(error: &BindError) -> anyhow::Error {
     }
 }
 
-/// A node that did not start.
-pub fn of_start(error: StartError) -> anyhow::Error {
+/// Explains a startup error.
+pub fn explain_start(error: StartError) -> anyhow::Error {
     if error.is_directory_in_use() {
         let error = anyhow::Error::from(error);
         return anyhow!(
@@ -45,7 +44,7 @@ pub fn of_start(error: StartError) -> anyhow::Error {
     anyhow::Error::from(error).context("cannot start")
 }
 
-/// Whether no later start on the same data directory can do better.
+/// Whether every later start on this data directory will fail too.
 pub fn is_final(error: &anyhow::Error) -> bool {
     let at_start = error.downcast_ref().is_some_and(StartError::is_final);
     at_start || error.downcast_ref().is_some_and(RunError::is_final)

@@ -1,5 +1,5 @@
-//! How far an import is, as a key of the center. It stays when the import has ended, so that it can go on; who is
-//! done deletes it.
+//! The import checkpoint, stored as a key in the center. It remains after the import exits so that it can resume; the
+//! operator deletes it when done.
 
 use bytes::Bytes;
 use protocol::etcdserverpb::{PutRequest, RangeRequest};
@@ -9,30 +9,30 @@ use crate::ctl::Error;
 use crate::ctl::output::escaped;
 use crate::ctl::session::Session;
 
-/// Where the mark is.
+/// Key of the checkpoint.
 pub const KEY: &str = "placement-center/import/etcd";
 
-/// Which etcd the keys come from, and up to which of its revisions they are here.
+/// The source cluster and prefix, and the etcd revision imported so far.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mark {
+pub struct Checkpoint {
     cluster_id: u64,
     prefix: Vec<u8>,
-    /// 0 as long as the first copy is not complete.
+    /// 0 until the full copy is complete.
     pub revision: i64,
 }
 
-impl Mark {
-    /// Of an import that begins.
-    pub fn new(cluster_id: u64, prefix: &[u8]) -> Mark {
-        Mark {
+impl Checkpoint {
+    /// The checkpoint of a new import.
+    pub fn new(cluster_id: u64, prefix: &[u8]) -> Checkpoint {
+        Checkpoint {
             cluster_id,
             prefix: prefix.to_vec(),
             revision: 0,
         }
     }
 
-    /// The mark, if it is one of this import.
-    pub fn of_same(self, cluster_id: u64, prefix: &[u8]) -> Result<Mark, Error> {
+    /// Returns the checkpoint if it belongs to this source and prefix.
+    pub fn verify_source(self, cluster_id: u64, prefix: &[u8]) -> Result<Checkpoint, Error> {
         if self.cluster_id != cluster_id || self.prefix != prefix {
             return Err(Error::ImportOther {
                 cluster_id: self.cluster_id,
@@ -42,14 +42,14 @@ impl Mark {
         Ok(self)
     }
 
-    /// The same import, further on.
-    pub fn at(self, revision: i64) -> Mark {
-        Mark { revision, ..self }
+    /// The same checkpoint at another revision.
+    pub fn at(self, revision: i64) -> Checkpoint {
+        Checkpoint { revision, ..self }
     }
 
-    /// Writes it.
+    /// The put that stores the checkpoint.
     pub fn put(&self) -> PutRequest {
-        let value = serde_json::to_vec(self).expect("numbers have a form in JSON");
+        let value = serde_json::to_vec(self).expect("a checkpoint is serializable");
         PutRequest {
             key: Bytes::from_static(KEY.as_bytes()),
             value: value.into(),
@@ -58,16 +58,16 @@ impl Mark {
     }
 }
 
-/// The mark that the center holds.
-pub async fn read(target: &Session) -> Result<Option<Mark>, Error> {
+/// Reads the checkpoint from the center.
+pub async fn read(target: &Session) -> Result<Option<Checkpoint>, Error> {
     let request = RangeRequest {
         key: KEY.into(),
         ..RangeRequest::default()
     };
     let reply = super::range(target, request).await?;
-    let mark = reply
+    let checkpoint = reply
         .kvs
         .first()
         .map(|kv| serde_json::from_slice(&kv.value));
-    mark.transpose().map_err(|_| Error::ImportUnreadable)
+    checkpoint.transpose().map_err(|_| Error::ImportUnreadable)
 }
