@@ -171,7 +171,7 @@ impl Replica {
         }
         let mut changes = Vec::new();
         if let Some(split) = update.split {
-            let end = self.log.agreed(split);
+            let end = self.log.truncation_offset(split);
             self.log.truncate(end);
             changes.push(Change::Truncate(end));
         } else if update.begin == self.log.end() {

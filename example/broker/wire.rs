@@ -41,7 +41,7 @@ pub async fn receive<M: Message + Default>(stream: &mut (impl AsyncRead + Unpin)
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Request {
     /// `None` for a request from a later protocol version.
-    #[prost(oneof = "Question", tags = "1, 2, 3")]
+    #[prost(oneof = "Operation", tags = "1, 2, 3")]
     pub operation: Option<Operation>,
 }
 
