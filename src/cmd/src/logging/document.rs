@@ -112,7 +112,7 @@ impl Document {
     }
 
     fn parse(name: &str, text: &str) -> Result<Document, Error> {
-        let yaml: Yaml = serde_yaml::from_str(text).map_err(|error| Error::Invalid {
+        let yaml: Yaml = yaml_serde::from_str(text).map_err(|error| Error::Invalid {
             name: name.to_owned(),
             reason: error.to_string() + &encoding::lookalike_hint(text),
         })?;
