@@ -2,7 +2,6 @@
 //! connection options and the password are given once.
 
 mod complete;
-mod line;
 mod prompt;
 
 use std::ffi::OsString;
@@ -36,36 +35,33 @@ enum Next {
 struct Shell<'a> {
     center: Center,
     output: &'a Output,
-    words: Completions,
+    prompt: Prompt,
 }
 
 /// Runs commands until `exit` or EOF. A failed command ends a script, but not an interactive session.
 pub async fn run(center: &Center, output: &Output) -> Result<(), Error> {
-    let mut prompt = Prompt::new(history_file());
+    let completions = Completions::new(center.arguments().clone());
     let mut shell = Shell {
         center: Center::new(center.arguments().clone()),
         output,
-        words: Completions::new(center.arguments().clone()),
+        prompt: Prompt::new(history_file(), completions).map_err(Error::Terminal)?,
     };
-    if prompt.is_typed() {
+    if shell.prompt.is_interactive() {
         output.text("help lists the commands, Tab completes them, exit quits")?;
     }
-    let ended = shell.read(&mut prompt).await;
+    let ended = shell.read().await;
     // Failing to save the history is not an error.
-    let _ = prompt.save();
+    let _ = shell.prompt.save();
     ended
 }
 
 impl Shell<'_> {
-    async fn read(&mut self, prompt: &mut Prompt) -> Result<(), Error> {
-        while let Some(line) = prompt.read(&self.words).map_err(Error::Terminal)? {
-            if is_safe_for_history(&line) {
-                prompt.remember(&line);
-            }
+    async fn read(&mut self) -> Result<(), Error> {
+        while let Some(line) = self.prompt.read().map_err(Error::Terminal)? {
             match self.execute(&line).await {
                 Ok(Next::Read) => {}
                 Ok(Next::End) => return Ok(()),
-                Err(error) if prompt.is_typed() => error.print(),
+                Err(error) if self.prompt.is_interactive() => error.print(),
                 Err(error) => return Err(error),
             }
         }
@@ -119,30 +115,13 @@ impl Shell<'_> {
         let center = Center::new(arguments.clone());
         center.client()?;
         self.center = center;
-        self.words = Completions::new(arguments);
+        self.prompt.set_completions(Completions::new(arguments));
         Ok(())
     }
-}
-
-/// Whether a line may be saved in the history: not if it may contain a password.
-fn is_safe_for_history(line: &str) -> bool {
-    !line.trim().is_empty() && !line.contains("--user")
 }
 
 /// The history file, in the XDG state directory.
 fn history_file() -> Option<PathBuf> {
     let folder = super::local::state_dir()?;
     Some(folder.join("history"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_safe_for_history;
-
-    #[test]
-    fn passwords_stay_out_of_history() {
-        assert!(is_safe_for_history("member list"));
-        assert!(!is_safe_for_history("--user ann:secret kv list"));
-        assert!(!is_safe_for_history("  "));
-    }
 }

@@ -94,6 +94,30 @@ fn the_shell_reads_commands() {
 }
 
 #[test]
+fn shell_on_a_terminal_completes_and_runs_every_pasted_line() {
+    let sandbox = Sandbox::new();
+    let _server = serving(&sandbox, &[]);
+    let line = format!(
+        "'{}' --endpoint {}:8871 shell",
+        env!("CARGO_BIN_EXE_placement-ctl"),
+        sandbox.address
+    );
+    let mut script = std::process::Command::new("script");
+    script
+        .args(["--quiet", "--return", "--command", &line, "/dev/null"])
+        .env("TERM", "xterm")
+        .env("XDG_STATE_HOME", sandbox.path("state"));
+    let output = run_with_input(&mut script, b"kv get absent\nkv pu\tcolor blue\nexit\n");
+    assert!(output.status.success(), "{}", text(&output.stdout));
+    assert_eq!(
+        run(&mut sandbox.ctl(&["kv", "get", "color"])).stdout,
+        b"blue"
+    );
+    let history = std::fs::read_to_string(sandbox.path("state/placement-ctl/history"));
+    assert!(history.expect("saved").contains("\nkv put color blue\n"));
+}
+
+#[test]
 fn doctor_reports_healthy_and_stopped_center() {
     let sandbox = Sandbox::new();
     let server = serving(&sandbox, &[]);

@@ -4,6 +4,11 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use clap::{Command, CommandFactory};
+use rustyline::completion::Completer;
+use rustyline::highlight::Highlighter;
+use rustyline::hint::Hinter;
+use rustyline::validate::Validator;
+use rustyline::{Context, Helper};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -73,13 +78,6 @@ impl Completions {
         }
     }
 
-    /// The partial word at the end of a line, and its completions.
-    pub fn complete<'a>(&self, line: &'a str) -> (&'a str, Vec<String>) {
-        let start = line.rfind(char::is_whitespace).map_or(0, |at| at + 1);
-        let before: Vec<&str> = line[..start].split_whitespace().collect();
-        (&line[start..], self.candidates(&before, &line[start..]))
-    }
-
     /// All words that start with `prefix` and may follow `before`.
     fn candidates(&self, before: &[&str], prefix: &str) -> Vec<String> {
         let mut command = &self.root;
@@ -139,6 +137,37 @@ impl Completions {
     }
 }
 
+impl Completer for Completions {
+    type Candidate = String;
+
+    /// Completes the word before the cursor. A unique match is followed by a space.
+    fn complete(
+        &self,
+        line: &str,
+        cursor: usize,
+        _: &Context<'_>,
+    ) -> rustyline::Result<(usize, Vec<String>)> {
+        let typed = &line[..cursor];
+        let start = typed.trim_end_matches(|c: char| !c.is_whitespace()).len();
+        let before: Vec<&str> = typed[..start].split_whitespace().collect();
+        let mut candidates = self.candidates(&before, &typed[start..]);
+        if let [only] = &mut candidates[..] {
+            only.push(' ');
+        }
+        Ok((start, candidates))
+    }
+}
+
+impl Hinter for Completions {
+    type Hint = String;
+}
+
+impl Highlighter for Completions {}
+
+impl Validator for Completions {}
+
+impl Helper for Completions {}
+
 impl Named {
     fn fetch(&self, center: &CenterArguments) -> Result<Vec<String>, Error> {
         let client = Center::new(center.clone()).client()?;
@@ -163,7 +192,25 @@ fn word(value: &Value) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use rustyline::history::MemHistory;
+
     use super::*;
+
+    #[test]
+    fn word_before_the_cursor_is_completed() {
+        let completions = Completions::new(CenterArguments::default());
+        let history = MemHistory::new();
+        for (line, cursor, start, expected) in [
+            ("memb list", 4, 0, &["member "][..]),
+            ("kv list --key", 13, 8, &["--key", "--keys-only"]),
+            ("member\u{3000}pro", 12, 9, &["promote "]),
+        ] {
+            let completed = completions.complete(line, cursor, &Context::new(&history));
+            let (found_start, candidates) = completed.expect("completion does not fail");
+            assert_eq!(found_start, start, "{line}");
+            assert_eq!(candidates, expected, "{line}");
+        }
+    }
 
     #[test]
     fn completion_depends_on_position() {

@@ -1,135 +1,160 @@
-//! The terminal under a line that is typed: reads keys, draws, completes. Where no terminal is, it reads plain lines.
+//! Input of the shell: a `rustyline` editor with history on a terminal, plain lines otherwise.
 
 use std::fs;
-use std::io::{self, BufRead, IsTerminal, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::PathBuf;
+use std::io::{self, BufRead, IsTerminal};
+use std::path::{Path, PathBuf};
 
-use console::{Term, measure_text_width, truncate_str};
+use rustyline::error::ReadlineError;
+use rustyline::history::{FileHistory, History};
+use rustyline::{CompletionType, Config, Editor};
 
 use super::complete::Completions;
-use super::line::{Line, Typed};
 
 const PROMPT: &str = "placement> ";
 
-/// No history is longer; the limit keeps a file that is something else from being read for ever.
+const HISTORY_LINES_MAX: usize = 1000;
+
+/// A larger file is not a history and is not loaded.
 const HISTORY_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Where lines come from.
+/// Reads commands from standard input.
 pub struct Prompt {
-    line: Line,
-    /// `None` when a script is read.
-    terminal: Option<Term>,
-    history: Option<PathBuf>,
+    /// `None` when running a script.
+    editor: Option<Editor<Completions, FileHistory>>,
+    history_file: Option<PathBuf>,
 }
 
 impl Prompt {
-    /// On the standard input, with the lines of this file.
-    pub fn new(history: Option<PathBuf>) -> Prompt {
-        let terminal = (io::stdin().is_terminal() && io::stdout().is_terminal()).then(Term::stdout);
-        let history = history.filter(|_| terminal.is_some());
-        // The first time there is none.
-        let lines = history.as_ref().and_then(|file| {
-            let small = fs::metadata(file).is_ok_and(|data| data.len() <= HISTORY_BYTES_MAX);
-            small.then(|| fs::read_to_string(file).ok())?
-        });
-        let lines = lines.unwrap_or_default();
-        Prompt {
-            line: Line::new(lines.lines().map(str::to_owned).collect()),
-            terminal,
-            history,
+    /// Creates the prompt. The history file is used only on a terminal.
+    pub fn new(history_file: Option<PathBuf>, completions: Completions) -> io::Result<Prompt> {
+        let mut editor = None;
+        if io::stdin().is_terminal() && io::stdout().is_terminal() {
+            let config = config().map_err(io::Error::other)?;
+            let history = load_history(&config, history_file.as_deref());
+            editor = Some(Editor::with_history(config, history).map_err(io::Error::other)?);
+        }
+        let mut prompt = Prompt {
+            editor,
+            history_file,
+        };
+        prompt.set_completions(completions);
+        Ok(prompt)
+    }
+
+    /// Whether the input is a terminal.
+    pub fn is_interactive(&self) -> bool {
+        self.editor.is_some()
+    }
+
+    /// Replaces the source of Tab completions.
+    pub fn set_completions(&mut self, completions: Completions) {
+        if let Some(editor) = &mut self.editor {
+            editor.set_helper(Some(completions));
         }
     }
 
-    /// Whether somebody types.
-    pub fn is_typed(&self) -> bool {
-        self.terminal.is_some()
-    }
-
-    /// The next line; `None` at the end.
-    pub fn read(&mut self, words: &Completions) -> io::Result<Option<String>> {
-        let Some(terminal) = &self.terminal else {
+    /// Reads the next line; `None` at EOF or Ctrl-D. Ctrl-C discards the line being typed.
+    pub fn read(&mut self) -> io::Result<Option<String>> {
+        let Some(editor) = &mut self.editor else {
             let mut line = String::new();
             let read = io::stdin().lock().read_line(&mut line)?;
             return Ok((read > 0).then_some(line));
         };
         loop {
-            draw(terminal, &self.line)?;
-            match self.line.press(&terminal.read_key_raw()?) {
-                Typed::More => {}
-                Typed::Complete => complete(terminal, &mut self.line, words)?,
-                Typed::Dropped => terminal.write_line("")?,
-                Typed::Line(line) => {
-                    terminal.write_line("")?;
+            match editor.readline(PROMPT) {
+                Ok(line) => {
+                    add_to_history(editor.history_mut(), &line)?;
                     return Ok(Some(line));
                 }
-                Typed::End => {
-                    terminal.write_line("")?;
-                    return Ok(None);
-                }
+                Err(ReadlineError::Interrupted) => {}
+                Err(ReadlineError::Eof) => return Ok(None),
+                Err(error) => return Err(io::Error::other(error)),
             }
         }
     }
 
-    /// Remembers a line, here and for the next time.
-    pub fn remember(&mut self, line: &str) {
-        self.line.remember(line.trim());
-    }
-
-    /// Keeps the lines for the next time. They may hold names that are nobody else's business.
-    pub fn save(&self) -> io::Result<()> {
-        let Some(file) = &self.history else {
-            return Ok(());
-        };
-        if let Some(folder) = file.parent() {
-            fs::create_dir_all(folder)?;
+    /// Saves the history of an interactive session.
+    pub fn save(&mut self) -> io::Result<()> {
+        match (&mut self.editor, &self.history_file) {
+            (Some(editor), Some(file)) => save_history(editor.history_mut(), file),
+            _ => Ok(()),
         }
-        let mut options = fs::OpenOptions::new();
-        let mut file = options
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(file)?;
-        let lines = self.line.history().iter().map(|line| format!("{line}\n"));
-        file.write_all(lines.collect::<String>().as_bytes())
     }
 }
 
-/// Writes the line anew, and puts the cursor to its place. Of a line that is wider than the terminal, what is around
-/// the cursor.
-fn draw(terminal: &Term, line: &Line) -> io::Result<()> {
-    let (_, columns) = terminal.size();
-    let room = usize::from(columns)
-        .saturating_sub(measure_text_width(PROMPT) + 1)
-        .max(1);
-    let (text, before) = (line.text(), line.before());
-    let mut hidden = 0;
-    while measure_text_width(&before[hidden..]) > room {
-        hidden += before[hidden..].chars().next().map_or(1, char::len_utf8);
-    }
-    let shown = truncate_str(&text[hidden..], room, "");
-    let column = measure_text_width(PROMPT) + measure_text_width(&before[hidden..]);
-    terminal.write_str(&format!("\r\x1b[K{PROMPT}{shown}\r\x1b[{column}C"))
+fn config() -> rustyline::Result<Config> {
+    let config = Config::builder()
+        .max_history_size(HISTORY_LINES_MAX)?
+        .completion_type(CompletionType::List)
+        .completion_show_all_if_ambiguous(true)
+        // With bracketed paste, several pasted lines would become one command.
+        .bracketed_paste(false);
+    Ok(config.build())
 }
 
-/// Adds what is certain of the word that has begun; shows the choice when nothing is.
-fn complete(terminal: &Term, line: &mut Line, words: &Completions) -> io::Result<()> {
-    let before = line.before();
-    let (begun, candidates) = words.complete(&before);
-    let Some(first) = candidates.first() else {
-        return Ok(());
+fn load_history(config: &Config, file: Option<&Path>) -> FileHistory {
+    let mut history = FileHistory::with_config(config);
+    let is_small = |file: &&Path| {
+        fs::metadata(file).is_ok_and(|data| data.is_file() && data.len() <= HISTORY_BYTES_MAX)
     };
-    let common = candidates.iter().fold(first.as_str(), |common, other| {
-        let mut same = common.char_indices().zip(other.chars());
-        let differs = same.find(|((_, a), b)| a != b);
-        let end = differs.map_or(common.len().min(other.len()), |((at, _), _)| at);
-        &common[..end]
-    });
-    match (common.strip_prefix(begun), candidates.len()) {
-        (Some(rest), 1) => line.insert(&format!("{rest} ")),
-        (Some(rest), _) if !rest.is_empty() => line.insert(rest),
-        _ => terminal.write_line(&format!("\r\n{}", candidates.join("  ")))?,
+    if let Some(file) = file.filter(is_small) {
+        // The shell works without a history.
+        let _ = history.load(file);
+    }
+    history
+}
+
+/// Adds a line, unless it is blank, repeats the previous one or may contain a password.
+fn add_to_history(history: &mut FileHistory, line: &str) -> io::Result<()> {
+    if !line.contains("--user") {
+        history.add(line.trim()).map_err(io::Error::other)?;
     }
     Ok(())
+}
+
+/// Writes the history with mode 0600.
+fn save_history(history: &mut FileHistory, file: &Path) -> io::Result<()> {
+    if let Some(dir) = file.parent() {
+        fs::create_dir_all(dir)?;
+    }
+    history.save(file).map_err(io::Error::other)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    fn load(file: &Path) -> FileHistory {
+        load_history(&config().expect("valid"), Some(file))
+    }
+
+    #[test]
+    fn saved_history_is_private_and_has_no_passwords() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let file = dir.path().join("state/history");
+        let mut history = load(&file);
+        for line in ["status", " status ", "  ", "--user ann:secret kv list"] {
+            add_to_history(&mut history, line)?;
+        }
+        save_history(&mut history, &file)?;
+        assert_eq!(Vec::from_iter(load(&file).iter()), ["status"]);
+        assert_eq!(fs::metadata(&file)?.permissions().mode() & 0o777, 0o600);
+        Ok(())
+    }
+
+    #[test]
+    fn plain_history_file_is_loaded_within_limits() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let file = dir.path().join("history");
+        let lines = (0..=HISTORY_LINES_MAX).map(|number| format!("kv get {number}\n"));
+        fs::write(&file, String::from_iter(lines))?;
+        let history = load(&file);
+        assert_eq!(history.len(), HISTORY_LINES_MAX);
+        assert_eq!(history[0], "kv get 1");
+        fs::write(&file, "x".repeat(HISTORY_BYTES_MAX as usize + 1))?;
+        assert!(load(&file).is_empty());
+        Ok(())
+    }
 }
