@@ -1,17 +1,18 @@
-//! Who may come in, and what they may see. While access is not restricted, a request pays one relaxed load here.
+//! Authentication and authorization of requests. With authentication disabled, a request costs one relaxed load here.
 //!
-//! Three places judge. At the door, [`table`] says for every RPC whether it takes a user at all, and does so again when
-//! the message of the request is there. A read says what it claims to see and is judged when its view of the store is
-//! taken. A command carries its author and is judged by all members when it is applied; here it is only signed.
+//! Access is checked in three places. [`table`] gives each RPC's rule, which is checked when the headers arrive and
+//! again when the message does. A read declares the permissions it needs and is authorized when it takes its view of
+//! the store. A command carries its author and is authorized by every member on apply; this module only attaches the
+//! author.
 
 mod door;
 mod presented;
 mod table;
 
-pub(super) use door::OnBehalf;
+pub(super) use door::CallerBody;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) use door::fuzz_credentials;
-pub(super) use table::looks;
+pub(super) use table::is_read_only;
 
 pub(crate) use crate::auth::Rule;
 
@@ -23,7 +24,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 use storage::View;
 
-/// What a read wants to see, and on whose behalf. Made before the read, judged with its view.
+/// The permissions that a read needs, and its caller. Built before the read and checked against the read's view.
 pub(super) struct Claim(Option<Box<Claimed>>);
 
 struct Claimed {
@@ -37,7 +38,7 @@ impl Context {
         &self.published.auth
     }
 
-    /// Who may call the RPC at `path` on this node.
+    /// Returns the access rule of the RPC at `path` on this member.
     pub(super) fn rule(&self, path: &str) -> Rule {
         if self.anonymous_status && path == table::STATUS {
             return Rule::Anybody;
@@ -45,8 +46,8 @@ impl Context {
         table::rule(path)
     }
 
-    /// What the running task claims by asking for that.
-    pub(super) fn claim(&self, asked: Asked<'_>) -> Claim {
+    /// Returns the permissions that the current caller needs for `operation`.
+    pub(super) fn claim(&self, operation: Asked<'_>) -> Claim {
         if !self.auth().is_restricted() {
             return Claim(None);
         }
@@ -54,16 +55,16 @@ impl Context {
             caller: Caller::current(),
             needs: Vec::new(),
         };
-        needs(asked, &mut claimed.needs);
+        needs(operation, &mut claimed.needs);
         Claim(Some(Box::new(claimed)))
     }
 
-    /// Judges a claim for what `view` shows: by users and roles that are at least as new as the view.
-    pub(super) fn judge(&self, claim: &Claim, view: &View) -> Result<(), Failure> {
-        self.judge_with(claim, &|id| lease::keys(view, id))
+    /// Authorizes a read of `view`, against users and roles that are at least as new as the view.
+    pub(super) fn authorize_read(&self, claim: &Claim, view: &View) -> Result<(), Failure> {
+        self.authorize_with(claim, &|id| lease::keys(view, id))
     }
 
-    fn judge_with(&self, claim: &Claim, keys_of: &LeaseKeys<'_>) -> Result<(), Failure> {
+    fn authorize_with(&self, claim: &Claim, keys_of: &LeaseKeys<'_>) -> Result<(), Failure> {
         if !self.auth().is_restricted() {
             return Ok(());
         }
@@ -71,28 +72,28 @@ impl Context {
         if !state.is_enabled() {
             return Ok(());
         }
-        // Made when anybody could have all.
+        // The claim was built while authentication was disabled.
         let claimed = claim.0.as_ref().ok_or(Refusal::UserEmpty)?;
         let author = claimed
             .caller
             .as_ref()
             .and_then(|caller| caller.author.as_ref());
-        let judged = state.permit(author, &claimed.needs, keys_of);
-        judged.map_err(crate::kv::ReadFailure::from)??;
+        let authorized = state.permit(author, &claimed.needs, keys_of);
+        authorized.map_err(crate::kv::ReadFailure::from)??;
         Ok(())
     }
 
-    /// Judges what shows nothing of a view.
-    pub(crate) fn allow(&self, asked: Asked<'_>) -> Result<(), Failure> {
+    /// Authorizes an operation that does not read from a view.
+    pub(crate) fn allow(&self, operation: Asked<'_>) -> Result<(), Failure> {
         if !self.auth().is_restricted() {
             return Ok(());
         }
         let keys_of = |id| lease::keys(&self.state.view(), id);
-        self.judge_with(&self.claim(asked), &keys_of)
+        self.authorize_with(&self.claim(operation), &keys_of)
     }
 
-    /// The command with its author, if it needs one. Where no author means a member, somebody unknown is one too, even
-    /// if access is not restricted as far as this member knows.
+    /// Attaches the caller to a command as its author, if needed. Commands that are trusted when unsigned always get an
+    /// author, even an anonymous one, because this member may not know yet that authentication is enabled.
     pub(super) fn signed(&self, command: Bytes) -> Bytes {
         if !self.auth().is_restricted() && !machine::is_trusted_unsigned(&command) {
             return command;

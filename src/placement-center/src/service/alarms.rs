@@ -1,4 +1,4 @@
-//! Alarms as clients see them: listing, activating and clearing, and the refusal of requests on a corrupt member.
+//! Lists, activates and clears alarms, and rejects requests on a corrupt member.
 
 use super::{Context, Deadline, Failure};
 use crate::admin::{AdminError, noted};
@@ -9,9 +9,9 @@ use bytes::Bytes;
 use protocol::etcdserverpb::alarm_request::AlarmAction;
 use std::time::Duration;
 
-/// Alarms that can be active at once: two for each member of any cluster, and some for ids that are none.
+/// Limit on active alarms: two per member of the largest cluster, plus room for unknown member ids.
 const ALARMS_MAX: usize = 256;
-/// How long a listing waits to be current. A member without a quorum must still answer.
+/// How long a listing waits for a read barrier. A member without a quorum must still respond.
 const BARRIER_TIME: Duration = Duration::from_millis(500);
 
 impl Context {
@@ -20,7 +20,7 @@ impl Context {
         &self.published.integrity
     }
 
-    /// Why this member must not serve its state, including what a read met a moment ago; `None` while it may.
+    /// Returns why this member's state is corrupt, including corruption that a read has just found; `None` if healthy.
     pub fn corruption(&self) -> Option<String> {
         if let Some(fault) = self.state.corruption() {
             self.integrity().set_fault(fault);
@@ -95,15 +95,15 @@ impl Context {
 
     async fn catch_up(&self, deadline: Deadline) {
         if self.handle.status().leader.is_some() {
-            // On failure the local state has to do.
+            // On failure, fall back to the local state.
             let _ = self
                 .read_barrier(deadline.no_later_than(BARRIER_TIME))
                 .await;
         }
     }
 
-    /// Proposes an alarm or hash command, unless a member's version would ignore it. A member that does not respond
-    /// holds nothing up: whatever its version, it can apply the command.
+    /// Proposes an alarm or hash command, unless a member runs a version that would ignore it. An unreachable member
+    /// does not block the proposal: every version can apply the command.
     pub(crate) async fn write_integrity(
         &self,
         command: Bytes,

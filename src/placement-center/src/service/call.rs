@@ -1,4 +1,4 @@
-//! One RPC from begin to end: its deadline, what its metadata demands, and its place in the metrics.
+//! The lifecycle of one RPC: deadline, preconditions and metrics.
 
 use super::errors::{LEADER_ADDRESS_METADATA, LEADER_METADATA};
 use super::metrics::Rpc;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status};
 
-/// Set to `true` by etcd clients that prefer an error to an answer from a member without a leader.
+/// Set to `true` by etcd clients that want an error from a member without a leader.
 const REQUIRE_LEADER_METADATA: HeaderName = HeaderName::from_static("hasleader");
 
 /// The services that a corrupt member still serves: an operator needs them to diagnose and replace it.
@@ -18,7 +18,7 @@ const ADMINISTRATION: [&str; 3] = [
     "etcdserverpb.Auth",
 ];
 
-/// A call in flight. Dropped unfinished, it counts as cancelled: its client went away.
+/// An RPC in flight. If dropped unfinished, it counts as cancelled by the client.
 pub(super) struct Call {
     context: Arc<Context>,
     rpc: Rpc,
@@ -30,7 +30,7 @@ impl Call {
     /// Begins a call of the etcd services.
     ///
     /// # Errors
-    /// When the caller may not make it any more, or demands a leader that there is not.
+    /// The caller is no longer authorized, or requires a leader and there is none.
     pub(super) fn etcd<T>(
         context: &Arc<Context>,
         rpc: Rpc,
@@ -38,22 +38,22 @@ impl Call {
     ) -> Result<(Call, T), Status> {
         let call = Call::begin(context, rpc, &request)?;
         let is_refused =
-            demands_leader(request.metadata()) && context.handle.status().leader.is_none();
+            requires_leader(request.metadata()) && context.handle.status().leader.is_none();
         match is_refused {
-            true => Err(call.refuse(Failure::NoLeader.into_etcd_status())),
+            true => Err(call.reject(Failure::NoLeader.into_etcd_status())),
             false => Ok((call, request.into_inner())),
         }
     }
 
-    /// Whether the client prefers an error to an answer from a member without a leader.
-    pub(super) fn demands_leader<T>(request: &Request<T>) -> bool {
-        demands_leader(request.metadata())
+    /// Whether the client wants an error from a member without a leader.
+    pub(super) fn requires_leader<T>(request: &Request<T>) -> bool {
+        requires_leader(request.metadata())
     }
 
     /// Begins a call of the native services.
     ///
     /// # Errors
-    /// When the caller may not make it any more.
+    /// The caller is no longer authorized.
     pub(super) fn native<T>(
         context: &Arc<Context>,
         rpc: Rpc,
@@ -63,7 +63,7 @@ impl Call {
         Ok((call, request.into_inner()))
     }
 
-    /// The caller was let in by the head of the request. The message is here only now, perhaps days later.
+    /// Authorizes the caller again: it was admitted when the headers arrived, possibly long before the message.
     fn begin<T>(context: &Arc<Context>, rpc: Rpc, request: &Request<T>) -> Result<Call, Status> {
         context.metrics.rpc(rpc).begin();
         let deadline = Deadline::of_request(request.metadata(), context.limits.request_timeout);
@@ -76,14 +76,14 @@ impl Call {
         if let Err(failure) = context.check_integrity()
             && !ADMINISTRATION.contains(&rpc.service())
         {
-            return Err(call.refuse(match rpc.service().starts_with("placement.") {
+            return Err(call.reject(match rpc.service().starts_with("placement.") {
                 true => failure.into_native_status(),
                 false => failure.into_etcd_status(),
             }));
         }
         match context.readmit() {
             Ok(()) => Ok(call),
-            Err(refusal) => Err(call.refuse(Failure::from(refusal).into_etcd_status())),
+            Err(refusal) => Err(call.reject(Failure::from(refusal).into_etcd_status())),
         }
     }
 
@@ -111,7 +111,7 @@ impl Call {
         self.finish(result.map_err(Failure::into_native_status))
     }
 
-    /// Ends a call whose errors have a form of their own.
+    /// Ends a call whose error is already a `Status`.
     pub(super) fn finish<T>(mut self, result: Result<T, Status>) -> Result<Response<T>, Status> {
         self.end(result.as_ref().err().map_or(Code::Ok, Status::code));
         result
@@ -119,15 +119,15 @@ impl Call {
             .map_err(|status| self.context.with_leader_address(status))
     }
 
-    fn refuse(mut self, status: Status) -> Status {
+    fn reject(mut self, status: Status) -> Status {
         self.end(status.code());
         status
     }
 
-    /// Ends a call whose answer is sent otherwise. Counts the first time alone.
+    /// Ends a call whose response is sent separately. Only the first call has an effect.
     pub(super) fn end(&mut self, code: Code) {
         if !std::mem::replace(&mut self.finished, true) {
-            // Whoever panics drops the call on the way out, as if its client had gone.
+            // A panic drops the call while unwinding, which would otherwise count as a cancellation.
             let code = match std::thread::panicking() {
                 true => Code::Internal,
                 false => code,
@@ -141,7 +141,7 @@ impl Call {
 }
 
 impl Context {
-    /// Adds where the leader is reached to a status that names it.
+    /// Adds the leader's client URL to a status that carries the leader's id.
     fn with_leader_address(&self, mut status: Status) -> Status {
         let metadata = status.metadata();
         let leader = metadata
@@ -157,7 +157,7 @@ impl Context {
     }
 }
 
-fn demands_leader(metadata: &MetadataMap) -> bool {
+fn requires_leader(metadata: &MetadataMap) -> bool {
     let demand = metadata.as_ref().get(REQUIRE_LEADER_METADATA);
     demand.is_some_and(|value| value.as_bytes() == b"true")
 }

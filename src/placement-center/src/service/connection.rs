@@ -1,4 +1,4 @@
-//! One client connection: HTTP/2 or HTTP/1 with bounds on everything that a client may make the server keep.
+//! Serves one HTTP/2 or HTTP/1 client connection, with limits on all state that a client can make the server hold.
 
 mod authority;
 mod inline;
@@ -28,31 +28,31 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// A client that has not sent its HTTP/2 preface and settings, or a request of HTTP/1, by then is let go.
+/// Time limit for the HTTP/2 preface and settings, or for the first HTTP/1 request.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
-/// The preface (24 bytes) and the header of a settings frame (9): nobody speaks HTTP/2 with less, and a request
-/// of HTTP/1 that names its host has more.
+/// The preface (24 bytes) plus a settings frame header (9). This is the minimum for HTTP/2, and an HTTP/1 request with
+/// a `Host` header is longer.
 const HANDSHAKE_BYTES: usize = 33;
-/// How long the head of a request of HTTP/1 may take, and how long such a connection may be idle.
+/// Time limit for an HTTP/1 request head; also the idle timeout of such a connection.
 const HEAD_TIME: Duration = Duration::from_secs(30);
-/// Longest head of a request of HTTP/1; its body streams through as much.
+/// Maximum size of an HTTP/1 request head; also the buffer size for the body.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
-/// Header lines of a request of HTTP/1; ordinary clients send about ten.
+/// Maximum headers in an HTTP/1 request; ordinary clients send about ten.
 const HEADERS_MAX: usize = 64;
-/// How long an answer may make no progress because the client does not read.
+/// How long a response may stall because the client does not read.
 pub(super) const WRITE_TIME: Duration = Duration::from_secs(30);
 
-/// Bytes of one request that a client may send before the server takes them: half of the longest message,
-/// so that one of 1.5 MiB needs no more than one round of window updates.
+/// Flow-control window per stream: half the maximum message size, so that a 1.5 MiB message needs only one round of
+/// window updates.
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
-/// The same for all requests of a connection together. h2 also derives from it how many small unread DATA frames it
-/// tolerates, one per 512 bytes, before it closes the connection. A stream window full of lease renewals must fit.
+/// Flow-control window per connection. h2 also derives from it how many small unread DATA frames it tolerates (one per
+/// 512 bytes) before it closes the connection. A stream window full of lease renewals must fit.
 const CONNECTION_WINDOW_BYTES: u32 = 64 * 1024 * 1024;
-/// Frames of this size carry a small request whole and do not make others wait long behind a large one.
+/// Large enough for a small request, and small enough that other streams do not wait long behind a large one.
 const FRAME_BYTES_MAX: u32 = 64 * 1024;
-/// All headers of one request.
+/// Total size of a request's headers.
 const HEADERS_BYTES_MAX: u32 = 16 * 1024;
-/// Answers of one stream that wait in memory for the client to read them.
+/// Response bytes buffered per stream until the client reads them.
 const SEND_BUFFER_BYTES_MAX: usize = 256 * 1024;
 /// Streams that a client may have reset before the server accepts them. After a pause of the server, that is every
 /// request that timed out meanwhile; more than this is a flood (CVE-2023-44487).
@@ -61,18 +61,18 @@ const PENDING_RESETS_MAX: usize = 10_000;
 /// a request that was refused by its headers can arrive after h2 has forgotten the stream.
 const ERROR_RESETS_MAX: usize = 10_000;
 
-/// How long a closed connection is still read while its client is silent; a lost packet is sent again by then.
+/// How long a closed connection is drained while the client sends nothing. Covers one retransmission.
 const LINGER_TIME: Duration = Duration::from_secs(1);
-/// The same for a client that goes on, such as with an upload that was refused.
+/// Drain time limit for a client that keeps sending, such as a rejected upload.
 const LINGER_TIME_MAX: Duration = Duration::from_secs(5);
-/// The same when the node stops.
+/// Drain time limit during shutdown.
 const LINGER_TIME_STOPPING: Duration = Duration::from_millis(300);
-/// What is read of it at most.
+/// Maximum bytes drained.
 const LINGER_BYTES_MAX: u64 = 32 * 1024 * 1024;
-/// Bytes a lingering connection reads at a time.
+/// Buffer size for draining.
 const LINGER_BYTES: usize = 16 * 1024;
 
-/// Both versions of HTTP on one port: a client of HTTP/2 says so in its first bytes.
+/// Builds a server for both HTTP versions on one port; the preface identifies HTTP/2.
 pub(super) fn builder(context: &Context, requests: &RequestExecutor) -> Builder<RequestExecutor> {
     let mut builder = Builder::new(requests.clone());
     builder
@@ -84,7 +84,7 @@ pub(super) fn builder(context: &Context, requests: &RequestExecutor) -> Builder<
     builder
         .http2()
         .timer(TokioTimer::new())
-        // No client of gRPC asks for it, and it would be written anew into every answer.
+        // gRPC clients do not need it, and it would be encoded again for every response.
         .auto_date_header(false)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -106,15 +106,14 @@ pub(super) enum Ended {
     HandshakeTimedOut,
 }
 
-/// Serves a connection until the client leaves, or until its requests are answered after the listener
-/// began to drain.
+/// Serves a connection until the client closes it or, once the listener drains, until its requests are complete.
 pub(super) async fn serve(
     stream: Socket,
     (builder, streams, inline): (Builder<RequestExecutor>, Arc<Streams>, Inline),
     dispatch: Dispatch,
     context: Arc<Context>,
 ) -> Ended {
-    let (socket, mut returned) = Counted::new(stream, &streams, &context);
+    let (socket, mut returned) = CountingSocket::new(stream, &streams, &context);
     let received = Arc::clone(&socket.received);
     let ended = {
         let connection = builder.serve_connection(
@@ -123,7 +122,7 @@ pub(super) async fn serve(
         );
         let connection = pin!(connection);
         let serving = serve_until_end(connection, (&received, &streams), &context);
-        inline.beside(pin!(serving)).await
+        inline.run_with(pin!(serving)).await
     };
     if ended == Ended::Closed
         && let Ok(stream) = returned.try_recv()
@@ -135,7 +134,7 @@ pub(super) async fn serve(
 
 type Connection<'a> = hyper_util::server::conn::auto::Connection<
     'a,
-    TokioIo<WriteDeadline<Counted>>,
+    TokioIo<WriteDeadline<CountingSocket>>,
     Dispatch,
     RequestExecutor,
 >;
@@ -149,7 +148,7 @@ async fn serve_until_end(
     idle.reset();
     let mut handshake = pin!(sleep(HANDSHAKE_TIME));
     let mut draining = pin!(context.draining.cancelled());
-    let (mut is_awaited, mut is_draining) = (true, false);
+    let (mut awaits_handshake, mut is_draining) = (true, false);
     loop {
         tokio::select! {
             result = connection.as_mut() => {
@@ -158,13 +157,13 @@ async fn serve_until_end(
                 }
                 return Ended::Closed;
             }
-            () = handshake.as_mut(), if is_awaited => {
+            () = handshake.as_mut(), if awaits_handshake => {
                 if received.load(Relaxed) < HANDSHAKE_BYTES {
                     return Ended::HandshakeTimedOut;
                 }
-                is_awaited = false;
+                awaits_handshake = false;
             }
-            // The client is told, and connects again when it has something to ask.
+            // The client gets a GOAWAY and reconnects for its next request.
             _ = idle.tick(), if !is_draining => if !streams.were_used() {
                 connection.as_mut().graceful_shutdown();
             },
@@ -176,11 +175,11 @@ async fn serve_until_end(
     }
 }
 
-/// Reads and drops what the client still sends, until it has seen that the connection is over.
+/// Reads and discards what the client still sends, until it notices that the connection is closed.
 ///
-/// Closing a socket that holds unread bytes makes the kernel reset the connection, and a reset throws away
-/// answers that the client has received but not yet read: writes would be applied and never answered, and who sends
-/// too much would not learn why it is refused.
+/// Closing a socket with unread bytes makes the kernel send a reset, which discards responses that the client has
+/// received but not yet read. Applied writes would go unacknowledged, and a client that sent too much would never see
+/// the error.
 async fn linger(mut stream: Socket, draining: &CancellationToken) {
     let reading = async {
         if stream.shutdown().await.is_err() {
@@ -190,19 +189,19 @@ async fn linger(mut stream: Socket, draining: &CancellationToken) {
         let mut buffer = vec![0; LINGER_BYTES];
         while let Ok(Ok(1..)) = timeout(LINGER_TIME, rest.read(&mut buffer)).await {}
     };
-    // A client that goes on for longer has had the time to read its answers.
-    let patience = async {
+    // By then the client has had time to read its responses.
+    let time_limit = async {
         let _ = timeout(LINGER_TIME_MAX, draining.cancelled()).await;
         sleep(LINGER_TIME_STOPPING).await;
     };
     tokio::select! {
         () = reading => {}
-        () = patience => {}
+        () = time_limit => {}
     }
 }
 
 /// A socket that counts its traffic, and is handed back instead of closed.
-struct Counted {
+struct CountingSocket {
     stream: Option<Socket>,
     /// Dropped as soon as the connection is known not to need it.
     filter: Option<Box<AuthorityFilter>>,
@@ -213,15 +212,15 @@ struct Counted {
     returned_tx: Option<oneshot::Sender<Socket>>,
 }
 
-impl Counted {
-    /// The socket, and where it arrives again once hyper has dropped it.
+impl CountingSocket {
+    /// Returns the wrapper, and a channel that yields the socket once hyper drops it.
     fn new(
         stream: Socket,
         streams: &Arc<Streams>,
         context: &Arc<Context>,
-    ) -> (Counted, oneshot::Receiver<Socket>) {
+    ) -> (CountingSocket, oneshot::Receiver<Socket>) {
         let (returned_tx, returned_rx) = oneshot::channel();
-        let counted = Counted {
+        let counted = CountingSocket {
             stream: Some(stream),
             filter: Some(Box::new(AuthorityFilter::new())),
             streams: Arc::clone(streams),
@@ -245,16 +244,16 @@ impl Counted {
     }
 }
 
-impl Drop for Counted {
+impl Drop for CountingSocket {
     fn drop(&mut self) {
         if let (Some(stream), Some(returned_tx)) = (self.stream.take(), self.returned_tx.take()) {
-            // Nobody waits for the socket of a connection that was cut.
+            // The receiver is gone if the connection was aborted.
             let _ = returned_tx.send(stream);
         }
     }
 }
 
-impl AsyncRead for Counted {
+impl AsyncRead for CountingSocket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         task: &mut TaskContext<'_>,
@@ -282,7 +281,7 @@ impl AsyncRead for Counted {
     }
 }
 
-impl AsyncWrite for Counted {
+impl AsyncWrite for CountingSocket {
     fn poll_write(
         mut self: Pin<&mut Self>,
         task: &mut TaskContext<'_>,
@@ -310,8 +309,9 @@ impl AsyncWrite for Counted {
         Poll::Ready(Ok(self.count_sent(written)))
     }
 
-    /// Not at first. That is when h2 decides which answers it copies into one write: those below 1 KiB if it hears no,
-    /// else only those below 256 bytes, and each longer one is a system call. For long ones it asks again.
+    /// Returns `false` before the first write. That is when h2 chooses which responses to coalesce into one write:
+    /// those under 1 KiB for `false`, but only those under 256 bytes for `true`, with a system call for each longer
+    /// one. For large responses h2 asks again.
     fn is_write_vectored(&self) -> bool {
         let stream = self.stream.as_ref();
         self.has_written && stream.is_some_and(AsyncWrite::is_write_vectored)
@@ -323,11 +323,11 @@ mod tests {
     use super::*;
     use tokio::net::{TcpListener, TcpStream};
 
-    /// More than a lingering connection reads at once, so that some is unread when the answer is sent.
+    /// More than one drain read, so that some bytes are unread when the response is sent.
     const SENT_BYTES: usize = 8 * LINGER_BYTES;
 
     #[tokio::test]
-    async fn an_answer_reaches_a_client_that_still_sends() {
+    async fn response_reaches_a_client_that_is_still_sending() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
         let address = listener.local_addr().expect("an address");
         let mut client = TcpStream::connect(address).await.expect("connect");

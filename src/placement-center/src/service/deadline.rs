@@ -1,5 +1,5 @@
-//! How long a request may take: what the client asked for in `grpc-timeout`, never longer than the
-//! configured bound. A wait also ends when the node stops and has no time left.
+//! Request deadlines: the client's `grpc-timeout`, capped by the configured limit. Waits also end when shutdown aborts
+//! the remaining requests.
 
 use http::{HeaderMap, HeaderName};
 use std::time::Duration;
@@ -12,16 +12,16 @@ const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 /// gRPC allows at most this many digits.
 const TIMEOUT_DIGITS_MAX: usize = 8;
 
-/// The moment a request began, and the moment it must have ended.
+/// The start time and deadline of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Deadline {
     started: Instant,
     at: Instant,
 }
 
-/// Why a wait ended without its result.
+/// Why a wait was interrupted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cut {
+pub(super) enum Interrupted {
     TimedOut,
     Stopping,
 }
@@ -41,12 +41,12 @@ impl Deadline {
         Deadline::of_headers(metadata.as_ref(), timeout_max)
     }
 
-    /// The same from the headers that the metadata was.
+    /// Like [`Deadline::of_request`], from HTTP headers.
     pub fn of_headers(headers: &HeaderMap, timeout_max: Duration) -> Deadline {
-        let asked = headers
+        let requested = headers
             .get(GRPC_TIMEOUT)
             .and_then(|value| parse(value.as_bytes()));
-        Deadline::after(asked.map_or(timeout_max, |asked| asked.min(timeout_max)))
+        Deadline::after(requested.map_or(timeout_max, |requested| requested.min(timeout_max)))
     }
 
     /// When the request must have ended.
@@ -67,23 +67,22 @@ impl Deadline {
         self.started.elapsed()
     }
 
-    /// `future`'s result, unless the deadline passes or the node cuts its requests first. Cancel-safe
-    /// when `future` is.
+    /// Awaits `future` until the deadline passes or `abort` is cancelled. Cancel-safe if `future` is.
     pub(super) async fn within<F: Future>(
         self,
-        cut: &CancellationToken,
+        abort: &CancellationToken,
         future: F,
-    ) -> Result<F::Output, Cut> {
+    ) -> Result<F::Output, Interrupted> {
         tokio::select! {
             biased;
             output = future => Ok(output),
-            () = cut.cancelled() => Err(Cut::Stopping),
-            () = tokio::time::sleep_until(self.at) => Err(Cut::TimedOut),
+            () = abort.cancelled() => Err(Interrupted::Stopping),
+            () = tokio::time::sleep_until(self.at) => Err(Interrupted::TimedOut),
         }
     }
 }
 
-/// Parses the gRPC wire form: up to eight digits and a unit. Nonsense counts as absent, as gRPC has it.
+/// Parses the gRPC wire format: up to eight digits and a unit. An invalid value counts as absent, as in gRPC.
 fn parse(text: &[u8]) -> Option<Duration> {
     let (unit, digits) = text.split_last()?;
     if digits.is_empty()
@@ -109,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_wire_form_of_a_timeout_is_understood() {
+    fn parses_grpc_timeout() {
         let cases: [(&str, Option<Duration>); 12] = [
             ("5S", Some(Duration::from_secs(5))),
             ("2M", Some(Duration::from_secs(120))),
@@ -130,7 +129,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_shortens_the_deadline_but_cannot_prolong_it() {
+    async fn client_can_shorten_but_not_extend_the_deadline() {
         let mut metadata = MetadataMap::new();
         let max = Duration::from_secs(5);
         let timeout = |metadata: &MetadataMap| {
@@ -145,15 +144,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_wait_ends_at_the_deadline_or_when_the_node_cuts_it() {
-        let cut = CancellationToken::new();
+    async fn wait_ends_at_the_deadline_or_on_abort() {
+        let abort = CancellationToken::new();
         let hour = Deadline::after(Duration::from_secs(3600));
         let instant = Deadline::after(Duration::ZERO);
         let pending = std::future::pending::<()>;
-        assert_eq!(instant.within(&cut, async { 7 }).await, Ok(7));
-        assert_eq!(instant.within(&cut, pending()).await, Err(Cut::TimedOut));
-        cut.cancel();
-        assert_eq!(hour.within(&cut, pending()).await, Err(Cut::Stopping));
-        assert_eq!(hour.within(&cut, async { 7 }).await, Ok(7));
+        assert_eq!(instant.within(&abort, async { 7 }).await, Ok(7));
+        assert_eq!(
+            instant.within(&abort, pending()).await,
+            Err(Interrupted::TimedOut)
+        );
+        abort.cancel();
+        assert_eq!(
+            hour.within(&abort, pending()).await,
+            Err(Interrupted::Stopping)
+        );
+        assert_eq!(hour.within(&abort, async { 7 }).await, Ok(7));
     }
 }

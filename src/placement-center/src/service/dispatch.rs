@@ -1,11 +1,11 @@
-//! From a request to the service that answers it, gRPC or JSON, and what must hold for every answer: a handler
-//! that panics is an error of its one request, and a message that is too long is refused in etcd's words.
+//! Routes requests to the gRPC services or the JSON gateway. Also turns a handler panic into an error of that request
+//! alone, and reports oversized messages with etcd's status.
 
 mod gzip;
 mod panics;
 mod status_text;
 
-use super::access::{self, OnBehalf};
+use super::access::{self, CallerBody};
 use super::connection::{Slot, Slots, Streams, own_task};
 use super::coordination::CoordinationService;
 use super::etcd::auth::AuthService;
@@ -20,14 +20,14 @@ use super::gateway::{Gateway, GatewayError};
 use super::health::HealthService;
 use super::metrics::{Metrics, Rpc};
 use super::placement::PlacementService;
-use super::unary::ShortKv;
+use super::unary::FastKv;
 use super::{Context, Deadline, Failure, native, session};
 use crate::auth::Client;
 use axum::Router;
 use futures::FutureExt;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Version, header};
 use hyper::body::Incoming;
-use panics::{Caught, caught};
+use panics::{PanicGuardBody, catch_panic};
 use protocol::etcdserverpb::auth_server::AuthServer;
 use protocol::etcdserverpb::cluster_server::ClusterServer;
 use protocol::etcdserverpb::kv_server::KvServer;
@@ -52,41 +52,41 @@ use tower::Service;
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
-/// Start of the message with which the codec refuses a long message, as it stands in the header.
+/// Prefix of the codec's error message for an oversized message.
 const CODEC_TOO_LARGE: &[u8] = b"Error, decoded message length too large";
 
-/// Where the methods of the two services that carry the load are found.
+/// Path prefixes of the two high-traffic services.
 const KV_PATH: &str = "/etcdserverpb.KV/";
 const NATIVE_PATH: &str = "/placement.v1.KvService/";
 const WATCH_PATH: &str = "/etcdserverpb.Watch/Watch";
 
-/// All services of the listener; cheap to clone. Requests to the two busy services go there directly: the
-/// router in front of the others costs as much as everything else between the frame and the handler.
+/// All services of the listener; cheap to clone. The two high-traffic services bypass the router, which costs as much
+/// as all other work between the frame and the handler.
 #[derive(Clone)]
 pub(super) struct Dispatch {
     context: Arc<Context>,
-    kv: ShortKv,
+    kv: FastKv,
     native: KvServiceServer<native::kv::KvService>,
     routes: Routes,
     gateway: Gateway,
-    /// Who is at the other end of the connection that this copy serves.
+    /// The client of the connection that this clone serves.
     client: Arc<Client>,
-    /// What is under way on it.
+    /// That connection's activity.
     streams: Arc<Streams>,
 }
 
-/// Why the services cannot be put together: the descriptors compiled into the program are damaged.
+/// The services cannot be built because the descriptors compiled into the binary are invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum ServicesError {
-    /// Those that reflection tells clients.
+    /// The descriptors for server reflection.
     #[error("build the reflection service")]
     Reflection(#[source] tonic_reflection::server::Error),
-    /// Those that say what JSON becomes.
+    /// The descriptors for the JSON gateway.
     #[error("build the JSON gateway")]
     Gateway(#[source] GatewayError),
 }
 
-type Answering = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
+type BoxedResponse = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
 
 impl Dispatch {
     pub(super) fn new(context: Arc<Context>, pages: Router) -> Result<Dispatch, ServicesError> {
@@ -111,7 +111,7 @@ impl Dispatch {
         let coordination =
             CoordinationServiceServer::new(coordination).max_decoding_message_size(bytes_max);
         let health = HealthServer::new(HealthService::new(Arc::clone(&context)));
-        // The busy services too: the router knows what to say to a method that does not exist.
+        // Includes the high-traffic services, so that the router handles their unknown methods.
         let routes = Routes::new(kv.clone())
             .add_service(native.clone())
             .add_service(watch)
@@ -135,7 +135,7 @@ impl Dispatch {
         Ok(Dispatch {
             streams: Arc::new(Streams::new(&context.limits)),
             context,
-            kv: ShortKv::new(service, kv),
+            kv: FastKv::new(service, kv),
             native,
             routes,
             gateway,
@@ -143,20 +143,20 @@ impl Dispatch {
         })
     }
 
-    /// The same services for the connection of one client.
+    /// Specializes the services for one client connection.
     pub(super) fn for_client(mut self, client: Client, streams: Arc<Streams>) -> Dispatch {
         self.client = Arc::new(client);
         self.streams = streams;
         self
     }
 
-    /// Who is at the other end.
+    /// The client of this connection.
     pub(super) fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Answers a gRPC request, from the socket or from the gateway.
-    pub(super) fn rpc(&self, request: Request<Body>) -> Answering {
+    /// Handles a gRPC request from the socket or from the gateway.
+    pub(super) fn rpc(&self, request: Request<Body>) -> BoxedResponse {
         let path = request.uri().path();
         let context = Arc::clone(&self.context);
         let client = || Arc::clone(&self.client);
@@ -164,49 +164,54 @@ impl Dispatch {
         if path.starts_with(KV_PATH) {
             let kv = self.kv.clone();
             match is_restricted {
-                false => Box::pin(answer(context, kv, request)),
-                true => Box::pin(admitted(context, client(), kv, request)),
+                false => Box::pin(call_service(context, kv, request)),
+                true => Box::pin(call_authenticated(context, client(), kv, request)),
             }
         } else if path.starts_with(NATIVE_PATH) {
             let native = self.native.clone();
             match is_restricted {
-                false => Box::pin(answer(context, native, request)),
-                true => Box::pin(admitted(context, client(), native, request)),
+                false => Box::pin(call_service(context, native, request)),
+                true => Box::pin(call_authenticated(context, client(), native, request)),
             }
         } else {
-            // Always on behalf of somebody: these are what the audit log is about.
-            Box::pin(admitted(context, client(), self.routes.clone(), request))
+            // Always track the caller here: the audit log covers these services.
+            Box::pin(call_authenticated(
+                context,
+                client(),
+                self.routes.clone(),
+                request,
+            ))
         }
     }
 
-    /// Answers a gRPC request from the socket.
-    fn grpc(&self, request: Request<Body>) -> Answering {
+    /// Handles a gRPC request from the socket.
+    fn grpc(&self, request: Request<Body>) -> BoxedResponse {
         if gzip::is_used(&request) {
             let bytes_max = self.context.limits.message_bytes_max();
-            apart(self.rpc(gzip::decompressed(request, bytes_max)))
-        } else if ShortKv::has_short_way(request.uri().path()) {
+            in_own_task(self.rpc(gzip::decompressed(request, bytes_max)))
+        } else if FastKv::has_fast_path(request.uri().path()) {
             self.rpc(request)
         } else {
-            apart(self.rpc(request))
+            in_own_task(self.rpc(request))
         }
     }
 
-    /// The same, once the connection has a free slot.
+    /// Waits for a free slot on the connection, then handles the gRPC request.
     async fn queued(self, request: Request<Body>) -> Response<Body> {
-        let (began, uri) = (Instant::now(), request.uri().clone());
+        let (started, uri) = (Instant::now(), request.uri().clone());
         match self.streams.slots.wait(request).await {
             Ok((_slot, request)) => self.grpc(request).await,
-            Err(failure) => refused(&self.context, uri.path(), began, failure),
+            Err(failure) => reject(&self.context, uri.path(), started, failure),
         }
     }
 
-    /// Answers anything else. The services catch their own panics; this net is below the gateway itself.
-    fn plain(&self, request: Request<Body>) -> Answering {
+    /// Handles a non-gRPC request. The services catch their own panics; this catches those of the gateway.
+    fn plain(&self, request: Request<Body>) -> BoxedResponse {
         let (context, gateway) = (Arc::clone(&self.context), self.gateway.clone());
-        let answering = gateway.answer(self.clone(), request);
+        let handler = gateway.handle(self.clone(), request);
         Box::pin(async move {
-            let answered = caught(&context.metrics, answering).await;
-            answered.unwrap_or_else(|| {
+            let response = catch_panic(&context.metrics, handler).await;
+            response.unwrap_or_else(|| {
                 let mut broken = Response::new(Body::empty());
                 *broken.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
                 broken
@@ -215,7 +220,7 @@ impl Dispatch {
     }
 }
 
-/// Whether a request is gRPC. HTTP/1 cannot carry it, whatever it says.
+/// Whether a request is gRPC. That requires HTTP/2, whatever the content type.
 fn is_grpc<B>(request: &Request<B>) -> bool {
     let content = request.headers().get(header::CONTENT_TYPE);
     request.version() == Version::HTTP_2
@@ -231,48 +236,48 @@ fn reflection<'a>() -> tonic_reflection::server::Builder<'a> {
 impl hyper::service::Service<Request<Incoming>> for Dispatch {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = Responding;
+    type Future = ResponseFuture;
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
-        self.streams.use_now();
+        self.streams.mark_used();
         let request = request.map(Body::new);
-        let (answering, slot) = if !is_grpc(&request) {
-            (apart(self.plain(request)), None)
+        let (handler, slot) = if !is_grpc(&request) {
+            (in_own_task(self.plain(request)), None)
         } else if !Slots::are_needed_by(request.uri().path()) {
             (self.grpc(request), None)
         } else if let Some(slot) = self.streams.slots.try_take() {
             (self.grpc(request), Some(slot))
         } else {
-            (apart(Box::pin(self.clone().queued(request))), None)
+            (in_own_task(Box::pin(self.clone().queued(request))), None)
         };
-        Responding { answering, slot }
+        ResponseFuture { handler, slot }
     }
 }
 
 /// A request until the head of its response is ready.
-pub(super) struct Responding {
-    answering: Answering,
+pub(super) struct ResponseFuture {
+    handler: BoxedResponse,
     slot: Option<Slot>,
 }
 
-impl Future for Responding {
+impl Future for ResponseFuture {
     type Output = Result<Response<Body>, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<Self::Output> {
-        let mut response = ready!(self.answering.as_mut().poll(task));
+        let mut response = ready!(self.handler.as_mut().poll(task));
         drop(self.slot.take());
         status_text::unescape(response.headers_mut());
         Poll::Ready(Ok(response))
     }
 }
 
-/// Answers where the other requests of the connection do not wait for it.
-fn apart(answering: Answering) -> Answering {
-    Box::pin(own_task().then(|()| answering))
+/// Moves the request to its own task, so that it does not delay the rest of the connection.
+fn in_own_task(handler: BoxedResponse) -> BoxedResponse {
+    Box::pin(own_task().then(|()| handler))
 }
 
-/// Answers on behalf of the user that the request is from, if it may come in.
-async fn admitted<S>(
+/// Authenticates the request, then calls `service` as that caller.
+async fn call_authenticated<S>(
     context: Arc<Context>,
     client: Arc<Client>,
     service: S,
@@ -281,18 +286,18 @@ async fn admitted<S>(
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
 {
-    let began = Instant::now();
+    let started = Instant::now();
     let path = request.uri().path();
-    let what = Some(path).filter(|path| !access::looks(path));
-    let admitted = context.admit((context.rule(path), what), request.headers(), &client);
-    match admitted.await {
+    let what = Some(path).filter(|path| !access::is_read_only(path));
+    let admission = context.admit((context.rule(path), what), request.headers(), &client);
+    match admission.await {
         Ok(caller) => {
-            let answering = Arc::clone(&caller).serve(answer(context, service, request));
-            OnBehalf::of(caller, answering.await)
+            let handler = Arc::clone(&caller).serve(call_service(context, service, request));
+            CallerBody::wrap(caller, handler.await)
         }
         Err(Failure::Auth(refusal)) if path == WATCH_PATH => {
-            // Counted as a refused call, wherever the client reads the refusal.
-            let failed = refused(&context, path, began, refusal.into());
+            // Counts as a rejected call, even if the error is delivered inside the stream.
+            let failed = reject(&context, path, started, refusal.into());
             let Some(watch) = UnauthenticatedWatch::new(&context, refusal, request.headers())
             else {
                 return failed;
@@ -300,37 +305,41 @@ where
             let bytes_max = context.limits.message_bytes_max();
             let mut watch = WatchServer::new(watch).max_decoding_message_size(bytes_max);
             let response = Box::pin(guarded(&context.metrics, watch.call(request))).await;
-            Caught::of(context, response)
+            PanicGuardBody::wrap(context, response)
         }
-        Err(failure) => refused(&context, path, began, failure),
+        Err(failure) => reject(&context, path, started, failure),
     }
 }
 
-async fn answer<S>(context: Arc<Context>, mut service: S, request: Request<Body>) -> Response<Body>
+async fn call_service<S>(
+    context: Arc<Context>,
+    mut service: S,
+    request: Request<Body>,
+) -> Response<Body>
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
 {
-    let began = Instant::now();
-    if let Err(failure) = caught_up(&context, request.headers()).await {
-        return refused(&context, request.uri().path(), began, failure);
+    let started = Instant::now();
+    if let Err(failure) = wait_for_min_revision(&context, request.headers()).await {
+        return reject(&context, request.uri().path(), started, failure);
     }
-    let answered = guarded(&context.metrics, service.call(request)).await;
-    Caught::of(context, answered)
+    let response = guarded(&context.metrics, service.call(request)).await;
+    PanicGuardBody::wrap(context, response)
 }
 
-/// Answers a call that its service never sees, and counts it as the service would have.
-fn refused(context: &Context, path: &str, began: Instant, failure: Failure) -> Response<Body> {
+/// Rejects a call before it reaches its service, and records it in the RPC metrics.
+fn reject(context: &Context, path: &str, started: Instant, failure: Failure) -> Response<Body> {
     let status = failure.into_etcd_status();
-    if let Some(rpc) = Rpc::at(path) {
+    if let Some(rpc) = Rpc::from_path(path) {
         let calls = context.metrics.rpc(rpc);
         calls.begin();
-        calls.end(status.code(), began.elapsed());
+        calls.end(status.code(), started.elapsed());
     }
     status.into_http()
 }
 
-/// Waits until this node has the revision that the request demands.
-async fn caught_up(context: &Context, headers: &HeaderMap) -> Result<(), Failure> {
+/// Waits until this member has applied the request's minimum revision.
+async fn wait_for_min_revision(context: &Context, headers: &HeaderMap) -> Result<(), Failure> {
     let Some(revision) = session::min_revision(headers)? else {
         return Ok(());
     };
@@ -338,14 +347,14 @@ async fn caught_up(context: &Context, headers: &HeaderMap) -> Result<(), Failure
     context.reached(revision, deadline).await
 }
 
-/// What `answering` answers, or an error if it panics.
-async fn guarded<F>(metrics: &Metrics, answering: F) -> Response<Body>
+/// Awaits a handler and turns a panic into an error response.
+async fn guarded<F>(metrics: &Metrics, handler: F) -> Response<Body>
 where
     F: Future<Output = Result<Response<Body>, Infallible>>,
 {
-    match caught(metrics, answering).await {
+    match catch_panic(metrics, handler).await {
         Some(Ok(mut response)) => {
-            in_etcds_words(response.headers_mut());
+            translate_size_error(response.headers_mut());
             response
         }
         Some(Err(never)) => match never {},
@@ -353,15 +362,15 @@ where
     }
 }
 
-/// The codec refuses a message over the limit with OUT_OF_RANGE and words of its own; clients of etcd know
-/// RESOURCE_EXHAUSTED and "received message larger than max".
-fn in_etcds_words(headers: &mut HeaderMap) {
+/// Rewrites the codec's OUT_OF_RANGE error for an oversized message to what etcd clients expect: RESOURCE_EXHAUSTED,
+/// "received message larger than max".
+fn translate_size_error(headers: &mut HeaderMap) {
     let Some(message) = headers.get(GRPC_MESSAGE) else {
         return;
     };
     let decoded: Vec<u8> = percent_decoded(message.as_bytes());
     if decoded.starts_with(CODEC_TOO_LARGE) {
-        // The codec names the length of the message, then the limit.
+        // The codec's text contains the message length, then the limit.
         let decoded = String::from_utf8_lossy(&decoded);
         let numbers = decoded
             .split(' ')
@@ -388,9 +397,9 @@ mod tests {
     use std::sync::atomic::Ordering::Relaxed;
 
     #[tokio::test]
-    async fn a_panic_is_an_error_of_its_request() {
+    async fn handler_panic_fails_only_its_request() {
         let metrics = Metrics::default();
-        let response = guarded(&metrics, async { panic!("a planted bug") }).await;
+        let response = guarded(&metrics, async { panic!("injected panic") }).await;
         assert_eq!(response.headers()[GRPC_STATUS], "13");
         assert_eq!(response.headers()["placement-outcome"], "unknown");
         assert_eq!(metrics.panics.load(Relaxed), 1);

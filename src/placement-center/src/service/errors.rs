@@ -1,13 +1,13 @@
-//! Every way a request can fail, and the one table that says how each looks to a client: gRPC code and
-//! text, HTTP status and code word, what to do about it, and what became of the request.
+//! All request errors, and the table that maps each to its gRPC code and text, HTTP status, error code, hint and
+//! outcome.
 //!
-//! The texts of the etcd services are a contract: clients match on them. Two choices that the table makes:
+//! The texts of the etcd services are a contract: clients match on them. Two mappings need explaining:
 //!
-//! * "too many requests" travels as RESOURCE_EXHAUSTED. etcd lets it slip out as UNKNOWN, but its Go client
-//!   recognises the text under any code, and clients that know codes alone are told to back off.
-//! * An outcome that is unknown is UNAVAILABLE on the etcd services, as in etcd, whose clients do not repeat
-//!   writes on it. On the native services it is DEADLINE_EXCEEDED, whose definition says that the operation
-//!   may have happened, because generic gRPC clients repeat any request on UNAVAILABLE.
+//! - "too many requests" is RESOURCE_EXHAUSTED. etcd sends it as UNKNOWN, but its Go client recognizes the text under
+//!   any code, and clients that check only the code should back off.
+//! - An unknown outcome is UNAVAILABLE on the etcd services, as in etcd, whose clients do not retry writes on it. On
+//!   the native services it is DEADLINE_EXCEEDED, which by definition may have taken effect, because generic gRPC
+//!   clients retry any request on UNAVAILABLE.
 
 mod access;
 mod administration;
@@ -24,24 +24,24 @@ use std::fmt;
 use tonic::Code;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 
-/// Metadata key and HTTP header that tells what became of a request answered with an error.
+/// Metadata key and HTTP header for the [`Outcome`] of a failed request.
 pub const OUTCOME_METADATA: &str = "placement-outcome";
 /// Metadata key and HTTP header that names the leader's node id when it is known.
 pub const LEADER_METADATA: &str = "placement-leader";
 /// Metadata key that gives the URL of the leader's gRPC API, beside [`LEADER_METADATA`].
 pub const LEADER_ADDRESS_METADATA: &str = "placement-leader-address";
 
-/// What every text of the etcd services starts with.
+/// Prefix of every error text of the etcd services.
 const ETCD_PREFIX: &str = "etcdserver: ";
 
-/// What became of a request that was answered with an error.
+/// Whether a failed request took effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// It had no effect and never will.
     NotApplied,
     /// It may have been applied, now or later; read before retrying.
     Unknown,
-    /// It was applied; what failed is something that should have followed.
+    /// It was applied, but a follow-up step failed.
     Applied,
 }
 
@@ -56,78 +56,78 @@ impl Outcome {
     }
 }
 
-/// Why a request got no ordinary answer.
+/// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// The store refuses the request.
+    /// The key-value store rejected the request.
     Refused(kv::Refusal),
-    /// Cluster control refuses the request.
+    /// Placement rejected the request.
     Placement(scheduler::Refusal),
-    /// The registry refuses the request.
+    /// The registry rejected the request.
     Registry(::registry::Refusal),
-    /// There is nothing of the name that was given.
+    /// The named object does not exist.
     NotFound(String),
-    /// A field holds what its description does not allow.
+    /// A field has an invalid value.
     Invalid(&'static str),
-    /// A combination of options, or an action, that is not served.
+    /// An unsupported action or combination of options.
     Unsupported(&'static str),
     /// The request grows a store that is over its quota.
     NoSpace,
     /// This member's state is corrupt, or a CORRUPT alarm says so.
     Corrupt,
-    /// There are as many leases as are allowed.
+    /// The lease limit is reached.
     TooManyLeases,
     /// The encoded request exceeds the limit.
     TooLarge,
-    /// The answer does.
+    /// The response exceeds the limit.
     TooLong,
-    /// The client asked for a member that has a leader.
+    /// The client requires a leader, and this member has none.
     NoLeader,
-    /// The client has seen a newer state than this node reached in time.
+    /// This member did not reach the client's minimum revision in time.
     Behind {
-        /// The leader as far as this node knows.
+        /// The leader, if known.
         leader: Option<u64>,
     },
-    /// The user may not do that, or a change of users and roles was refused.
+    /// Authentication or authorization failed, or a change of users and roles was rejected.
     Auth(auth::Refusal),
-    /// An administrator's request was not carried out.
+    /// An administrative request failed.
     Admin(AdminError),
     /// There is no downgrade to cancel.
     NoDowngrade,
-    /// Only the leader can do it, and the client asked this member.
+    /// The request must be sent to the leader.
     NotLeading,
-    /// Consensus gave the command no reply.
+    /// The Raft proposal failed.
     Propose(ProposeError),
-    /// Consensus did not let the read pass.
+    /// The read barrier failed.
     Read(ReadError),
-    /// The deadline passed first.
+    /// The deadline passed.
     TimedOut(Outcome),
-    /// The node stops and has no time left for the request.
+    /// The member is shutting down and aborted the request.
     Stopping(Outcome),
-    /// The compaction is applied; the forgotten versions were not all removed before the deadline.
+    /// The compaction is applied, but the compacted versions were not all removed before the deadline.
     SweepPending,
     /// The local store could not be read. The cause is in the log.
     Store,
-    /// A bug of ours: consensus answered with the reply of another command, or a handler panicked.
+    /// A bug: consensus returned the wrong kind of reply, or a handler panicked.
     Broken,
 }
 
-/// How a failure looks to clients.
+/// How an error is presented to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Row {
+pub struct ErrorInfo {
     /// gRPC code on the etcd services.
     pub code: Code,
-    /// What happened, without etcd's prefix.
+    /// The error text, without etcd's prefix.
     pub message: Cow<'static, str>,
     /// HTTP status.
     pub status: StatusCode,
-    /// Stable word for programs that speak HTTP.
+    /// Stable error code for HTTP clients.
     pub word: &'static str,
-    /// What to do about it.
+    /// Suggested remedy.
     pub hint: &'static str,
-    /// What became of the request.
+    /// Whether the request took effect.
     pub outcome: Outcome,
-    /// The leader, when the failure knows it.
+    /// The leader, if known.
     pub leader: Option<u64>,
 }
 
@@ -137,8 +137,8 @@ const HINT_READ_FIRST: &str = "read the key before retrying: the request may hav
 const HINT_FIX: &str = "correct the request";
 
 impl Failure {
-    /// The table.
-    pub fn row(&self) -> Row {
+    /// Returns how this error is presented to clients.
+    pub fn row(&self) -> ErrorInfo {
         use Outcome::{NotApplied, Unknown};
         match self {
             Failure::Refused(refusal) => refused(*refusal),
@@ -157,7 +157,7 @@ impl Failure {
                 *message,
                 StatusCode::NOT_IMPLEMENTED,
                 "not_supported",
-                "leave the option out",
+                "omit the option",
             ),
             Failure::NoSpace => limits::no_space(),
             Failure::Corrupt => administration::corrupt(),
@@ -179,10 +179,10 @@ impl Failure {
             Failure::Stopping(outcome) => unavailable("server stopped", "stopping", *outcome),
             Failure::SweepPending => row(
                 Code::DeadlineExceeded,
-                "compaction is applied, removal of the forgotten versions is still under way",
+                "compaction is applied, but the compacted versions are still being removed",
                 StatusCode::GATEWAY_TIMEOUT,
                 "sweep_pending",
-                "nothing to do: the removal goes on in the background",
+                "nothing to do: the removal continues in the background",
             )
             .with_outcome(Outcome::Applied),
             Failure::Store => row(
@@ -265,7 +265,7 @@ impl From<ReadError> for Failure {
 }
 
 impl From<kv::ReadFailure> for Failure {
-    /// Logs what the disk said: this is where it is handled, and clients get no details of it.
+    /// Logs the storage error here, because clients get no details of it.
     fn from(failure: kv::ReadFailure) -> Self {
         match failure {
             kv::ReadFailure::Refused(refusal) => return Failure::Refused(refusal),
@@ -283,8 +283,8 @@ impl From<kv::ReadFailure> for Failure {
     }
 }
 
-impl Row {
-    /// gRPC code on the native services; see the head of this file.
+impl ErrorInfo {
+    /// gRPC code on the native services; see the module documentation.
     pub fn native_code(&self) -> Code {
         match (self.code, self.outcome) {
             (Code::Unavailable, Outcome::Unknown) => Code::DeadlineExceeded,
@@ -294,20 +294,20 @@ impl Row {
         }
     }
 
-    fn with_hint(self, hint: &'static str) -> Row {
-        Row { hint, ..self }
+    fn with_hint(self, hint: &'static str) -> ErrorInfo {
+        ErrorInfo { hint, ..self }
     }
 
-    fn with_status(self, status: StatusCode) -> Row {
-        Row { status, ..self }
+    fn with_status(self, status: StatusCode) -> ErrorInfo {
+        ErrorInfo { status, ..self }
     }
 
-    fn with_outcome(self, outcome: Outcome) -> Row {
-        Row { outcome, ..self }
+    fn with_outcome(self, outcome: Outcome) -> ErrorInfo {
+        ErrorInfo { outcome, ..self }
     }
 
-    fn with_leader(self, leader: Option<u64>) -> Row {
-        Row { leader, ..self }
+    fn with_leader(self, leader: Option<u64>) -> ErrorInfo {
+        ErrorInfo { leader, ..self }
     }
 }
 
@@ -317,8 +317,8 @@ fn row(
     status: StatusCode,
     word: &'static str,
     hint: &'static str,
-) -> Row {
-    Row {
+) -> ErrorInfo {
+    ErrorInfo {
         code,
         message: message.into(),
         status,
@@ -329,7 +329,7 @@ fn row(
     }
 }
 
-fn unavailable(message: &'static str, word: &'static str, outcome: Outcome) -> Row {
+fn unavailable(message: &'static str, word: &'static str, outcome: Outcome) -> ErrorInfo {
     let hint = if outcome == Outcome::Unknown {
         HINT_READ_FIRST
     } else {
@@ -345,14 +345,14 @@ fn unavailable(message: &'static str, word: &'static str, outcome: Outcome) -> R
     .with_outcome(outcome)
 }
 
-fn behind(leader: Option<u64>) -> Row {
-    let message = "the revision demanded is not here yet";
+fn behind(leader: Option<u64>) -> ErrorInfo {
+    let message = "this member has not reached the required revision";
     unavailable(message, "behind", Outcome::NotApplied)
         .with_hint(HINT_LEADER)
         .with_leader(leader)
 }
 
-fn overloaded() -> Row {
+fn overloaded() -> ErrorInfo {
     row(
         Code::ResourceExhausted,
         "too many requests",
@@ -362,7 +362,7 @@ fn overloaded() -> Row {
     )
 }
 
-fn refused(refusal: kv::Refusal) -> Row {
+fn refused(refusal: kv::Refusal) -> ErrorInfo {
     use kv::Refusal::*;
     let (code, status, word, hint) = match refusal {
         EmptyKey | KeyNotFound | ValueProvided | LeaseProvided | DuplicateKey
@@ -400,13 +400,13 @@ fn refused(refusal: kv::Refusal) -> Row {
             Code::FailedPrecondition,
             StatusCode::CONFLICT,
             "lease_exists",
-            "choose another id, or 0 to be given one",
+            "choose another id, or 0 to have one assigned",
         ),
         LeaseTtlTooLarge => (
             Code::OutOfRange,
             StatusCode::BAD_REQUEST,
             "ttl_too_large",
-            "a lease lives for 9000000000 seconds at most",
+            "the maximum TTL is 9000000000 seconds",
         ),
         Fenced => (
             Code::FailedPrecondition,
@@ -418,19 +418,19 @@ fn refused(refusal: kv::Refusal) -> Row {
             Code::ResourceExhausted,
             StatusCode::PAYLOAD_TOO_LARGE,
             "answer_too_long",
-            "read the range on its own, or delete without asking for what was deleted",
+            "read the range separately, or delete without prev_kv",
         ),
         TooManyKeys => (
             Code::InvalidArgument,
             StatusCode::BAD_REQUEST,
             "too_many_operations",
-            "delete one part of the range after the other",
+            "delete the range in parts",
         ),
     };
     row(code, refusal.to_string(), status, word, hint)
 }
 
-fn propose(error: &ProposeError) -> Row {
+fn propose(error: &ProposeError) -> ErrorInfo {
     match error {
         ProposeError::Overloaded => overloaded(),
         ProposeError::TooLarge { .. } => Failure::TooLarge.row(),
@@ -455,7 +455,7 @@ fn propose(error: &ProposeError) -> Row {
     }
 }
 
-fn read(error: &ReadError) -> Row {
+fn read(error: &ReadError) -> ErrorInfo {
     match error {
         ReadError::NoLeader => Failure::NoLeader.row(),
         ReadError::Overloaded => overloaded(),
@@ -467,7 +467,7 @@ fn read(error: &ReadError) -> Row {
     }
 }
 
-fn metadata(row: &Row) -> MetadataMap {
+fn metadata(row: &ErrorInfo) -> MetadataMap {
     let mut metadata = MetadataMap::new();
     metadata.insert(
         OUTCOME_METADATA,

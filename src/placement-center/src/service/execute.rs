@@ -1,8 +1,8 @@
-//! What every API does the same way: check, refuse, propose or read, wait within a deadline. Requests and
-//! replies are etcd's, because they say everything the store can do; headers hold the revision alone.
+//! Key-value operations shared by all APIs: validate, then propose or read within a deadline. They use etcd's messages,
+//! which cover everything the store can do. Response headers hold only the revision.
 
 use super::access::Claim;
-use super::deadline::Cut;
+use super::deadline::Interrupted;
 use super::{Context, Deadline, Failure, Outcome};
 use crate::auth::Asked;
 use crate::kv;
@@ -16,16 +16,16 @@ use protocol::etcdserverpb::{
 use std::sync::Arc;
 use storage::View;
 
-/// A range of at most this many keys is read on the runtime's own thread: it takes less time than moving
-/// it elsewhere would.
+/// Ranges limited to this many keys are read on the runtime thread, which is faster than moving them to a blocking
+/// thread.
 const SHORT_RANGE_KEYS_MAX: i64 = 512;
 
 impl Context {
     /// Writes one key.
     ///
     /// # Errors
-    /// See [`Failure::row`] for what each says about the outcome. Dropping the future abandons the
-    /// reply, not the write; this holds for every write here.
+    /// [`Failure::row`] gives the outcome of each error.
+    /// Dropping the future abandons the reply but not the write; this holds for every write here.
     pub async fn put(
         &self,
         request: PutRequest,
@@ -58,7 +58,7 @@ impl Context {
         }
     }
 
-    /// Compares and runs one of two lists of operations; as a read when nothing in it can write.
+    /// Runs a transaction. One without writes is served as a read.
     ///
     /// # Errors
     /// As for [`Context::put`].
@@ -89,7 +89,7 @@ impl Context {
         }
     }
 
-    /// Forgets history; with `physical`, waits until it is gone from the store.
+    /// Compacts history. With `physical`, waits until the old versions are removed from the store.
     ///
     /// # Errors
     /// As for [`Context::put`], and [`Failure::SweepPending`].
@@ -106,9 +106,9 @@ impl Context {
             _ => return Err(Failure::Broken),
         };
         if request.physical {
-            // Applied from here on: no failure may suggest otherwise.
+            // The compaction is applied, so no error from here on may say otherwise.
             let swept = deadline
-                .within(&self.cut, self.published.kv.swept(request.revision))
+                .within(&self.abort, self.published.kv.swept(request.revision))
                 .await;
             swept.map_err(|_| Failure::SweepPending)?;
         }
@@ -139,11 +139,14 @@ impl Context {
     /// Returns once a local read sees everything acknowledged before the call.
     ///
     /// # Errors
-    /// When the barrier cannot be passed in time.
+    /// There is no leader, or the barrier does not complete in time.
     pub async fn read_barrier(&self, deadline: Deadline) -> Result<(), Failure> {
-        match deadline.within(&self.cut, self.handle.read_barrier()).await {
+        match deadline
+            .within(&self.abort, self.handle.read_barrier())
+            .await
+        {
             Ok(passed) => Ok(passed?),
-            Err(cut) => Err(not_applied(cut)),
+            Err(interrupted) => Err(not_applied(interrupted)),
         }
     }
 
@@ -156,7 +159,7 @@ impl Context {
         }
     }
 
-    /// Refuses a command longer than a request may be.
+    /// Rejects a command that exceeds the request size limit.
     pub(super) fn check_size(&self, command: &Bytes) -> Result<(), Failure> {
         if command.len() > self.limits.request_bytes_max {
             Err(Failure::TooLarge)
@@ -165,8 +168,7 @@ impl Context {
         }
     }
 
-    /// Runs `read` on a view of the state, if the claim holds: here when it is short, on a blocking thread when it
-    /// is not.
+    /// Authorizes `claim` and runs `read` on a view of the state; on a blocking thread if `is_long`.
     pub(super) async fn read<T, F>(
         self: &Arc<Self>,
         claim: Claim,
@@ -180,45 +182,45 @@ impl Context {
     {
         if !is_long {
             let view = self.state.view();
-            self.judge(&claim, &view)?;
+            self.authorize_read(&claim, &view)?;
             return Ok(read(&view)?);
         }
-        let permit = deadline.within(&self.cut, Arc::clone(&self.long_reads).acquire_owned());
+        let permit = deadline.within(&self.abort, Arc::clone(&self.long_reads).acquire_owned());
         let permit = permit
             .await
             .map_err(not_applied)?
             .map_err(|_| Failure::Broken)?;
         let context = Arc::clone(self);
         let reading = tokio::task::spawn_blocking(move || {
-            // A read whose client has gone still runs to its end, so it holds its place in line as long.
+            // The read runs to completion even if its client is gone, so it keeps the permit.
             let _permit = permit;
             let view = context.state.view();
-            context.judge(&claim, &view)?;
+            context.authorize_read(&claim, &view)?;
             Ok::<T, Failure>(read(&view)?)
         });
         let result = deadline
-            .within(&self.cut, reading)
+            .within(&self.abort, reading)
             .await
             .map_err(not_applied)?;
         result.map_err(|_| Failure::Broken)?
     }
 }
 
-/// A wait that was cut short before anything was proposed.
-pub(super) fn not_applied(cut: Cut) -> Failure {
-    match cut {
-        Cut::TimedOut => Failure::TimedOut(Outcome::NotApplied),
-        Cut::Stopping => Failure::Stopping(Outcome::NotApplied),
+/// The error for a wait that was interrupted before anything was proposed.
+pub(super) fn not_applied(interrupted: Interrupted) -> Failure {
+    match interrupted {
+        Interrupted::TimedOut => Failure::TimedOut(Outcome::NotApplied),
+        Interrupted::Stopping => Failure::Stopping(Outcome::NotApplied),
     }
 }
 
-/// Whether the store may have to look at more than a few keys.
+/// Whether the request may scan more than a few keys.
 fn may_be_long(request: &RangeRequest) -> bool {
     if request.range_end.is_empty() {
         return false;
     }
     let is_short = (1..=SHORT_RANGE_KEYS_MAX).contains(&request.limit) || request.count_only;
-    // Filters, orders and old revisions make the store walk the range whatever the limit.
+    // Filters, sorting and old revisions scan the whole range regardless of the limit.
     let walks = request.revision > 0
         || request.sort_target != 0
         || request.min_mod_revision != 0

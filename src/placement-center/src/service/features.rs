@@ -16,12 +16,12 @@ impl Context {
         // The member list must be current.
         self.read_barrier(deadline).await?;
         for (member, status) in self.admin.status_all().await.map_err(Failure::Admin)? {
-            let obstacle = match status {
+            let problem = match status {
                 Ok(status) if status.features.iter().any(|it| it == feature) => continue,
                 Ok(_) => "runs an older version".to_owned(),
                 Err(reason) => format!("does not report its version: {reason}"),
             };
-            let text = format!("member {} {obstacle}", member.id);
+            let text = format!("member {} {problem}", member.id);
             return Err(Failure::Admin(AdminError::Refused(text)));
         }
         Ok(())

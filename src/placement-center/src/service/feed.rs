@@ -1,5 +1,5 @@
-//! Streams of messages: a watcher is told one message after the other, until it goes away, is no user any more, or this
-//! node stops or hears of nothing new.
+//! Server streams of the native watch RPCs. A stream ends when the client disconnects or loses access, on shutdown, or
+//! when this member loses its leader.
 
 use super::call::Call;
 use super::{Context, Failure, Outcome};
@@ -9,14 +9,14 @@ use std::sync::Arc;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
-/// What a watcher is told.
+/// A response stream.
 pub(super) type Feed<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// Knows what a watcher is to be told next.
+/// Produces the messages of a stream.
 pub(super) trait Source: Send + 'static {
     type Message: Send + 'static;
 
-    /// Waits for the next message; `None` when the node stops. The client has room for it.
+    /// Waits for the next message; `None` on shutdown. Called only when the client can receive it.
     fn message(&mut self) -> impl Future<Output = Option<Self::Message>> + Send;
 }
 
@@ -27,13 +27,13 @@ struct Watch<T> {
 }
 
 impl<T> Drop for Watch<T> {
-    /// A client ends its watch by going away, so that is how a good one ends.
+    /// Disconnecting is the normal way for a client to end a watch.
     fn drop(&mut self) {
         self.call.end(Code::Ok);
     }
 }
 
-/// Begins to tell a watcher.
+/// Builds the response stream for `source`.
 pub(super) fn feed<T: Source>(context: Arc<Context>, call: Call, source: T) -> Feed<T::Message> {
     let watch = Watch {
         context,
@@ -58,12 +58,12 @@ async fn next<T: Source>(
 }
 
 impl<T: Source> Watch<T> {
-    /// What the watcher is told next, or why it is told no more.
+    /// Returns the next message, or the error that ends the stream.
     async fn message(&mut self) -> Result<T::Message, Failure> {
         let context = &self.context;
-        let told = async {
+        let next_message = async {
             let message = self.source.message().await;
-            // While a snapshot takes the place of the state, nobody can be judged.
+            // Wait for users and roles, which are unavailable while a snapshot is being installed.
             context.auth().known().await;
             context.readmit()?;
             context.check_integrity()?;
@@ -72,15 +72,15 @@ impl<T: Source> Watch<T> {
         tokio::select! {
             biased;
             () = context.draining.cancelled() => Err(Failure::Stopping(Outcome::NotApplied)),
-            told = told => told,
+            result = next_message => result,
             () = context.deserted() => Err(Failure::NoLeader),
         }
     }
 }
 
 impl Context {
-    /// Resolves once this node has been without a leader for longer than an election takes. Others may have one, and
-    /// news that this node does not hear of.
+    /// Resolves once this member has had no leader for longer than an election takes. It may be partitioned and missing
+    /// updates.
     pub(crate) async fn deserted(&self) {
         loop {
             let changed = timeout(self.leader_wait, self.handle.leader_changed()).await;

@@ -1,17 +1,17 @@
-//! Writes that take effect only while the broker that sends them serves. A broker that was given up on, and does not
-//! know it, can then spoil nothing that its successor writes.
+//! Fenced writes, which apply only while the sending broker's session is serving. A broker that was fenced without
+//! noticing then cannot overwrite its successor's data.
 
 use super::Failure;
 use http::HeaderMap;
 use protocol::placement::internal::v1::Fence;
 
-/// Metadata key and HTTP header that names the registration of a broker: `kind/cluster/node/epoch`.
+/// Metadata key and HTTP header for a broker session: `kind/cluster/node/epoch`.
 pub const SESSION_METADATA: &str = "placement-session";
 
-/// The registration that a write depends on, `None` if it depends on none.
+/// Returns the session that a write is conditional on, if any.
 ///
 /// # Errors
-/// [`Failure::Invalid`] when the value names no registration.
+/// [`Failure::Invalid`] if the header is malformed.
 pub fn fence(headers: &HeaderMap) -> Result<Option<Fence>, Failure> {
     let Some(value) = headers.get(SESSION_METADATA) else {
         return Ok(None);
@@ -21,7 +21,7 @@ pub fn fence(headers: &HeaderMap) -> Result<Option<Fence>, Failure> {
     session.map(Some).ok_or(Failure::Invalid(wanted))
 }
 
-/// The name of a cluster may have slashes of its own.
+/// Parses from both ends, because a cluster name may contain slashes.
 fn parse(text: &str) -> Option<Fence> {
     let (kind, rest) = text.split_once('/')?;
     let (rest, epoch) = rest.rsplit_once('/')?;
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
     use http::HeaderValue;
 
-    fn told(value: &str) -> Result<Option<Fence>, Failure> {
+    fn parse_header(value: &str) -> Result<Option<Fence>, Failure> {
         let mut headers = HeaderMap::new();
         let value = HeaderValue::try_from(value).expect("a header");
         headers.insert(SESSION_METADATA, value);
@@ -47,16 +47,21 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_four_parts() {
+    fn session_header_has_four_parts() {
         assert_eq!(fence(&HeaderMap::new()), Ok(None));
-        let found = told("mqtt/eu/west/7/42").expect("valid").expect("given");
+        let found = parse_header("mqtt/eu/west/7/42")
+            .expect("valid")
+            .expect("given");
         assert_eq!(
             (found.kind.as_str(), found.cluster.as_str()),
             ("mqtt", "eu/west")
         );
         assert_eq!((found.node, found.epoch), (7, 42));
         for wrong in ["", "mqtt", "mqtt/eu/7", "mqtt/eu/7/x", "mqtt/eu/-7/42"] {
-            assert!(matches!(told(wrong), Err(Failure::Invalid(_))), "{wrong:?}");
+            assert!(
+                matches!(parse_header(wrong), Err(Failure::Invalid(_))),
+                "{wrong:?}"
+            );
         }
     }
 }

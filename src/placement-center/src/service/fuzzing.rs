@@ -1,6 +1,6 @@
-//! Headers of clients and words of other members that a fuzzer makes.
+//! Fuzz targets for client headers and for messages between members.
 
-use super::brokers::{Question, Told};
+use super::brokers::{BrokerRequest, BrokerResponse};
 use super::{Deadline, access, fence, leases, session};
 use crate::auth::Tokens;
 use crate::config::ClusterToken;
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use std::time::Duration;
 
-/// Headers that are read here.
+/// The headers that this module tree parses.
 const NAMES: [HeaderName; 5] = [
     HeaderName::from_static("token"),
     header::AUTHORIZATION,
@@ -18,11 +18,14 @@ const NAMES: [HeaderName; 5] = [
     HeaderName::from_static("grpc-timeout"),
 ];
 
-/// A value that stands in every header that says something.
+/// Parses `bytes` as the value of each of these headers.
 pub(crate) fn fuzz_headers(bytes: &[u8]) {
     if let Ok(text) = std::str::from_utf8(bytes) {
         drop(ClusterToken::new(text));
-        assert!(Tokens::default().find(text).is_none(), "a token of nobody");
+        assert!(
+            Tokens::default().find(text).is_none(),
+            "found a token that was never issued"
+        );
     }
     let Ok(value) = HeaderValue::from_bytes(bytes) else {
         return;
@@ -38,15 +41,15 @@ pub(crate) fn fuzz_headers(bytes: &[u8]) {
     }
 }
 
-/// What one member asks another, or answers.
+/// Decodes `bytes` as a request or response between members.
 pub(crate) fn fuzz_answers(kind: u8, bytes: Bytes) {
     match kind % 4 {
         0 => crate::admin::fuzz_words(&bytes),
-        1 => drop(decode_told::<Question>(&bytes)),
-        2 => drop(Told::decode(&bytes)),
+        1 => drop(decode_told::<BrokerRequest>(&bytes)),
+        2 => drop(BrokerResponse::decode(&bytes)),
         _ => {
             let count = bytes.first().copied().unwrap_or(0);
-            drop(leases::told(bytes, usize::from(count)));
+            drop(leases::decode_response(bytes, usize::from(count)));
         }
     }
 }

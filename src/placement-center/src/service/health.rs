@@ -1,5 +1,5 @@
-//! `grpc.health.v1`: a service is SERVING while this node knows a leader, because without one it can answer
-//! nothing but serializable reads, and is not corrupt.
+//! `grpc.health.v1`. A service is SERVING while this member has a leader, is not shutting down and is not corrupt.
+//! Without a leader it could serve only serializable reads.
 
 use super::Context;
 use super::metrics::Rpc;
@@ -12,11 +12,10 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::Health;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-/// How often a watch looks whether the answer has changed. A fraction of an election, so that a watcher
-/// learns of a lost leader about as soon as the node does.
+/// How often a watch polls the status: a fraction of an election timeout, so that a lost leader is reported promptly.
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Whether a service can be asked about; the empty name is the whole server.
+/// Whether `service` exists; the empty name means the whole server.
 fn is_known(service: &str) -> bool {
     service.is_empty() || Rpc::ALL.iter().any(|rpc| rpc.service() == service)
 }
@@ -35,8 +34,8 @@ impl HealthService {
 
 impl Context {
     fn serving_status(&self) -> ServingStatus {
-        let is_led = self.handle.status().leader.is_some();
-        if is_led && !self.draining.is_cancelled() && self.corruption().is_none() {
+        let has_leader = self.handle.status().leader.is_some();
+        if has_leader && !self.draining.is_cancelled() && self.corruption().is_none() {
             ServingStatus::Serving
         } else {
             ServingStatus::NotServing

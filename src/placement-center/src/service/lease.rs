@@ -1,5 +1,5 @@
-//! What every API does with leases the same way: grant, revoke, renew, ask. On a member that does not lead,
-//! time is the leader's business, and it is asked.
+//! Lease operations shared by all APIs: grant, revoke, renew and query. Only the leader tracks lease time, so followers
+//! forward to it.
 
 use super::leases::{self, Leases};
 use super::{Context, Deadline, Failure, Outcome};
@@ -17,24 +17,24 @@ use std::time::Duration;
 use storage::View;
 use tokio::time::timeout;
 
-/// Pause before leases are asked for again when nobody led, if nothing is heard of a new leader.
+/// Retry interval while there is no leader. A leader change ends it early.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Random ids tried for a lease whose client leaves the choice to us. Of 2^63, none is ever taken.
+/// Attempts to find an unused random lease id. With 2^63 ids, a collision is practically impossible.
 const ID_ATTEMPTS_MAX: usize = 8;
-/// While the end of a lease is awaited the leader is asked again this often: the next one may have given the
-/// lease more time.
-const END_LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// A lease that is over and does not end within this many looks is given up on; the client may ask again.
-const END_LOOKS_MAX: usize = 60;
+/// While waiting for an expired lease to be revoked, ask the leader again this often: a new leader may have extended
+/// it.
+const EXPIRY_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Give up after this many polls; the client may retry.
+const EXPIRY_POLLS_MAX: usize = 60;
 
-/// A lease as its owner sees it.
+/// The state of a lease, as reported to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseView {
     /// Seconds granted.
     pub ttl: i64,
-    /// What is left; 0 when its time is over.
+    /// Remaining time; 0 once expired.
     pub remaining_ms: u64,
-    /// The keys attached, in order, if they were asked for.
+    /// The attached keys in order, if requested.
     pub keys: Vec<Bytes>,
 }
 
@@ -44,7 +44,7 @@ impl Context {
         &self.leases
     }
 
-    /// Makes a lease.
+    /// Grants a lease.
     ///
     /// # Errors
     /// As for [`Context::put`], and [`Failure::TooManyLeases`].
@@ -76,7 +76,7 @@ impl Context {
         Err(Refusal::LeaseExists.into())
     }
 
-    /// Ends a lease and deletes its keys.
+    /// Revokes a lease and deletes its keys.
     ///
     /// # Errors
     /// As for [`Context::put`].
@@ -92,33 +92,35 @@ impl Context {
         }
     }
 
-    /// Renews leases. One that is over and not yet ended is [`Life::Expiring`]; see [`Context::lease_end`].
+    /// Renews leases. One that has expired but is not revoked yet is [`Life::Expiring`];
+    /// see [`Context::lease_end`].
     ///
     /// # Errors
-    /// Always safe to repeat. Renewals may have happened all the same.
+    /// Always safe to retry. The leases may have been renewed despite an error.
     pub async fn keep_alive(&self, ids: &[i64], deadline: Deadline) -> Result<Vec<Life>, Failure> {
         for id in ids {
             self.allow(Asked::Renewal(*id))?;
         }
-        self.ask_leader(ids, true, deadline).await
+        self.query_leader(ids, true, deadline).await
     }
 
-    /// Whether the caller may renew a lease. One that he may not is none to him: it keeps no other from being renewed.
+    /// Whether the caller may renew a lease. A denial is not an error, so that it does not fail the other renewals of a
+    /// stream.
     pub(super) fn may_renew(&self, id: i64) -> Result<bool, Failure> {
         match self.allow(Asked::Renewal(id)) {
             Err(Failure::Auth(auth::Refusal::PermissionDenied)) => Ok(false),
-            judged => judged.map(|()| true),
+            result => result.map(|()| true),
         }
     }
 
-    /// Waits for the end of a lease that was expiring; returns the seconds that the client may count on: none,
-    /// unless a new leader gave the lease more time.
+    /// Waits until an expiring lease is revoked. Returns the TTL that the client can rely on: 0, unless a new leader
+    /// extended the lease.
     ///
     /// # Errors
-    /// As for [`Context::keep_alive`], and when the lease does not end.
+    /// As for [`Context::keep_alive`], or a timeout if the lease is not revoked.
     pub async fn lease_end(&self, id: i64) -> Result<i64, Failure> {
         let published = self.leases.published();
-        for _ in 0..END_LOOKS_MAX {
+        for _ in 0..EXPIRY_POLLS_MAX {
             let mut changes = published.subscribe();
             let gone = async {
                 while published.deadlines().facts(id).is_some() {
@@ -127,19 +129,19 @@ impl Context {
                     }
                 }
             };
-            let look = Deadline::after(END_LOOK_INTERVAL);
-            match look.within(&self.cut, gone).await {
+            let poll_deadline = Deadline::after(EXPIRY_POLL_INTERVAL);
+            match poll_deadline.within(&self.abort, gone).await {
                 Ok(()) => return Ok(0),
-                Err(super::deadline::Cut::Stopping) => {
+                Err(super::deadline::Interrupted::Stopping) => {
                     return Err(Failure::Stopping(Outcome::Unknown));
                 }
-                Err(super::deadline::Cut::TimedOut) => {}
+                Err(super::deadline::Interrupted::TimedOut) => {}
             }
             if !self.may_renew(id)? {
                 return Ok(0);
             }
             let deadline = Deadline::after(self.limits.request_timeout);
-            match self.ask_leader(&[id], true, deadline).await?.first() {
+            match self.query_leader(&[id], true, deadline).await?.first() {
                 Some(Life::Live { ttl, .. }) => return Ok(*ttl),
                 Some(Life::Missing) | None => return Ok(0),
                 Some(Life::Expiring) => {}
@@ -148,7 +150,7 @@ impl Context {
         Err(Failure::TimedOut(Outcome::Unknown))
     }
 
-    /// What is left of a lease, and which keys are attached to it; `None` when it does not exist.
+    /// Returns a lease's remaining time and, optionally, its keys; `None` if it does not exist.
     ///
     /// # Errors
     /// See [`Failure::row`].
@@ -158,12 +160,12 @@ impl Context {
         with_keys: bool,
         deadline: Deadline,
     ) -> Result<Option<LeaseView>, Failure> {
-        let (ttl, remaining_ms) = match self.ask_leader(&[id], false, deadline).await?.first() {
+        let (ttl, remaining_ms) = match self.query_leader(&[id], false, deadline).await?.first() {
             None | Some(Life::Missing) => return Ok(None),
             Some(Life::Live { ttl, remaining_ms }) => (Some(*ttl), *remaining_ms),
             Some(Life::Expiring) => (None, 0),
         };
-        // The leader spoke of a state that this node may not have reached.
+        // This member may not have reached the state that the leader's response reflects.
         self.read_barrier(deadline).await?;
         let Some(facts) = self.leases.published().deadlines().facts(id) else {
             return Ok(None);
@@ -182,23 +184,23 @@ impl Context {
         }))
     }
 
-    /// The leases that this node knows of; those that end first come first, as far as it knows.
+    /// The locally known lease ids, ordered by their locally known expiry.
     pub fn lease_ids(&self) -> Vec<i64> {
         let mut ends = self.leases.published().deadlines().ends();
         ends.sort_unstable();
         ends.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// The leases of [`Context::lease_ids`] that the caller may know of: those whose keys it may read. One without
-    /// keys is shown to `root` alone, because whoever knows its id can revoke it.
+    /// The [`Context::lease_ids`] whose keys the caller may read. A lease without keys is visible only to `root`,
+    /// because knowing its id is enough to revoke it.
     ///
     /// # Errors
     /// See [`Failure::row`].
-    pub async fn lease_ids_shown(
+    pub async fn visible_lease_ids(
         self: &Arc<Self>,
         deadline: Deadline,
     ) -> Result<Vec<i64>, Failure> {
-        // One that was granted by way of the leader may not be here yet. Without a leader, what is here will do.
+        // A lease granted through the leader may not be applied here yet. Without a leader, use the local state.
         if self.handle.status().leader.is_some() {
             self.read_barrier(deadline).await?;
         }
@@ -208,21 +210,22 @@ impl Context {
         }
         let caller = Caller::current().ok_or(auth::Refusal::UserEmpty)?;
         let context = Arc::clone(self);
-        let is_shown = move |id: &i64, view: &View| {
+        let is_visible = move |id: &i64, view: &View| {
             let claim = context.claim(Asked::LeaseKeys(*id));
             lease::keys(view, *id).is_ok_and(|keys| !keys.is_empty())
-                && context.judge(&claim, view).is_ok()
+                && context.authorize_read(&claim, view).is_ok()
         };
-        let choosing = move |view: &View| {
-            caller.serve_now(|| ids.retain(|id| is_shown(id, view)));
+        let filter = move |view: &View| {
+            caller.serve_now(|| ids.retain(|id| is_visible(id, view)));
             Ok(ids)
         };
         let claim = self.claim(Asked::Anything);
-        self.read(claim, true, deadline, choosing).await
+        self.read(claim, true, deadline, filter).await
     }
 
-    /// Asks for leases that the caller may know of, and renews them if he may.
-    pub(super) async fn ask_leader(
+    /// Gets the state of leases from the leader, renewing them if `renew`, and retries across leader changes. The
+    /// caller must have authorized the request.
+    pub(super) async fn query_leader(
         &self,
         ids: &[i64],
         renew: bool,
@@ -230,27 +233,27 @@ impl Context {
     ) -> Result<Vec<Life>, Failure> {
         let leader_deadline = deadline.no_later_than(self.leader_wait);
         loop {
-            let asking = self.ask(ids, renew);
-            match deadline.within(&self.cut, asking).await {
+            let attempt = self.try_query_leader(ids, renew);
+            match deadline.within(&self.abort, attempt).await {
                 Ok(Some(lives)) => return Ok(lives),
                 Ok(None) => {}
-                Err(super::deadline::Cut::TimedOut) => {
+                Err(super::deadline::Interrupted::TimedOut) => {
                     return Err(Failure::TimedOut(Outcome::Unknown));
                 }
-                Err(super::deadline::Cut::Stopping) => {
+                Err(super::deadline::Interrupted::Stopping) => {
                     return Err(Failure::Stopping(Outcome::Unknown));
                 }
             }
             let next_leader = timeout(RETRY_PAUSE, self.handle.leader_changed());
-            let waited = leader_deadline.within(&self.cut, next_leader).await;
+            let waited = leader_deadline.within(&self.abort, next_leader).await;
             if waited.is_err() {
                 return Err(Failure::NoLeader);
             }
         }
     }
 
-    /// Asks whoever leads; `None` when nobody could tell.
-    async fn ask(&self, ids: &[i64], renew: bool) -> Option<Vec<Life>> {
+    /// Makes one attempt; `None` if there is no leader or it failed.
+    async fn try_query_leader(&self, ids: &[i64], renew: bool) -> Option<Vec<Life>> {
         match self.handle.status().leader {
             None => None,
             Some(leader) if leader == self.identity.node_id => {
@@ -259,23 +262,25 @@ impl Context {
                     false => self.leases.lives(ids).await,
                 };
                 lives
-                    .inspect_err(|error: &ReadError| log::debug!("tell of leases: {error}"))
+                    .inspect_err(|error: &ReadError| {
+                        log::debug!("cannot handle a lease request: {error}")
+                    })
                     .ok()
             }
             Some(leader) => {
-                let question = leases::asked(ids, renew);
-                let answer = self.forward.ask_leases(leader, question).await;
-                leases::told(answer.ok()?.ok()?, ids.len())
+                let request = leases::encode_request(ids, renew);
+                let response = self.forward.ask_leases(leader, request).await;
+                leases::decode_response(response.ok()?.ok()?, ids.len())
             }
         }
     }
 }
 
-/// A positive id that nobody can guess.
+/// Returns an unpredictable positive id.
 fn random_id() -> Result<i64, Failure> {
     let random: Result<[u8; 8], _> = crate::peer::random();
     let random = random.map_err(|error| {
-        log::error!("draw a lease id: {error}");
+        log::error!("cannot generate a lease id: {error}");
         Failure::Broken
     })?;
     let id = i64::from_be_bytes(random) & i64::MAX;

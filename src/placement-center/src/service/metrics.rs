@@ -1,5 +1,5 @@
-//! Counters of the gRPC services, as plain atomics: counting costs a few uncontended additions, and the
-//! metrics page reads them without stopping anybody. How they are printed is the page's business.
+//! Metrics of the gRPC services, as plain atomics: recording costs a few uncontended additions, and reading blocks no
+//! request. The metrics page formats them.
 
 mod rpc;
 
@@ -16,13 +16,13 @@ use tonic::Code;
 /// gRPC codes are numbered from 0 (OK) to 16 (UNAUTHENTICATED).
 const CODE_COUNT: usize = 17;
 
-/// Upper bounds of the latency buckets, in microseconds; slower calls are in the count alone.
+/// Upper bounds of the latency buckets, in microseconds. Slower calls appear only in the total count.
 pub const LATENCY_BOUNDS_MICROS: [u64; 14] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000, 5_000_000,
 ];
 
-/// Figures of one RPC.
+/// Metrics of one RPC.
 #[derive(Debug, Default)]
 pub struct RpcMetrics {
     handled: [AtomicU64; CODE_COUNT],
@@ -32,34 +32,34 @@ pub struct RpcMetrics {
 }
 
 impl RpcMetrics {
-    /// Calls answered with `code`.
+    /// Calls completed with `code`.
     pub fn handled(&self, code: Code) -> u64 {
         self.handled[code as usize].load(Relaxed)
     }
 
-    /// Calls answered, whatever the code.
+    /// Calls completed with any code.
     pub fn handled_total(&self) -> u64 {
         self.handled.iter().map(|count| count.load(Relaxed)).sum()
     }
 
-    /// Calls begun.
+    /// Calls started.
     pub fn started(&self) -> u64 {
         self.started.load(Relaxed)
     }
 
-    /// Calls begun and not answered yet.
+    /// Calls started but not completed.
     pub fn in_flight(&self) -> u64 {
-        // Answers are read first: a call that ends between the two reads must not make this negative.
+        // Read completions first, so that a call between the two reads cannot make the result negative.
         let handled = self.handled_total();
         self.started().saturating_sub(handled)
     }
 
-    /// Calls in each bucket of [`LATENCY_BOUNDS_MICROS`] alone.
+    /// Calls per bucket of [`LATENCY_BOUNDS_MICROS`]; not cumulative.
     pub fn latency(&self) -> [u64; LATENCY_BOUNDS_MICROS.len()] {
         std::array::from_fn(|bucket| self.buckets[bucket].load(Relaxed))
     }
 
-    /// Time that answered calls took, together.
+    /// Total duration of completed calls.
     pub fn micros_total(&self) -> u64 {
         self.micros_total.load(Relaxed)
     }
@@ -79,7 +79,7 @@ impl RpcMetrics {
     }
 }
 
-/// Those of all RPCs, in the order of [`Rpc::ALL`].
+/// Metrics of all RPCs, in the order of [`Rpc::ALL`].
 #[derive(Debug)]
 struct Rpcs([RpcMetrics; RPC_COUNT]);
 
@@ -89,7 +89,7 @@ impl Default for Rpcs {
     }
 }
 
-/// Figures of all gRPC services of this node.
+/// Metrics of all gRPC services of this member.
 #[derive(Debug, Default)]
 pub struct Metrics {
     rpcs: Rpcs,
@@ -113,12 +113,12 @@ pub struct Metrics {
     pub sent_bytes: AtomicU64,
     /// Probes of the other members, by member.
     round_trips: Mutex<BTreeMap<u64, Arc<RpcMetrics>>>,
-    /// Requests that the JSON gateway refused itself, by status. Taken for the time of an increment or of a copy.
+    /// Requests that the JSON gateway itself rejected, by HTTP status. Locked only to increment or copy.
     refused_by_gateway: Mutex<BTreeMap<u16, u64>>,
 }
 
 impl Metrics {
-    /// Figures of one RPC.
+    /// Metrics of one RPC.
     pub fn rpc(&self, rpc: Rpc) -> &RpcMetrics {
         &self.rpcs.0[rpc as usize]
     }
@@ -129,17 +129,17 @@ impl Metrics {
         round_trips.entry(member).or_default().end(Code::Ok, took);
     }
 
-    /// The probes of a member, if any was answered.
+    /// Round-trip times to a member, if any probe succeeded.
     pub fn round_trips(&self, member: u64) -> Option<Arc<RpcMetrics>> {
         self.round_trips.lock().get(&member).cloned()
     }
 
     /// Counts a request that the JSON gateway refused itself.
-    pub(super) fn refuse_by_gateway(&self, status: u16) {
+    pub(super) fn count_gateway_rejection(&self, status: u16) {
         *self.refused_by_gateway.lock().entry(status).or_insert(0) += 1;
     }
 
-    /// How many there were, by status.
+    /// Requests that the JSON gateway itself rejected, by HTTP status.
     pub fn refused_by_gateway(&self) -> BTreeMap<u16, u64> {
         self.refused_by_gateway.lock().clone()
     }
@@ -150,14 +150,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_rpc_is_listed_at_its_own_place() {
-        for (place, rpc) in Rpc::ALL.into_iter().enumerate() {
-            assert_eq!(rpc as usize, place, "{rpc:?}");
+    fn rpc_list_is_in_enum_order() {
+        for (index, rpc) in Rpc::ALL.into_iter().enumerate() {
+            assert_eq!(rpc as usize, index, "{rpc:?}");
         }
     }
 
     #[test]
-    fn a_call_is_counted_once_in_its_bucket_and_under_its_code() {
+    fn call_is_counted_in_one_bucket_and_one_code() {
         let metrics = Metrics::default();
         let put = metrics.rpc(Rpc::Put);
         put.begin();

@@ -1,7 +1,7 @@
-//! The gRPC API: etcd v3 services and our own, on one store.
+//! The gRPC API: the etcd v3 services and the native ones, on one store.
 //!
-//! Owns what a request goes through between the socket and the state machine: deadline, checks, quota,
-//! consensus or read barrier, and what a failure looks like. Which keys hold what belongs to `kv`.
+//! Covers a request's path from the socket to the state machine: deadline, validation, quota, Raft proposal or read
+//! barrier, and error mapping. The key-value semantics are in `kv`.
 
 mod access;
 mod alarms;
@@ -48,7 +48,7 @@ pub use lease::LeaseView;
 pub use leases::Leases;
 pub(crate) use placement::{Lapses, accepted_loss};
 pub use skip::SKIP_METADATA;
-pub use write::{Alone, Forward, Forwarded};
+pub use write::{Forward, Forwarded, NoPeers};
 
 use crate::admin::Admin;
 use crate::auth::{Jwt, Passwords};
@@ -66,80 +66,80 @@ use storage::StateStore;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-/// Long reads that run at the same time. Each occupies a thread of the blocking pool and a processor;
-/// more at once would only slow each other and the apply thread down. The others wait in line.
+/// Maximum concurrent long reads. Each occupies a blocking thread and a core; more would only slow down each other and
+/// the apply thread. Further reads queue.
 const LONG_READS_MAX: usize = 8;
 
-/// Backups made at the same time. Each reads the whole state and holds on to what is deleted meanwhile.
+/// Maximum concurrent backups. Each reads the whole state and pins the data deleted meanwhile.
 const BACKUPS_MAX: usize = 2;
 
-/// Who this node is, as clients see it.
+/// This member's identity, as clients see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster's id.
     pub cluster_id: u64,
-    /// This node's id.
+    /// This member's id.
     pub node_id: u64,
-    /// This node's name for people.
+    /// This member's display name.
     pub alias: String,
     /// The cluster's name.
     pub cluster_name: String,
-    /// Where clients reach this node.
+    /// This member's client URLs.
     pub client_urls: Vec<String>,
-    /// Where other members reach this node.
+    /// This member's peer URLs.
     pub peer_urls: Vec<String>,
-    /// How the URL of every member's peer port begins.
+    /// The scheme of all peer URLs.
     pub peer_scheme: &'static str,
 }
 
 impl Identity {
-    /// The URL at which members reach one of them.
+    /// Builds the peer URL for a member's address.
     pub fn peer_url(&self, address: &str) -> String {
         format!("{}://{address}", self.peer_scheme)
     }
 }
 
-/// What a context is made of.
+/// The dependencies of a [`Context`].
 pub struct Parts {
     /// The consensus group.
     pub handle: consensus::Handle<Reply>,
     /// The read side of the state.
     pub state: StateStore,
-    /// What the state machine shows of itself.
+    /// The state machine's readable state.
     pub published: Published,
-    /// The leader's side of leases.
+    /// Lease timekeeping.
     pub leases: Arc<Leases>,
-    /// The leader's side of brokers.
+    /// Broker liveness tracking.
     pub brokers: Arc<Brokers>,
-    /// How long the lease of a broker is, and how often it is to send heartbeats.
+    /// The broker lease duration and heartbeat interval.
     pub broker_times: (Duration, Duration),
-    /// Seconds below which no lease is granted: a leader change must fit into it.
+    /// Minimum lease TTL in seconds; long enough to survive a leader change.
     pub lease_ttl_min: i64,
-    /// Who this node is.
+    /// This member's identity.
     pub identity: Identity,
-    /// What a client may ask for.
+    /// Request limits.
     pub limits: LimitsConfig,
     /// Logical bytes above which requests that grow the store are refused.
     pub quota_bytes: u64,
-    /// The watches.
+    /// The watch hub.
     pub watches: watch::Hub,
-    /// The way to the other members.
+    /// Forwards requests to other members.
     pub forward: Arc<dyn Forward>,
-    /// The administration of the cluster.
+    /// Membership administration.
     pub admin: Arc<dyn Admin>,
     /// How long a request that finds no leader waits for one.
     pub leader_wait: Duration,
-    /// The keys of signed tokens, if tokens are signed.
+    /// The token signing keys, if configured.
     pub jwt: Option<Jwt>,
     /// Whether `Maintenance.Status` is served without a login.
     pub anonymous_status: bool,
-    /// Whose pages may use this server.
+    /// The allowed cross-origin sources.
     pub origins: Origins,
-    /// Cancelled when requests in flight must be answered now, because the node stops.
+    /// Cancelled late in shutdown, to abort the requests still in flight.
     pub cut: CancellationToken,
 }
 
-/// Everything the services share. One for the node, behind an `Arc`.
+/// State shared by all services. One per member, behind an `Arc`.
 pub struct Context {
     handle: consensus::Handle<Reply>,
     state: StateStore,
@@ -158,22 +158,22 @@ pub struct Context {
     jwt: Option<Jwt>,
     anonymous_status: bool,
     origins: Origins,
-    cut: CancellationToken,
-    /// Cancelled when the listener stops: streams without end come to one.
+    abort: CancellationToken,
+    /// Cancelled when the listener stops, to end open streams.
     draining: CancellationToken,
     metrics: Metrics,
     long_reads: Arc<Semaphore>,
     passwords: Passwords,
-    /// Held by who has the store give disk space back: one at a time.
+    /// Allows one defragmentation at a time.
     reclaiming: Arc<Semaphore>,
-    /// Held by who makes a backup.
+    /// Limits concurrent backups.
     backups: Arc<Semaphore>,
-    /// Held by who has the planner work: it takes a whole processor while it does.
+    /// Allows one planner run at a time, since it occupies a whole core.
     planning: Arc<Semaphore>,
 }
 
 impl Context {
-    /// Puts the parts together.
+    /// Builds the context.
     pub fn new(parts: Parts) -> Arc<Context> {
         Arc::new(Context {
             handle: parts.handle,
@@ -193,7 +193,7 @@ impl Context {
             jwt: parts.jwt,
             anonymous_status: parts.anonymous_status,
             origins: parts.origins,
-            cut: parts.cut,
+            abort: parts.cut,
             draining: CancellationToken::new(),
             metrics: Metrics::default(),
             long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
@@ -214,7 +214,7 @@ impl Context {
         &self.state
     }
 
-    /// Figures of the key-value store.
+    /// The key-value store's revision and statistics.
     pub fn published(&self) -> &kv::Published {
         &self.published.kv
     }
@@ -224,32 +224,32 @@ impl Context {
         self.published.members.members()
     }
 
-    /// Who this node is.
+    /// This member's identity.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// What a client may ask for.
+    /// Request limits.
     pub fn limits(&self) -> &LimitsConfig {
         &self.limits
     }
 
-    /// The watches.
+    /// The watch hub.
     pub fn watches(&self) -> &watch::Hub {
         &self.watches
     }
 
-    /// Whose pages may use this server.
+    /// The allowed cross-origin sources.
     pub(crate) fn origins(&self) -> &Origins {
         &self.origins
     }
 
-    /// Figures of the gRPC services.
+    /// Metrics of the gRPC services.
     pub fn metrics(&self) -> &Metrics {
         &self.metrics
     }
 
-    /// Cancelled when the node begins to stop: streams end then.
+    /// Cancelled when shutdown begins, to end open streams.
     pub(crate) fn draining(&self) -> &CancellationToken {
         &self.draining
     }
@@ -259,8 +259,8 @@ impl Context {
         self.quota_bytes
     }
 
-    /// Whether the store is over its quota, so that growing it is refused. Ends by itself when keys are
-    /// deleted and their history is compacted.
+    /// Whether the store is over its quota and rejects growth. Clears once keys are deleted and their history is
+    /// compacted.
     pub fn is_over_quota(&self) -> bool {
         self.published.kv.logical_bytes() > self.quota_bytes
     }

@@ -1,4 +1,5 @@
-//! Cluster control for every API: commands go to the leader as other writes do, reads look at this member's model.
+//! Access to the placement state for all APIs. Commands go through the leader like other writes; reads use this
+//! member's state.
 
 use super::{Brokers, Context, Deadline, Failure};
 use crate::machine::{self, Reply};
@@ -7,31 +8,32 @@ use scheduler::entity::ShardId;
 use scheduler::{Command, State};
 use std::time::Duration;
 
-/// How long an answer about a new leader waits for it to begin.
-const HANDOVER_TIME: Duration = Duration::from_secs(1);
+/// How long a response waits for a shard's new leader to take over.
+const HANDOVER_WAIT: Duration = Duration::from_secs(1);
 
 impl Context {
-    /// The model as of the newest entry that this member has applied.
+    /// The placement state as of the latest entry that this member has applied.
     pub fn placement(&self) -> &Published {
         &self.published.placement
     }
 
-    /// The leader's side of brokers.
+    /// Broker liveness tracking.
     pub fn brokers(&self) -> &Brokers {
         &self.brokers
     }
 
-    /// Milliseconds of a broker's lease, and between its heartbeats.
+    /// The broker lease duration and heartbeat interval, in milliseconds.
     pub(crate) fn heartbeat_times(&self) -> (u32, u32) {
         let ms = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
         (ms(self.broker_times.0), ms(self.broker_times.1))
     }
 
-    /// Has the model changed, on whichever member leads. When this returns, the change is committed; this member
-    /// may not have applied it yet.
+    /// Proposes a placement command through the leader. On return it is committed, but this member may not have applied
+    /// it yet.
     ///
     /// # Errors
-    /// [`Failure::Placement`] when the model refuses, which changes nothing; else as for [`Context::put`].
+    /// [`Failure::Placement`] if the command is rejected, which changes nothing;
+    /// otherwise as for [`Context::put`].
     pub async fn place(&self, command: &Command, deadline: Deadline) -> Result<Placed, Failure> {
         let encoded = machine::encode_placement(command);
         match self.write(encoded, deadline).await? {
@@ -44,7 +46,8 @@ impl Context {
         }
     }
 
-    /// Has another lead a shard. Answers once it does, or after a second: whoever led before has to hear of it first.
+    /// Proposes a command that changes a shard's leader, and waits up to a second for the handover: the old leader must
+    /// step down first.
     ///
     /// # Errors
     /// As for [`Context::place`].
@@ -55,22 +58,22 @@ impl Context {
         deadline: Deadline,
     ) -> Result<Placed, Failure> {
         let placed = self.place(command, deadline).await?;
-        let model = self.placement();
-        let mut changes = model.subscribe();
-        let waits = |state: &State| {
+        let placement = self.placement();
+        let mut changes = placement.subscribe();
+        let is_handing_over = |state: &State| {
             let shard = state.shard(id);
             shard.is_some_and(|shard| shard.handover.is_some())
         };
-        let led = async {
-            model.reached(placed.revision).await;
-            while model.read(waits) && changes.changed().await.is_ok() {}
+        let handover = async {
+            placement.reached(placed.revision).await;
+            while placement.read(is_handing_over) && changes.changed().await.is_ok() {}
         };
-        // Without a result the answer says how the shard is now.
+        // On timeout, report the shard's current state.
         let _ = deadline
-            .no_later_than(HANDOVER_TIME)
-            .within(&self.cut, led)
+            .no_later_than(HANDOVER_WAIT)
+            .within(&self.abort, handover)
             .await;
-        Ok(model.read(|state| match state.shard(id) {
+        Ok(placement.read(|state| match state.shard(id) {
             Some(shard) if state.revision() >= placed.revision => Placed {
                 reply: scheduler::Reply::Shard {
                     leader_epoch: shard.leader_epoch,
@@ -82,17 +85,16 @@ impl Context {
         }))
     }
 
-    /// Looks at a model that holds everything acknowledged before the call. See [`Published::read`] for what `look`
-    /// may do.
+    /// Reads the placement state linearizably. See [`Published::read`] for the restrictions on `read`.
     ///
     /// # Errors
-    /// When the barrier cannot be passed in time.
+    /// The read barrier does not complete in time.
     pub async fn consult<T>(
         &self,
         deadline: Deadline,
-        look: impl FnOnce(&State) -> T,
+        read: impl FnOnce(&State) -> T,
     ) -> Result<T, Failure> {
         self.read_barrier(deadline).await?;
-        Ok(self.placement().read(look))
+        Ok(self.placement().read(read))
     }
 }

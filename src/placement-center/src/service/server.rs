@@ -1,4 +1,4 @@
-//! The gRPC listener: accepts no more connections than allowed, owns each one's task, and drains them.
+//! The gRPC listener: limits connections, owns their tasks, and drains them on shutdown.
 
 use super::connection::{self, Ended, RequestExecutor, WRITE_TIME};
 use super::dispatch::{Dispatch, ServicesError};
@@ -21,15 +21,15 @@ use tokio_util::task::TaskTracker;
 /// Where this listener logs.
 pub(super) const LOG_TARGET: &str = "grpc";
 
-/// What requests get to send their answers once they have been cut.
+/// Time for aborted requests to send their responses.
 const CLOSE_TIME: Duration = Duration::from_millis(500);
 
-/// Serves the services, and `pages` beside the JSON gateway, until `shutdown`, then takes no more connections or requests, and returns when those in flight
-/// are answered. Requests that are not by `limits.shutdown_timeout` are answered with "server stopped", and
-/// so are all when the node cuts them earlier (see [`super::Parts::cut`]).
+/// Serves the gRPC services, the JSON gateway and `pages` until `shutdown` resolves. It then accepts no more
+/// connections or requests, and returns when those in flight are complete. Requests still running after
+/// `limits.shutdown_timeout`, or when [`super::Parts::cut`] is cancelled, fail with "server stopped".
 ///
 /// # Errors
-/// Before anything is served, when the services cannot be put together.
+/// The services cannot be built. Nothing has been served then.
 pub async fn serve(
     listener: TcpListener,
     door: Door,
@@ -43,7 +43,7 @@ pub async fn serve(
         dispatch: Dispatch::new(Arc::clone(&context), pages)?,
         requests: requests.clone(),
         running: JoinSet::new(),
-        places: Arc::new(Semaphore::new(context.limits.connections_max)),
+        permits: Arc::new(Semaphore::new(context.limits.connections_max)),
         guests: Guests::new(
             context.limits.connections_max,
             context.limits.connections_per_address_max,
@@ -56,7 +56,7 @@ pub async fn serve(
         while let Some(open) = &listener {
             tokio::select! {
                 () = shutdown.as_mut() => listener = None,
-                (accepted, place) = accept(open, Arc::clone(&connections.places)) => connections.serve(accepted, place),
+                (accepted, permit) = accept(open, Arc::clone(&connections.permits)) => connections.serve(accepted, permit),
                 Some(ended) = connections.running.join_next() => connections.ended(ended),
             }
         }
@@ -65,11 +65,11 @@ pub async fn serve(
     requests.close();
     let deadline = Deadline::after(context.limits.shutdown_timeout);
     if deadline
-        .within(&context.cut, connections.join())
+        .within(&context.abort, connections.join())
         .await
         .is_err()
     {
-        context.cut.cancel();
+        context.abort.cancel();
         if tokio::time::timeout(CLOSE_TIME, connections.join())
             .await
             .is_err()
@@ -78,13 +78,13 @@ pub async fn serve(
         }
     }
     connections.running.shutdown().await;
-    // A request whose client has gone may still wait for its reply. `cut` ends that, but it also ends
-    // what the HTTP API has in flight, so it comes only when waiting did not help.
+    // A request whose client is gone may still wait for its reply. Aborting ends that, but also ends the HTTP API's
+    // requests, so try waiting first.
     if tokio::time::timeout(CLOSE_TIME, requests.wait())
         .await
         .is_err()
     {
-        context.cut.cancel();
+        context.abort.cancel();
         if tokio::time::timeout(CLOSE_TIME, requests.wait())
             .await
             .is_err()
@@ -95,18 +95,18 @@ pub async fn serve(
     Ok(())
 }
 
-/// The next connection and its place among those allowed. Without a place nothing is accepted: clients wait
-/// in the kernel's queue, which has a bound of its own. Cancel-safe.
+/// Accepts the next connection, with a permit for it. While no permit is free, clients wait in the kernel's bounded
+/// backlog. Cancel-safe.
 async fn accept(
     listener: &TcpListener,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 ) -> ((TcpStream, SocketAddr), Option<OwnedSemaphorePermit>) {
-    // The semaphore is never closed, so there is always a place in the end.
-    let place = places.acquire_owned().await.ok();
+    // The semaphore is never closed, so this always yields a permit.
+    let permit = permits.acquire_owned().await.ok();
     loop {
         match listener.accept().await {
             Ok((stream, address)) => match prepare(&stream, WRITE_TIME) {
-                Ok(()) => return ((stream, address), place),
+                Ok(()) => return ((stream, address), permit),
                 Err(error) => {
                     log::debug!(target: LOG_TARGET, "a connection ended at once: {error}");
                 }
@@ -122,7 +122,7 @@ struct Connections {
     dispatch: Dispatch,
     requests: TaskTracker,
     running: JoinSet<Ended>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     guests: Arc<Guests>,
 }
 
@@ -130,15 +130,15 @@ impl Connections {
     fn serve(
         &mut self,
         (stream, address): (TcpStream, SocketAddr),
-        place: Option<OwnedSemaphorePermit>,
+        permit: Option<OwnedSemaphorePermit>,
     ) {
         let context = Arc::clone(&self.context);
-        // Closed without a word: there is none before the client has spoken, and it tries again.
+        // Close silently: no response is possible before the client has sent a request, and it will retry.
         let guest = match self.guests.enter(address.ip()) {
             Ok(guest) => guest,
             Err(full) => {
                 context.metrics.connections_refused.fetch_add(1, Relaxed);
-                log::debug!(target: LOG_TARGET, "{address} was not let in: {full}");
+                log::debug!(target: LOG_TARGET, "rejected a connection from {address}: {full}");
                 return;
             }
         };
@@ -148,8 +148,8 @@ impl Connections {
         let builder = connection::builder(&context, &executor);
         let (door, dispatch) = (self.door.clone(), self.dispatch.clone());
         self.running.spawn(async move {
-            let _places = (place, guest);
-            let _open = Open(Arc::clone(&context));
+            let _permits = (permit, guest);
+            let _open = OpenConnectionGuard(Arc::clone(&context));
             let entered = tokio::select! {
                 entered = door.enter(stream) => entered,
                 () = context.draining.cancelled() => return Ended::Closed,
@@ -169,14 +169,14 @@ impl Connections {
                     tokio::select! {
                         ended = connection::serve(socket, http, dispatch, context) => ended,
                         () = standing.revoked() => {
-                            log::info!(target: LOG_TARGET, "{address} is cut off: its certificate was taken back");
+                            log::info!(target: LOG_TARGET, "disconnected {address}: its certificate was revoked");
                             Ended::Closed
                         }
                     }
                 }
                 Err(Refused::TimedOut) => Ended::HandshakeTimedOut,
                 Err(refused) => {
-                    log::debug!(target: LOG_TARGET, "a client was not let in: {refused}");
+                    log::debug!(target: LOG_TARGET, "rejected a client: {refused}");
                     Ended::Closed
                 }
             }
@@ -199,7 +199,7 @@ impl Connections {
         }
     }
 
-    /// Waits until all have ended. Cancel-safe.
+    /// Waits until all connections have ended. Cancel-safe.
     async fn join(&mut self) {
         while let Some(ended) = self.running.join_next().await {
             self.ended(ended);
@@ -207,10 +207,10 @@ impl Connections {
     }
 }
 
-/// Counts a connection down, however it ends.
-struct Open(Arc<Context>);
+/// Decrements the connection gauge on drop.
+struct OpenConnectionGuard(Arc<Context>);
 
-impl Drop for Open {
+impl Drop for OpenConnectionGuard {
     fn drop(&mut self) {
         self.0.metrics.connections.fetch_sub(1, Relaxed);
     }
@@ -221,14 +221,14 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_client_that_vanishes_without_a_word_is_noticed() {
+    async fn accepted_sockets_detect_dead_peers() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
         let address = listener.local_addr().expect("an address");
         let _client = TcpStream::connect(address).await.expect("connect");
         let ((accepted, _), _) = accept(&listener, Arc::new(Semaphore::new(1))).await;
         let socket = socket2::SockRef::from(&accepted);
         assert!(socket.keepalive().expect("an option"));
-        let patience = socket.tcp_user_timeout().expect("an option");
-        assert_eq!(patience, Some(WRITE_TIME));
+        let timeout = socket.tcp_user_timeout().expect("an option");
+        assert_eq!(timeout, Some(WRITE_TIME));
     }
 }

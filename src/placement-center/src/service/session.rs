@@ -1,18 +1,17 @@
-//! Session reads: a client that says which revision it has seen gets no answer from an older state, on
-//! whichever member it asks. With the revision of its last write that is read-your-writes, with that of its
-//! last read monotonic reads.
+//! Session consistency: a request that names a minimum revision is never served from an older state, on any member. The
+//! revision of the client's last write gives read-your-writes; that of its last read gives monotonic reads.
 
-use super::deadline::Cut;
+use super::deadline::Interrupted;
 use super::{Context, Deadline, Failure};
 use http::{HeaderMap, HeaderName};
 
 /// Metadata key and HTTP header: the highest revision the client has seen.
 pub const MIN_REVISION_METADATA: HeaderName = HeaderName::from_static("min-revision");
 
-/// The revision that a request demands, `None` if it demands none.
+/// Returns the minimum revision that a request requires, if any.
 ///
 /// # Errors
-/// [`Failure::Invalid`] when the value is no revision.
+/// [`Failure::Invalid`] if the value is not a revision.
 pub fn min_revision(headers: &HeaderMap) -> Result<Option<i64>, Failure> {
     let Some(value) = headers.get(MIN_REVISION_METADATA) else {
         return Ok(None);
@@ -27,18 +26,18 @@ pub fn min_revision(headers: &HeaderMap) -> Result<Option<i64>, Failure> {
 }
 
 impl Context {
-    /// Returns once this node has applied `revision`.
+    /// Returns once this member has applied `revision`.
     ///
     /// # Errors
     /// [`Failure::Behind`] at the deadline; the request had no effect.
     pub async fn reached(&self, revision: i64, deadline: Deadline) -> Result<(), Failure> {
         let reached = self.published.kv.reached(revision);
-        match deadline.within(&self.cut, reached).await {
+        match deadline.within(&self.abort, reached).await {
             Ok(()) => Ok(()),
-            Err(Cut::TimedOut) => Err(Failure::Behind {
+            Err(Interrupted::TimedOut) => Err(Failure::Behind {
                 leader: self.handle.status().leader,
             }),
-            Err(Cut::Stopping) => Err(Failure::Stopping(super::Outcome::NotApplied)),
+            Err(Interrupted::Stopping) => Err(Failure::Stopping(super::Outcome::NotApplied)),
         }
     }
 }
@@ -48,7 +47,7 @@ mod tests {
     use super::*;
     use http::HeaderValue;
 
-    fn told(value: &str) -> Result<Option<i64>, Failure> {
+    fn parse_header(value: &str) -> Result<Option<i64>, Failure> {
         let mut headers = HeaderMap::new();
         let value = HeaderValue::try_from(value).expect("a header");
         headers.insert(MIN_REVISION_METADATA, value);
@@ -56,12 +55,15 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_is_a_number_of_the_store() {
+    fn min_revision_must_be_a_non_negative_integer() {
         assert_eq!(min_revision(&HeaderMap::new()), Ok(None));
-        assert_eq!(told("0"), Ok(Some(0)));
-        assert_eq!(told("9223372036854775807"), Ok(Some(i64::MAX)));
+        assert_eq!(parse_header("0"), Ok(Some(0)));
+        assert_eq!(parse_header("9223372036854775807"), Ok(Some(i64::MAX)));
         for wrong in ["", "-1", "9223372036854775808", "1.5", "seven", "1 "] {
-            assert!(matches!(told(wrong), Err(Failure::Invalid(_))), "{wrong:?}");
+            assert!(
+                matches!(parse_header(wrong), Err(Failure::Invalid(_))),
+                "{wrong:?}"
+            );
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Moves the key revision forward on a running cluster, for `placement-ctl import etcd`. The request is etcd's `Compact`
-//! with the target revision in its metadata.
+//! Moves the key revision forward on a running cluster, for `placement-ctl import etcd`. The request is etcd's
+//! `Compact` with the target revision in its metadata.
 
 use super::{Context, Deadline, Failure};
 use crate::auth::Asked;

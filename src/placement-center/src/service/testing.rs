@@ -1,10 +1,10 @@
-//! A real node in this process for the tests of the services: storage in a temporary directory, a group of
-//! one, the gRPC listener on a port of its own.
+//! An in-process member for the service tests: storage in a temporary directory, a single-member Raft group, and the
+//! gRPC listener on a free port.
 
 use super::brokers::steer;
 use super::leases::{end_expired, write_checkpoints};
 use super::upkeep::look_after;
-use super::{Alone, Brokers, Context, Identity, Leases, Parts, server};
+use super::{Brokers, Context, Identity, Leases, NoPeers, Parts, server};
 use crate::admin::Cluster;
 use crate::auth::Jwt;
 use crate::config::{Config, LimitsConfig, PlacementConfig};
@@ -39,8 +39,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-/// Bound of every wait in these tests: far beyond what anything takes, even on a busy machine.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+/// The limit of every wait in these tests; generous even on a busy machine.
+pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) const CLUSTER_ID: u64 = 0xc1;
 pub(super) const NODE_ID: u64 = 7;
@@ -54,7 +54,7 @@ pub(super) struct Fixture {
     _directory: TempDir,
 }
 
-/// What a test changes about the node.
+/// The settings that a test can override.
 pub(super) struct Options {
     pub(super) limits: LimitsConfig,
     pub(super) quota_bytes: u64,
@@ -68,9 +68,9 @@ pub(super) struct Options {
 impl Default for Options {
     fn default() -> Self {
         Options {
-            // A busy machine must not turn a slow answer into another one.
+            // A slow response on a busy machine must not become a timeout.
             limits: LimitsConfig {
-                request_timeout: PATIENCE,
+                request_timeout: TEST_TIMEOUT,
                 ..LimitsConfig::default()
             },
             quota_bytes: u64::MAX,
@@ -112,7 +112,7 @@ impl Fixture {
             state: state.clone(),
             published: published.clone(),
             requester: Requester::default(),
-            request_timeout: PATIENCE,
+            request_timeout: TEST_TIMEOUT,
             heartbeat: Config::default().raft.heartbeat,
             started: tokio::time::Instant::now(),
             watches: std::sync::OnceLock::new(),
@@ -153,9 +153,9 @@ impl Fixture {
             limits: options.limits,
             quota_bytes: options.quota_bytes,
             watches,
-            forward: Arc::new(Alone),
+            forward: Arc::new(NoPeers),
             admin: Arc::new(cluster),
-            leader_wait: PATIENCE,
+            leader_wait: TEST_TIMEOUT,
             jwt: options.jwt,
             anonymous_status: false,
             origins: options.origins,
@@ -174,16 +174,16 @@ impl Fixture {
             stop.clone().cancelled_owned(),
         );
         server.spawn(async move { serving.await.unwrap() });
-        let looking = look_after(context.upkeep(), stop.child_token());
-        server.spawn(async move { looking.await.unwrap() });
-        let steering = steer(brokers, stop.child_token());
-        server.spawn(async move { steering.await.unwrap() });
+        let registry_controller = look_after(context.upkeep(), stop.child_token());
+        server.spawn(async move { registry_controller.await.unwrap() });
+        let controller = steer(brokers, stop.child_token());
+        server.spawn(async move { controller.await.unwrap() });
         let (ending, writing) = (stop.child_token(), stop.child_token());
         let ending = end_expired(Arc::clone(&leases), ending);
         server.spawn(async move { ending.await.unwrap() });
         let writing = write_checkpoints(Arc::clone(&leases), writing);
         server.spawn(async move { writing.await.unwrap() });
-        // Leases are granted before that, too, but then their times are those of a new leader.
+        // Wait for the takeover, because leases granted before it get a new leader's extra time.
         until(|| leases.published().deadlines().term().is_some()).await;
         Fixture {
             context,
@@ -248,21 +248,21 @@ impl Fixture {
         }
     }
 
-    /// Waits until the listener and the hub of watches have returned.
+    /// Waits until the listener and the background tasks have returned.
     pub(super) async fn stopped(&mut self) {
         while let Some(ended) = bounded(self.server.join_next()).await {
             ended.unwrap();
         }
     }
 
-    /// Stops the group under a listener that goes on.
+    /// Stops the Raft group while the listener keeps running.
     pub(super) async fn stop_group(self) -> (Arc<Context>, JoinSet<()>) {
-        bounded(self.group.shutdown(PATIENCE)).await.unwrap();
+        bounded(self.group.shutdown(TEST_TIMEOUT)).await.unwrap();
         (self.context, self.server)
     }
 }
 
-/// What stands for the pages of the HTTP API.
+/// A stand-in for the pages of the HTTP API.
 fn pages() -> Router {
     let health = || async { Json(json!({ "health": "true" })) };
     Router::new().route("/health", get(health))
@@ -289,12 +289,12 @@ fn group_config(limits: &LimitsConfig) -> consensus::Config {
 }
 
 pub(super) async fn bounded<F: Future>(future: F) -> F::Output {
-    tokio::time::timeout(PATIENCE, future)
+    tokio::time::timeout(TEST_TIMEOUT, future)
         .await
         .expect("took too long")
 }
 
-/// Waits for a condition that becomes true without telling anybody.
+/// Polls until `condition` holds.
 pub(super) async fn until(mut condition: impl FnMut() -> bool) {
     bounded(async {
         while !condition() {
@@ -320,8 +320,8 @@ pub(super) fn range(key: impl Into<Bytes>, range_end: impl Into<Bytes>) -> Range
     }
 }
 
-/// Code, text and outcome of a refusal.
-pub(super) fn told<T: std::fmt::Debug>(result: Result<T, Status>) -> (Code, String, String) {
+/// The code, text and outcome of an expected error.
+pub(super) fn error_of<T: std::fmt::Debug>(result: Result<T, Status>) -> (Code, String, String) {
     let status = result.expect_err("must be refused");
     let outcome = status.metadata().get(super::errors::OUTCOME_METADATA);
     let outcome = outcome.map_or(String::new(), |outcome| {

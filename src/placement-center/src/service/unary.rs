@@ -1,6 +1,6 @@
-//! The short way of the unary calls that carry the load. A small request arrives in one frame and its answer leaves as
-//! one, so neither needs the buffers that the general codec makes for streams of any length. Whatever is not as usual
-//! (a message in pieces, compressed, damaged) goes the general way, frame by frame as it was received.
+//! Fast path for `Put` and `Range`. A small request arrives in one frame and its response leaves as one, so neither
+//! needs the general codec's stream buffers. Anything else (a split, compressed or malformed message) is replayed frame
+//! by frame to the general path.
 
 use super::connection::own_task;
 use super::etcd::kv::KvService;
@@ -19,9 +19,9 @@ use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 use tower::Service;
 
-/// A longer message goes the general way, which knows how long one may be.
-const SHORT_BYTES_MAX: usize = 64 * 1024;
-/// Before each message: whether it is compressed, and its length in four bytes.
+/// Larger messages take the general path, which enforces the size limit.
+const FAST_BYTES_MAX: usize = 64 * 1024;
+/// The prefix of each message: one byte for the compression flag and four for the length.
 const PREFIX_BYTES: usize = 5;
 const PUT_PATH: &str = "/etcdserverpb.KV/Put";
 const RANGE_PATH: &str = "/etcdserverpb.KV/Range";
@@ -29,45 +29,45 @@ const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const GRPC_CONTENT: HeaderValue = HeaderValue::from_static("application/grpc");
 const STATUS_OK: HeaderValue = HeaderValue::from_static("0");
 
-type Answering = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+type BoxedResponse = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 type Received = Option<Result<Frame<Bytes>, Status>>;
 
-/// `etcdserverpb.KV`, with the short way for puts and ranges.
+/// `etcdserverpb.KV` with the fast path for `Put` and `Range`.
 #[derive(Clone)]
-pub(super) struct ShortKv {
+pub(super) struct FastKv {
     service: KvService,
     general: KvServer<KvService>,
 }
 
-impl ShortKv {
+impl FastKv {
     /// `general` must serve `service`.
-    pub(super) fn new(service: KvService, general: KvServer<KvService>) -> ShortKv {
-        ShortKv { service, general }
+    pub(super) fn new(service: KvService, general: KvServer<KvService>) -> FastKv {
+        FastKv { service, general }
     }
 
-    /// Whether a method is usually little work. Such a call finds out by itself when it is not.
-    pub(super) fn has_short_way(path: &str) -> bool {
+    /// Whether a method is usually cheap. An expensive call moves to its own task by itself.
+    pub(super) fn has_fast_path(path: &str) -> bool {
         matches!(path, PUT_PATH | RANGE_PATH)
     }
 }
 
-impl Service<Request<Body>> for ShortKv {
+impl Service<Request<Body>> for FastKv {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = Answering;
+    type Future = BoxedResponse;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<Body>) -> Answering {
+    fn call(&mut self, request: Request<Body>) -> BoxedResponse {
         let (service, general) = (self.service.clone(), self.general.clone());
         match request.uri().path() {
-            PUT_PATH => Box::pin(answer(general, request, async move |request| {
+            PUT_PATH => Box::pin(call_unary(general, request, async move |request| {
                 service.put(request).await
             })),
-            RANGE_PATH => Box::pin(answer(general, request, async move |request| {
-                if is_of_many_keys(&request) {
+            RANGE_PATH => Box::pin(call_unary(general, request, async move |request| {
+                if is_multi_key(&request) {
                     own_task().await;
                 }
                 service.range(request).await
@@ -77,11 +77,11 @@ impl Service<Request<Body>> for ShortKv {
     }
 }
 
-fn is_of_many_keys(request: &tonic::Request<RangeRequest>) -> bool {
+fn is_multi_key(request: &tonic::Request<RangeRequest>) -> bool {
     !request.get_ref().range_end.is_empty()
 }
 
-async fn answer<Q, A, F>(
+async fn call_unary<Q, A, F>(
     mut general: KvServer<KvService>,
     request: Request<Body>,
     call: F,
@@ -94,7 +94,7 @@ where
     let (parts, mut body) = request.into_parts();
     let first = body.frame().await;
     let message = whole_message(&first);
-    // The end of the request often comes in a frame of its own.
+    // The end of the request often arrives in a separate frame.
     let second = match message.is_some() && !body.is_end_stream() {
         true => body.frame().await,
         false => None,
@@ -115,17 +115,17 @@ where
     })
 }
 
-/// The message, if the frame holds exactly one, as it is.
+/// Decodes the frame if it holds exactly one uncompressed message.
 fn whole_message<M: Message + Default>(received: &Received) -> Option<M> {
     let mut data = received.as_ref()?.as_ref().ok()?.data_ref()?.clone();
-    if !(PREFIX_BYTES..=SHORT_BYTES_MAX).contains(&data.len()) || data.get_u8() != 0 {
+    if !(PREFIX_BYTES..=FAST_BYTES_MAX).contains(&data.len()) || data.get_u8() != 0 {
         return None;
     }
     let length = usize::try_from(data.get_u32()).ok()?;
     (length == data.len()).then(|| M::decode(data).ok())?
 }
 
-/// Whether nothing more than the end can follow.
+/// Whether `received` carries no further data.
 fn is_end(received: &Received) -> bool {
     match received {
         None => true,
@@ -137,17 +137,17 @@ fn is_end(received: &Received) -> bool {
 fn encode<M: Message>(response: tonic::Response<M>) -> Response<Body> {
     let (metadata, message, extensions) = response.into_parts();
     let length = message.encoded_len();
-    // A range has no bound of its own, and the prefix has room for four bytes of length.
+    // A range response is unbounded, but the prefix has only four bytes for the length.
     let Ok(prefix) = u32::try_from(length) else {
-        let text = format!("an answer of {length} bytes is too long for gRPC: ask for less");
+        let text = format!("a response of {length} bytes is too large for gRPC: request less");
         return Status::resource_exhausted(text).into_http();
     };
-    // A vector takes single bytes, of which the codec writes many, faster than `BytesMut` does.
+    // `Vec` is faster than `BytesMut` for the many single-byte writes of the encoder.
     let mut out = Vec::with_capacity(PREFIX_BYTES + length);
     out.put_u8(0);
     out.put_u32(prefix);
     message.encode_raw(&mut out);
-    let mut response = Response::new(Body::new(Answer {
+    let mut response = Response::new(Body::new(UnaryBody {
         message: Some(out.into()),
         is_over: false,
     }));
@@ -159,13 +159,13 @@ fn encode<M: Message>(response: tonic::Response<M>) -> Response<Body> {
     response
 }
 
-/// One message and the trailers of success.
-struct Answer {
+/// A response body of one message and OK trailers.
+struct UnaryBody {
     message: Option<Bytes>,
     is_over: bool,
 }
 
-impl hyper::body::Body for Answer {
+impl hyper::body::Body for UnaryBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -189,7 +189,7 @@ impl hyper::body::Body for Answer {
     }
 }
 
-/// A body of which some frames were read already.
+/// A body that replays the frames already read before the rest.
 pub(super) struct Replayed<I> {
     pub(super) received: I,
     pub(super) rest: Body,

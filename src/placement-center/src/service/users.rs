@@ -1,5 +1,4 @@
-//! What every API does with users and roles the same way: log in, look, change. Which changes are possible is `auth`'s
-//! business.
+//! User and role operations shared by all APIs: login, reads and changes. The rules for changes are in `auth`.
 
 use super::{Context, Deadline, Failure};
 use crate::admin::{note, noted};
@@ -9,11 +8,11 @@ use protocol::placement::internal::v1::auth_change::Change;
 use protocol::placement::internal::v1::{Login, UserRecord};
 use std::sync::Arc;
 
-/// What the entry of one's own login stands for until it is applied here: newer than anything.
+/// Placeholder log index of a login that is not applied locally yet; newer than any real one.
 const NEWEST_INDEX: u64 = u64::MAX;
 
 impl Context {
-    /// Exchanges name and password for a token that all members know.
+    /// Exchanges a name and password for a token that every member accepts.
     ///
     /// # Errors
     /// [`Refusal::NotEnabled`], [`Refusal::AuthenticationFailed`], and as for [`Context::put`].
@@ -23,19 +22,19 @@ impl Context {
         password: Password,
         deadline: Deadline,
     ) -> Result<Token, Failure> {
-        // The password may have been set a moment ago, at another member.
+        // The password may have just been set through another member.
         if !self.users_now(deadline).await?.is_enabled() {
             return Err(Refusal::NotEnabled.into());
         }
         if name.len() > NAME_BYTES_MAX {
-            // Nobody has it, and it does not belong into the audit log.
+            // No user has such a name, and it is too long for the audit log.
             let refusal = Refusal::AuthenticationFailed;
             note(&"log in by a name that is too long", Err::<(), _>(refusal));
             return Err(refusal.into());
         }
         let what = format!("log in as {name:?}");
         let author = deadline
-            .within(&self.cut, self.authenticated(name, password))
+            .within(&self.abort, self.verify_password(name, password))
             .await
             .map_err(super::execute::not_applied)?;
         note(&what, author.as_ref());
@@ -46,7 +45,7 @@ impl Context {
             ));
         }
         let token = Token::random().map_err(|error| {
-            log::error!("draw a token: {error}");
+            log::error!("cannot generate a token: {error}");
             Failure::Broken
         })?;
         let time_ms = self.handle.wall_ms();
@@ -56,14 +55,14 @@ impl Context {
             time_ms,
         };
         self.write_change(Change::Login(login), deadline).await?;
-        // On a member that does not lead, the entry may arrive later than the client's next request.
+        // On a follower, the log entry may arrive after the client's next request.
         let login_at = (NEWEST_INDEX, time_ms);
         self.auth().tokens().add(author, &token.hash(), login_at);
         Ok(token)
     }
 
-    /// The user, if the password is its own.
-    pub(super) async fn authenticated(
+    /// Verifies a password and returns its user.
+    pub(super) async fn verify_password(
         &self,
         name: String,
         password: Password,
@@ -73,14 +72,14 @@ impl Context {
         match self.passwords.check(password, hash).await? {
             true => Ok(Author {
                 user: name,
-                // Of before the check: who changes the password meanwhile makes this one worthless.
+                // The revision from before the check, so that a concurrent password change invalidates this login.
                 auth_revision: state.revision(),
             }),
             false => Err(Refusal::AuthenticationFailed.into()),
         }
     }
 
-    /// Users and roles as this node knows them.
+    /// Users and roles as this member knows them.
     ///
     /// # Errors
     /// [`Refusal::Loading`].
@@ -97,7 +96,7 @@ impl Context {
         self.users()
     }
 
-    /// Adds a user. Without a password it cannot log in, and is known by its certificate alone.
+    /// Adds a user. Without a password it cannot log in, and authenticates only by certificate.
     ///
     /// # Errors
     /// As for [`Context::change_users`].
@@ -113,7 +112,7 @@ impl Context {
             .await
     }
 
-    /// Gives a user another password, or none. It is to log in anew then.
+    /// Changes or removes a user's password, which invalidates its tokens.
     ///
     /// # Errors
     /// As for [`Context::change_users`].
@@ -129,7 +128,7 @@ impl Context {
             .await
     }
 
-    /// Nothing of a password but its hash goes further than this.
+    /// Builds a user record. Only the password's hash goes any further.
     async fn user_record(
         &self,
         name: String,
@@ -139,7 +138,7 @@ impl Context {
         let password_hash = match password.is_empty() {
             true => String::new(),
             false => deadline
-                .within(&self.cut, self.passwords.hash(password))
+                .within(&self.abort, self.passwords.hash(password))
                 .await
                 .map_err(super::execute::not_applied)??,
         };
@@ -150,7 +149,7 @@ impl Context {
         })
     }
 
-    /// Changes users and roles, and notes who did it. `what` is for the audit log.
+    /// Changes users or roles, and records `what` in the audit log.
     ///
     /// # Errors
     /// [`Failure::Auth`], and as for [`Context::put`].

@@ -1,7 +1,7 @@
-//! The way of a command to the leader: here, or over the link to the member that leads. A command that
-//! certainly was not applied, because leadership was in change, waits for the next leader and tries again.
+//! Routes commands to the Raft leader, locally or over the peer link. A command that is known not to be applied because
+//! of a leader change is retried with the next leader.
 
-use super::deadline::Cut;
+use super::deadline::Interrupted;
 use super::{Context, Deadline, Failure, Outcome};
 use crate::machine::{self, Reply};
 use crate::peer::RequestError;
@@ -12,51 +12,50 @@ use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Pause before a command that found no leader tries again, if nothing is heard of a new one.
+/// Retry interval while there is no leader. A leader change ends it early.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// What comes back of a forwarded command.
+/// The pending reply to a forwarded request.
 pub type Forwarded = oneshot::Receiver<Result<Bytes, RequestError>>;
 
-/// Takes commands to other members.
+/// Sends requests to other members.
 pub trait Forward: Send + Sync + 'static {
-    /// Sends a command to member `to`. It is under way when this returns; commands arrive in the order of
-    /// the calls. Never waits.
+    /// Sends a command to member `to`, without blocking. Commands arrive in call order.
     fn forward(&self, to: u64, command: Bytes) -> Forwarded;
 
-    /// Asks member `to` about leases. Never waits.
-    fn ask_leases(&self, to: u64, question: Bytes) -> Forwarded;
+    /// Sends a lease request to member `to`, without blocking.
+    fn ask_leases(&self, to: u64, request: Bytes) -> Forwarded;
 
-    /// Asks member `to` about brokers. Never waits.
-    fn ask_brokers(&self, to: u64, question: Bytes) -> Forwarded;
+    /// Sends a broker request to member `to`, without blocking.
+    fn ask_brokers(&self, to: u64, request: Bytes) -> Forwarded;
 }
 
-/// A node that has no one to forward to.
+/// A [`Forward`] without peers: every request fails as not sent.
 #[derive(Debug)]
-pub struct Alone;
+pub struct NoPeers;
 
-impl Forward for Alone {
+impl Forward for NoPeers {
     fn forward(&self, _to: u64, _command: Bytes) -> Forwarded {
         let (reply_tx, reply_rx) = oneshot::channel();
-        // The receiver is right here.
+        // Cannot fail: the receiver is still in scope.
         let _ = reply_tx.send(Err(RequestError::NotSent));
         reply_rx
     }
 
-    fn ask_leases(&self, to: u64, question: Bytes) -> Forwarded {
-        self.forward(to, question)
+    fn ask_leases(&self, to: u64, request: Bytes) -> Forwarded {
+        self.forward(to, request)
     }
 
-    fn ask_brokers(&self, to: u64, question: Bytes) -> Forwarded {
-        self.forward(to, question)
+    fn ask_brokers(&self, to: u64, request: Bytes) -> Forwarded {
+        self.forward(to, request)
     }
 }
 
-/// A command under way. Dropping it abandons the reply, not the command.
-pub(super) struct PendingWrite(Way);
+/// A command in flight. Dropping it abandons the reply, not the command.
+pub(super) struct PendingWrite(Route);
 
-enum Way {
-    Here(PendingReply<Reply>),
+enum Route {
+    Local(PendingReply<Reply>),
     Forwarded { leader: u64, reply_rx: Forwarded },
 }
 
@@ -65,8 +64,8 @@ impl Future for PendingWrite {
 
     fn poll(mut self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<Self::Output> {
         match &mut self.0 {
-            Way::Here(pending) => Pin::new(pending).poll(task),
-            Way::Forwarded { leader, reply_rx } => {
+            Route::Local(pending) => Pin::new(pending).poll(task),
+            Route::Forwarded { leader, reply_rx } => {
                 let leader = Some(*leader);
                 Pin::new(reply_rx).poll(task).map(|reply| match reply {
                     Ok(Ok(bytes)) => machine::decode_reply(bytes)
@@ -83,22 +82,22 @@ impl Future for PendingWrite {
 }
 
 impl Context {
-    /// Starts a command on its way. Calls of one task arrive in the log in their order while the leader
-    /// stays the same.
+    /// Submits a command without waiting. The commands of one task enter the log in order while the leader stays the
+    /// same.
     ///
     /// # Errors
-    /// As of [`consensus::Handle::submit`]: not applied.
+    /// As for [`consensus::Handle::submit`]; the command was not applied.
     pub(super) fn submit(&self, command: Bytes) -> Result<PendingWrite, ProposeError> {
         let command = self.signed(command);
         match self.handle.status().leader {
             Some(leader) if leader != self.identity.node_id => {
                 let reply_rx = self.forward.forward(leader, command);
-                Ok(PendingWrite(Way::Forwarded { leader, reply_rx }))
+                Ok(PendingWrite(Route::Forwarded { leader, reply_rx }))
             }
             _ => {
                 let priority = machine::priority(&command);
                 let pending = self.handle.submit_as(priority, command)?;
-                Ok(PendingWrite(Way::Here(pending)))
+                Ok(PendingWrite(Route::Local(pending)))
             }
         }
     }
@@ -110,36 +109,36 @@ impl Context {
         loop {
             let refused = match self.attempt(command.clone(), deadline).await {
                 Err(Failure::Propose(error)) if is_between_leaders(&error) => error,
-                ended => return ended,
+                result => return result,
             };
-            // The leader may also be the same, and the link to it on its way back.
+            // The leader may also be unchanged, with its link reconnecting.
             let next_leader = tokio::time::timeout(RETRY_PAUSE, self.handle.leader_changed());
-            let waited = leader_deadline.within(&self.cut, next_leader).await;
+            let waited = leader_deadline.within(&self.abort, next_leader).await;
             if waited.is_err() {
                 return Err(refused.into());
             }
         }
     }
 
-    /// Has each of the other members in turn propose a command, for a node that knows no leader because none reaches
-    /// it: the one that leads takes it, the others refuse. It may be applied more than once.
+    /// Sends a command to each other member in turn, for a member that knows no leader because none can reach it. The
+    /// leader accepts it and the others reject it. It may be applied more than once.
     pub(crate) async fn write_by_any(
         &self,
         command: &Bytes,
         time: Duration,
     ) -> Result<Reply, Failure> {
-        let mut ended = Err(ProposeError::NotLeader { leader: None }.into());
+        let mut result = Err(ProposeError::NotLeader { leader: None }.into());
         for link in self.admin.links() {
-            let way = Way::Forwarded {
+            let route = Route::Forwarded {
                 leader: link.node_id,
                 reply_rx: (self.forward).forward(link.node_id, self.signed(command.clone())),
             };
-            ended = self.reply(PendingWrite(way), Deadline::after(time)).await;
-            if ended.is_ok() {
+            result = self.reply(PendingWrite(route), Deadline::after(time)).await;
+            if result.is_ok() {
                 break;
             }
         }
-        ended
+        result
     }
 
     async fn attempt(&self, command: Bytes, deadline: Deadline) -> Result<Reply, Failure> {
@@ -148,16 +147,16 @@ impl Context {
     }
 
     async fn reply(&self, pending: PendingWrite, deadline: Deadline) -> Result<Reply, Failure> {
-        match deadline.within(&self.cut, pending).await {
+        match deadline.within(&self.abort, pending).await {
             Ok(reply) => reply?.permitted(),
-            Err(Cut::TimedOut) => Err(Failure::TimedOut(Outcome::Unknown)),
-            Err(Cut::Stopping) => Err(Failure::Stopping(Outcome::Unknown)),
+            Err(Interrupted::TimedOut) => Err(Failure::TimedOut(Outcome::Unknown)),
+            Err(Interrupted::Stopping) => Err(Failure::Stopping(Outcome::Unknown)),
         }
     }
 }
 
 impl Reply {
-    /// The reply, unless it is that the author may not have that done.
+    /// Turns an authorization failure in the reply into an error.
     pub(super) fn permitted(self) -> Result<Reply, Failure> {
         match self {
             Reply::Auth(Err(refusal)) => Err(refusal.into()),
@@ -166,7 +165,7 @@ impl Reply {
     }
 }
 
-/// Not applied, and another leader may take it.
+/// Whether the command was not applied and can be retried with another leader.
 fn is_between_leaders(error: &ProposeError) -> bool {
     matches!(
         error,

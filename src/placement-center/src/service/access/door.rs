@@ -1,4 +1,4 @@
-//! Finds out who a request is from, and turns away whoever may not come in at all.
+//! Authenticates requests and enforces each RPC's access rule.
 
 use super::super::execute::not_applied;
 use super::super::{Context, Deadline, Failure};
@@ -16,10 +16,10 @@ use tokio::time::Instant;
 use tonic::Status;
 use tonic::body::Body;
 
-/// Where clients of etcd put their token; HTTP has a header of its own for it.
+/// The metadata key in which etcd clients send their token. HTTP clients use `Authorization`.
 pub(super) const TOKEN: &str = "token";
 
-/// What a request says of its user.
+/// The credentials in a request's headers.
 #[derive(Debug, PartialEq, Eq)]
 enum Credentials {
     Token(String),
@@ -27,12 +27,12 @@ enum Credentials {
 }
 
 impl Context {
-    /// Lets a request in, or not. Takes as long as checking a password when the request has one. `what` it is stands
-    /// in the audit log when a user asks for what only `root` may have; none for reads, or whoever looks in vain every
-    /// second would fill the log.
+    /// Authenticates a request and checks its access rule. With basic authentication this includes a password check. If
+    /// the user is denied, `what` is written to the audit log. Pass `None` for reads, so that a polling client cannot
+    /// fill the log.
     ///
     /// # Errors
-    /// [`Failure::Auth`], and what checking a password may come to.
+    /// [`Failure::Auth`], or a failure of the password check.
     pub(crate) async fn admit(
         &self,
         (rule, what): (Rule, Option<&str>),
@@ -48,17 +48,17 @@ impl Context {
             return Ok(Arc::new(caller));
         }
         let deadline = Deadline::of_headers(headers, self.limits.request_timeout);
-        let known = deadline.within(&self.cut, self.auth().known());
+        let known = deadline.within(&self.abort, self.auth().known());
         if !known.await.map_err(not_applied)?.is_enabled() {
-            self.ask_whether_open(rule, deadline).await?;
+            self.confirm_auth_disabled(rule, deadline).await?;
             if !self.users()?.is_enabled() {
                 return Ok(Arc::new(caller));
             }
         }
         caller.author = self.identify(headers, client, deadline).await?;
-        // Looked at again: who the user is may be newer than the first look.
+        // Use the latest auth state: the user may be newer than the state read above.
         let caller = Arc::new(caller);
-        if self.is_for(Some(&caller))? {
+        if self.satisfies_rule(Some(&caller))? {
             return Ok(caller);
         }
         let refusal = Refusal::PermissionDenied;
@@ -68,25 +68,25 @@ impl Context {
         Err(refusal.into())
     }
 
-    /// Judges the caller of the running task once more: the message may come long after the head of its request, and
-    /// a stream may be open for days.
+    /// Checks the current caller's access rule again. The message may arrive long after the headers, and a stream may
+    /// stay open for days.
     ///
     /// # Errors
     /// [`Refusal`].
     pub(crate) fn readmit(&self) -> Result<(), Refusal> {
-        let is_welcome =
-            !self.auth().is_restricted() || self.is_for(Caller::current().as_deref())?;
-        is_welcome.then_some(()).ok_or(Refusal::PermissionDenied)
+        let is_allowed =
+            !self.auth().is_restricted() || self.satisfies_rule(Caller::current().as_deref())?;
+        is_allowed.then_some(()).ok_or(Refusal::PermissionDenied)
     }
 
-    /// Whether whoever reads a stream that is still open could come in again.
+    /// Whether the caller of an open stream would still be admitted.
     pub(crate) fn still_admits(&self, caller: Option<&Caller>) -> bool {
-        !self.auth().is_restricted() || self.is_for(caller) == Ok(true)
+        !self.auth().is_restricted() || self.satisfies_rule(caller) == Ok(true)
     }
 
-    /// Whether what the caller asks for is for the user that it is.
-    fn is_for(&self, caller: Option<&Caller>) -> Result<bool, Refusal> {
-        // Requests that pass the door without a word are for users, as long as it is open.
+    /// Whether the caller's user satisfies the RPC's access rule.
+    fn satisfies_rule(&self, caller: Option<&Caller>) -> Result<bool, Refusal> {
+        // Requests that skipped authentication while it was disabled have no caller, and count as `Rule::User`.
         let rule = caller.map_or(Rule::User, |caller| caller.rule);
         if rule == Rule::Anybody {
             return Ok(true);
@@ -99,42 +99,45 @@ impl Context {
         Ok(rule.admits(user))
     }
 
-    /// Makes sure that access is as free as this member believes: it may have been away when that changed, or be new.
-    /// Administration waits until it has caught up with the others since its start. While there is nobody to ask, it
-    /// goes by what it has, if it is a member by that. So does everything else at once, for it is judged again by the
-    /// state that it reads or changes, and a member that cannot catch up has to answer.
+    /// Confirms that authentication is really disabled: this member may be new, or may have been down when it was
+    /// enabled.
+    ///
+    /// Administrative RPCs wait until the member has caught up once since its start. Without a leader they use the
+    /// local state, provided that it lists this member. Other RPCs use such a state at once: they are authorized again
+    /// by the state that they read or change, and a member that cannot catch up must still respond.
     ///
     /// # Errors
     /// As for [`Context::read_barrier`].
-    async fn ask_whether_open(&self, rule: Rule, deadline: Deadline) -> Result<(), Failure> {
+    async fn confirm_auth_disabled(&self, rule: Rule, deadline: Deadline) -> Result<(), Failure> {
         let Some(since) = self.auth().doubted_since() else {
             return Ok(());
         };
-        let knows_enough = || self.is_member() && (rule != Rule::Root || self.is_alone(since));
-        if knows_enough() {
+        let can_use_local_state =
+            || self.is_member() && (rule != Rule::Root || self.is_isolated(since));
+        if can_use_local_state() {
             return Ok(());
         }
         match self.read_barrier(deadline).await {
             Ok(()) => self.auth().trust(),
-            Err(_) if knows_enough() => {}
+            Err(_) if can_use_local_state() => {}
             Err(failure) => return Err(failure),
         }
         Ok(())
     }
 
-    /// Whether this member has no leader, and has had the time to hear of one since it started.
-    fn is_alone(&self, started: Instant) -> bool {
+    /// Whether this member has no leader although it has been up long enough to discover one.
+    fn is_isolated(&self, started: Instant) -> bool {
         self.handle.status().leader.is_none() && started.elapsed() >= self.leader_wait
     }
 
-    /// Whether this node is a member by the state that it has.
+    /// Whether the local state lists this server as a member.
     fn is_member(&self) -> bool {
         let status = self.handle.status();
         let mut members = status.voters.iter().chain(&status.learners);
         members.any(|member| *member == self.identity.node_id)
     }
 
-    /// Who the user is: by what the request has with it, else by the certificate of its connection.
+    /// Identifies the user by the request's credentials or, if there are none, by the client certificate.
     async fn identify(
         &self,
         headers: &HeaderMap,
@@ -143,7 +146,7 @@ impl Context {
     ) -> Result<Option<Author>, Failure> {
         match credentials(headers)? {
             Some(Credentials::Token(token)) => {
-                // Random ones stay good, so that members can be restarted with keys one after the other.
+                // Random tokens stay valid, so that signing keys can be introduced with a rolling restart.
                 if let Some(jwt) = self.jwt.as_ref().filter(|_| Jwt::is_signed(&token)) {
                     return Ok(Some(jwt.author(&token).ok_or(Refusal::InvalidToken)?));
                 }
@@ -151,13 +154,13 @@ impl Context {
                 if let Some(author) = tokens.find(&token) {
                     return Ok(Some(author));
                 }
-                // Given out by another member a moment ago, perhaps: what it said of it is in the log by then.
+                // Another member may have just issued the token. After a read barrier its log entry is applied here.
                 self.read_barrier(deadline).await?;
                 let author = tokens.find(&token);
                 Ok(Some(author.ok_or(Refusal::InvalidToken)?))
             }
             Some(Credentials::Password(name, password)) => {
-                Ok(Some(self.authenticated(name, password).await?))
+                Ok(Some(self.verify_password(name, password).await?))
             }
             None => {
                 let state = self.auth().state().ok_or(Refusal::Loading)?;
@@ -171,7 +174,7 @@ impl Context {
     }
 }
 
-/// What the headers say of the user. `token` goes first, as in etcd.
+/// Parses the credentials in `headers`. `token` takes precedence, as in etcd.
 fn credentials(headers: &HeaderMap) -> Result<Option<Credentials>, Refusal> {
     let value = headers
         .get(TOKEN)
@@ -196,26 +199,29 @@ fn credentials(headers: &HeaderMap) -> Result<Option<Credentials>, Refusal> {
     Ok(Some(Credentials::Token(token.to_owned())))
 }
 
-/// Reads what a fuzzer says of itself.
+/// Fuzzing entry point for credential parsing.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(in crate::service) fn fuzz_credentials(headers: &HeaderMap) {
     drop(credentials(headers));
 }
 
-/// The body of an answer, made on behalf of the caller to its end: a stream is served long after its call returned.
-pub(in crate::service) struct OnBehalf {
+/// A response body that is polled with its caller in scope, because a stream outlives its handler.
+pub(in crate::service) struct CallerBody {
     caller: Arc<Caller>,
     body: Body,
 }
 
-impl OnBehalf {
-    /// Serves the rest of `response` on behalf of `caller`.
-    pub(in crate::service) fn of(caller: Arc<Caller>, response: Response<Body>) -> Response<Body> {
-        response.map(|body| Body::new(OnBehalf { caller, body }))
+impl CallerBody {
+    /// Wraps the body of `response` so that it runs as `caller`.
+    pub(in crate::service) fn wrap(
+        caller: Arc<Caller>,
+        response: Response<Body>,
+    ) -> Response<Body> {
+        response.map(|body| Body::new(CallerBody { caller, body }))
     }
 }
 
-impl hyper::body::Body for OnBehalf {
+impl hyper::body::Body for CallerBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -223,7 +229,7 @@ impl hyper::body::Body for OnBehalf {
         self: Pin<&mut Self>,
         task: &mut TaskContext<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let OnBehalf { caller, body } = self.get_mut();
+        let CallerBody { caller, body } = self.get_mut();
         caller.serve_now(|| Pin::new(body).poll_frame(task))
     }
 
@@ -249,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_and_passwords_are_found_where_clients_put_them() {
+    fn parses_tokens_and_basic_credentials() {
         let token = Ok(Some(Credentials::Token("abc.1".to_owned())));
         for (name, value) in [
             ("token", "abc.1"),
@@ -269,16 +275,16 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_nobody() {
+    fn rejects_malformed_credentials() {
         for wrong in ["Basic", "Basic %%%", "Basic YW5u", "Basic /w==", "Basic "] {
-            let told = read("authorization", wrong);
-            let is_refused = match &told {
+            let received = read("authorization", wrong);
+            let is_refused = match &received {
                 Err(Refusal::AuthenticationFailed) => true,
-                // Without a blank behind it, it is no scheme.
+                // Without a following space, "Basic" is a token and not a scheme.
                 Ok(Some(Credentials::Token(token))) => token == "Basic",
                 _ => false,
             };
-            assert!(is_refused, "{wrong:?}: {told:?}");
+            assert!(is_refused, "{wrong:?}: {received:?}");
         }
         assert_eq!(read("token", "\u{e9}"), Err(Refusal::InvalidToken));
         assert!(matches!(read("token", ""), Ok(Some(Credentials::Token(_)))));

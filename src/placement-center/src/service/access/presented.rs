@@ -1,16 +1,16 @@
-//! The user that a request would be from if access were restricted. It is reported to operators and grants nothing.
+//! The user that a request would have if authentication were enabled. It is only reported and grants nothing.
 
 use crate::auth::{Caller, NAME_BYTES_MAX};
 use crate::service::Context;
 use tonic::metadata::MetadataMap;
 
-/// While access is open, a client with a login has no token. It sends this instead, followed by the bytes of its user
-/// name in hexadecimal.
+/// While authentication is disabled, a client with a login has no token. It sends this prefix instead, followed by its
+/// hex-encoded user name.
 const PLACEHOLDER: &str = "user-";
 
 impl Context {
-    /// The authenticated user of the running request; while access is open, the unverified name in its placeholder
-    /// token or, without a token, the name in its client certificate. `None` if it presents no login.
+    /// Returns the authenticated user of the current request. With authentication disabled, returns the unverified name
+    /// in the placeholder token or, without a token, in the client certificate. `None` if there is no login.
     pub fn presented_user(&self, metadata: &MetadataMap) -> Option<String> {
         let caller = Caller::current();
         presented(caller.as_deref()?, metadata)

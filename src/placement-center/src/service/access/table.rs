@@ -1,11 +1,11 @@
-//! Whom each RPC is for. What has no row is for `root` alone; a test holds that every RPC has one.
+//! The access rule of each RPC. An unlisted RPC requires `root`; a test checks that every RPC is listed.
 
 use super::Rule::{self, Anybody, Broker, Root, User};
 
 /// The RPC that `auth.anonymous_status` opens to clients without a login.
 pub(super) const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
-/// Path of the RPC, and whom it is for. The busy ones first.
+/// RPC paths and their rules, most frequently called first.
 const TABLE: &[(&str, Rule)] = &[
     ("/etcdserverpb.KV/Range", User),
     ("/etcdserverpb.KV/Put", User),
@@ -25,7 +25,7 @@ const TABLE: &[(&str, Rule)] = &[
     ("/etcdserverpb.Lease/LeaseKeepAlive", User),
     ("/etcdserverpb.Lease/LeaseTimeToLive", User),
     ("/etcdserverpb.Lease/LeaseLeases", User),
-    // Made of the RPCs above, and judged as those are.
+    // Built on the RPCs above, and authorized like them.
     ("/v3lockpb.Lock/Lock", User),
     ("/v3lockpb.Lock/Unlock", User),
     ("/v3electionpb.Election/Campaign", User),
@@ -33,7 +33,7 @@ const TABLE: &[(&str, Rule)] = &[
     ("/v3electionpb.Election/Leader", User),
     ("/v3electionpb.Election/Observe", User),
     ("/v3electionpb.Election/Resign", User),
-    // Who speaks for brokers has a role for it. Everybody may look, and what only administrators do is for root.
+    // Broker RPCs need the broker role, reads need any user, and administration needs root.
     ("/placement.v1.PlacementService/RegisterNode", Broker),
     ("/placement.v1.PlacementService/Heartbeat", Broker),
     ("/placement.v1.PlacementService/RequestShutdown", Broker),
@@ -75,7 +75,7 @@ const TABLE: &[(&str, Rule)] = &[
     ("/placement.v1.PlacementService/ApprovePlan", Root),
     ("/placement.v1.PlacementService/CancelPlan", Root),
     ("/placement.v1.PlacementService/RevertPlan", Root),
-    // What processes do for themselves is for users, what concerns a whole fleet for root.
+    // Operations on a process's own entries need any user; fleet-wide operations need root.
     ("/placement.v1.CoordinationService/Acquire", User),
     ("/placement.v1.CoordinationService/Release", User),
     ("/placement.v1.CoordinationService/RegisterInstance", User),
@@ -88,7 +88,7 @@ const TABLE: &[(&str, Rule)] = &[
     ("/placement.v1.CoordinationService/Publish", Root),
     ("/placement.v1.CoordinationService/StartRestart", Root),
     ("/placement.v1.CoordinationService/StopRestart", Root),
-    // Clients of any user find the other members by it.
+    // Every client needs it to discover the other members.
     ("/etcdserverpb.Cluster/MemberList", User),
     ("/etcdserverpb.Cluster/MemberAdd", Root),
     ("/etcdserverpb.Cluster/MemberRemove", Root),
@@ -103,12 +103,12 @@ const TABLE: &[(&str, Rule)] = &[
     ("/etcdserverpb.Maintenance/Snapshot", Root),
     ("/etcdserverpb.Maintenance/MoveLeader", Root),
     ("/etcdserverpb.Maintenance/Downgrade", Root),
-    // Who logs in is not known yet; whether that is needed must be known before.
+    // Needed before logging in.
     ("/etcdserverpb.Auth/Authenticate", Anybody),
     ("/etcdserverpb.Auth/AuthStatus", Anybody),
     ("/etcdserverpb.Auth/AuthEnable", Root),
     ("/etcdserverpb.Auth/AuthDisable", Root),
-    // Users may look at themselves and their roles; who asks for another is refused there.
+    // Users may read their own record and roles; the handler denies the rest.
     ("/etcdserverpb.Auth/UserGet", User),
     ("/etcdserverpb.Auth/RoleGet", User),
     ("/etcdserverpb.Auth/UserAdd", Root),
@@ -122,7 +122,7 @@ const TABLE: &[(&str, Rule)] = &[
     ("/etcdserverpb.Auth/RoleDelete", Root),
     ("/etcdserverpb.Auth/RoleGrantPermission", Root),
     ("/etcdserverpb.Auth/RoleRevokePermission", Root),
-    // Of probes, which have no user.
+    // Health probes have no user.
     ("/grpc.health.v1.Health/Check", Anybody),
     ("/grpc.health.v1.Health/Watch", Anybody),
     // The descriptors are public anyway.
@@ -136,8 +136,8 @@ const TABLE: &[(&str, Rule)] = &[
     ),
 ];
 
-/// What is for `root` and changes nothing.
-const LOOKS: [&str; 5] = [
+/// The `root` RPCs that change nothing.
+const READ_ONLY: [&str; 5] = [
     "/placement.v1.PlacementService/Simulate",
     "/etcdserverpb.Maintenance/Hash",
     "/etcdserverpb.Maintenance/HashKV",
@@ -145,12 +145,12 @@ const LOOKS: [&str; 5] = [
     "/etcdserverpb.Auth/RoleList",
 ];
 
-/// Whether the RPC of a path only tells something.
-pub(in crate::service) fn looks(path: &str) -> bool {
-    LOOKS.contains(&path)
+/// Whether `path` is a read-only `root` RPC.
+pub(in crate::service) fn is_read_only(path: &str) -> bool {
+    READ_ONLY.contains(&path)
 }
 
-/// Whom the RPC of a path is for.
+/// Returns the access rule of the RPC at `path`.
 pub(in crate::service) fn rule(path: &str) -> Rule {
     let row = TABLE.iter().find(|(listed, _)| *listed == path);
     row.map_or(Root, |(_, rule)| *rule)
@@ -175,23 +175,23 @@ mod tests {
                 for method in service.methods() {
                     let path = format!("/{}/{}", service.full_name(), method.name());
                     let rows = TABLE.iter().filter(|(listed, _)| *listed == path);
-                    assert_eq!(rows.count(), 1, "{path}: say in the table whom it is for");
+                    assert_eq!(rows.count(), 1, "{path}: add its access rule to the table");
                     count += 1;
                 }
             }
         }
-        assert!(count > 50, "{count} methods are not all there are");
+        assert!(count > 50, "found only {count} methods");
     }
 
     #[test]
-    fn what_only_tells_something_has_a_row() {
-        for path in LOOKS {
+    fn read_only_rpcs_are_listed_as_root() {
+        for path in READ_ONLY {
             assert!(TABLE.contains(&(path, Root)), "{path}");
         }
     }
 
     #[test]
-    fn what_has_no_row_is_for_root_alone() {
+    fn unlisted_paths_require_root() {
         for path in ["", "/", "/etcdserverpb.KV/range", "/etcdserverpb.KV/Range/"] {
             assert_eq!(rule(path), Root, "{path}");
         }

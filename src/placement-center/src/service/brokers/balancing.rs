@@ -1,6 +1,7 @@
-//! Keeps the load of clusters even, on the leader of the center: looks whether one has come to rest uneven, and has the
-//! planner's moves made. A task of its own, because planning for a million shards takes seconds, and nobody may wait so
-//! long for the election of a leader.
+//! Automatic rebalancing. Runs on the Raft leader and proposes a plan for each cluster that is stable but unbalanced.
+//!
+//! This is separate from the controller task because planning a million shards takes seconds, and shard leader
+//! elections must not wait for it.
 
 use super::Brokers;
 use scheduler::entity::ClusterId;
@@ -12,36 +13,36 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// How often it is looked whether something is to be planned.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// After planning the task rests for this many times as long: it takes a whole processor while it lasts.
-const REST_SHARE: u32 = 20;
+/// How often clusters are checked for imbalance.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The task sleeps this many times as long as planning took, because planning occupies a whole core.
+const PAUSE_FACTOR: u32 = 20;
 
-/// How clusters stood when they were planned for last: nothing new comes of it until one stands differently. A new
-/// leader of the center finds that out for itself.
-type Seen = BTreeMap<ClusterId, Standing>;
+/// Each cluster's load fingerprint at its last planning. A cluster is planned again only when that changes. Not
+/// replicated: a new leader plans every cluster once.
+type Fingerprints = BTreeMap<ClusterId, Standing>;
 
-/// Balances until stopped.
+/// Runs the balancer until `stop` is cancelled.
 pub async fn balance(brokers: Arc<Brokers>, stop: CancellationToken) -> Result<(), Infallible> {
-    let mut seen = Seen::new();
-    let mut rest = LOOK_INTERVAL;
+    let mut fingerprints = Fingerprints::new();
+    let mut pause = CHECK_INTERVAL;
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            () = tokio::time::sleep(rest) => {}
+            () = tokio::time::sleep(pause) => {}
         }
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            took = brokers.even_out(&mut seen) => rest = LOOK_INTERVAL.max(took * REST_SHARE),
+            took = brokers.rebalance_clusters(&mut fingerprints) => pause = CHECK_INTERVAL.max(took * PAUSE_FACTOR),
         }
     }
 }
 
 impl Brokers {
-    /// Looks at every cluster once; returns how long that took.
-    async fn even_out(self: &Arc<Self>, seen: &mut Seen) -> Duration {
+    /// Checks every cluster once and returns the time taken.
+    async fn rebalance_clusters(self: &Arc<Self>, fingerprints: &mut Fingerprints) -> Duration {
         let Some(term) = self.sessions.lock().term() else {
-            seen.clear();
+            fingerprints.clear();
             return Duration::ZERO;
         };
         let started = Instant::now();
@@ -51,32 +52,33 @@ impl Brokers {
             clusters.map(|cluster| cluster.id).collect::<Vec<_>>()
         });
         for cluster in clusters {
-            let (brokers, known) = (Arc::clone(self), seen.get(&cluster).cloned());
+            let (brokers, known) = (Arc::clone(self), fingerprints.get(&cluster).cloned());
             let planning = tokio::task::spawn_blocking(move || brokers.plan(cluster, known, now));
-            // A panic is in the log; the cluster is looked at again.
-            let Ok(Some((standing, plan))) = planning.await else {
+            // A panic has already been logged; the next pass retries the cluster.
+            let Ok(Some((fingerprint, plan))) = planning.await else {
                 continue;
             };
-            seen.insert(cluster, standing);
+            fingerprints.insert(cluster, fingerprint);
             if let Some(plan) = plan {
-                self.propose_some(term, &[Command::Rebalance(plan)]).await;
+                self.propose_batch(term, &[Command::Rebalance(plan)]).await;
             }
         }
         started.elapsed()
     }
 
-    /// What a cluster needs that stands otherwise than when it was `known`, and how it stands.
+    /// Returns the cluster's load fingerprint and a plan, if it needs one. `None` if the cluster is not stable or its
+    /// fingerprint still equals `known`.
     fn plan(
         &self,
         cluster: ClusterId,
         known: Option<Standing>,
         now: u64,
     ) -> Option<(Standing, Option<NewPlan>)> {
-        let (standing, outlines) = self.published.read(|state| {
-            let standing = state.calm(cluster, now)?;
-            let is_news = known.as_ref() != Some(&standing);
-            is_news.then(|| (standing, state.outlines(cluster, now)))
+        let (fingerprint, inputs) = self.published.read(|state| {
+            let fingerprint = state.calm(cluster, now)?;
+            let has_changed = known.as_ref() != Some(&fingerprint);
+            has_changed.then(|| (fingerprint, state.outlines(cluster, now)))
         })?;
-        Some((standing, outlines.iter().find_map(Outline::rebalance)))
+        Some((fingerprint, inputs.iter().find_map(Outline::rebalance)))
     }
 }

@@ -1,4 +1,4 @@
-//! What a member asks the leader of the center about brokers, for those that are connected to it.
+//! Broker requests that a follower forwards to the Raft leader.
 
 use super::Brokers;
 use crate::placement::{Beat, Contact, Lapse, LogEnd, Pulse, decode_told, encode_told};
@@ -9,81 +9,92 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Heartbeats that one question may carry.
-const PULSES_MAX: usize = 1024;
-/// How long a member may wait for the answer; those who ask have deadlines of their own.
-const ANSWER_TIME: Duration = Duration::from_secs(3);
+/// Maximum heartbeats in one request.
+const HEARTBEATS_MAX: usize = 1024;
+/// Time limit for handling a request. Callers also have their own deadlines.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A question.
+/// A request that only the leader can handle.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::service) enum Question {
-    /// Renew the leases of brokers; see [`Brokers::hear`].
-    Hear(Vec<Pulse>),
-    /// When the brokers of a cluster were heard, and what they said.
+pub(in crate::service) enum BrokerRequest {
+    /// Renews broker leases; see [`Brokers::renew_leases`].
+    Heartbeats(Vec<Pulse>),
+    /// Gets the last heartbeat and report of each broker in a cluster.
     Contacts(ClusterId),
-    /// See [`Brokers::hear_of_logs`].
-    HearOfLogs(Session, Vec<LogEnd>),
+    /// See [`Brokers::record_log_ends`].
+    ReportLogEnds(Session, Vec<LogEnd>),
     /// See [`Brokers::log_ends`].
     LogEnds(ShardId),
-    /// See [`Brokers::lapses`]. A leader of version 0.1.0 gives no answer.
+    /// See [`Brokers::lapses`]. A leader of version 0.1.0 sends an empty response.
     Lapses(ClusterId),
 }
 
-/// The answer to a question.
+/// The leader's response to a [`BrokerRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::service) enum Told {
-    /// To [`Question::Hear`]: one for each, in order.
-    Beats(Vec<Option<Beat>>),
-    /// To [`Question::Contacts`].
+pub(in crate::service) enum BrokerResponse {
+    /// For [`BrokerRequest::Heartbeats`]: one acknowledgement per heartbeat, in order.
+    Heartbeats(Vec<Option<Beat>>),
+    /// For [`BrokerRequest::Contacts`].
     Contacts(Vec<Contact>),
-    /// To [`Question::HearOfLogs`].
-    Heard,
-    /// To [`Question::LogEnds`].
+    /// For [`BrokerRequest::ReportLogEnds`].
+    Reported,
+    /// For [`BrokerRequest::LogEnds`].
     LogEnds(Vec<LogReport>),
-    /// To [`Question::Lapses`].
+    /// For [`BrokerRequest::Lapses`].
     Lapses(Vec<Lapse>),
 }
 
-impl Question {
-    /// For the way to another member.
+impl BrokerRequest {
+    /// Encodes the request for the peer transport.
     pub(in crate::service) fn encode(&self) -> Bytes {
         encode_told(self)
     }
 }
 
-impl Told {
-    /// The answer of another member; `None` if it could not tell.
-    pub(in crate::service) fn decode(bytes: &[u8]) -> Option<Told> {
+impl BrokerResponse {
+    /// Decodes a response; `None` if the other member could not handle the request.
+    pub(in crate::service) fn decode(bytes: &[u8]) -> Option<BrokerResponse> {
         decode_told(bytes)
     }
 }
 
 impl Brokers {
-    /// Answers a question; `None` when this member cannot tell.
-    pub(in crate::service) async fn tell(&self, question: &Question) -> Option<Told> {
-        let told = async {
-            match question {
-                Question::Hear(pulses) => self.hear(pulses).await.map(Told::Beats),
-                Question::Contacts(cluster) => self.contacts(*cluster).map(Told::Contacts),
-                Question::HearOfLogs(session, logs) => {
-                    self.hear_of_logs(*session, logs).map(|()| Told::Heard)
+    /// Handles a request locally; `None` if this member is not the leader or runs out of time.
+    pub(in crate::service) async fn handle_request(
+        &self,
+        request: &BrokerRequest,
+    ) -> Option<BrokerResponse> {
+        let response = async {
+            match request {
+                BrokerRequest::Heartbeats(heartbeats) => self
+                    .renew_leases(heartbeats)
+                    .await
+                    .map(BrokerResponse::Heartbeats),
+                BrokerRequest::Contacts(cluster) => {
+                    self.contacts(*cluster).map(BrokerResponse::Contacts)
                 }
-                Question::LogEnds(shard) => self.log_ends(*shard).map(Told::LogEnds),
-                Question::Lapses(cluster) => self.lapses(*cluster).map(Told::Lapses),
+                BrokerRequest::ReportLogEnds(session, logs) => self
+                    .record_log_ends(*session, logs)
+                    .map(|()| BrokerResponse::Reported),
+                BrokerRequest::LogEnds(shard) => self.log_ends(*shard).map(BrokerResponse::LogEnds),
+                BrokerRequest::Lapses(cluster) => self.lapses(*cluster).map(BrokerResponse::Lapses),
             }
         };
-        let told = timeout(ANSWER_TIME, told).await.ok()?;
-        told.inspect_err(|error| log::debug!("tell of brokers: {error}"))
+        let response = timeout(RESPONSE_TIMEOUT, response).await.ok()?;
+        response
+            .inspect_err(|error| log::debug!("cannot handle a broker request: {error}"))
             .ok()
     }
 
-    /// Answers another member; with nothing when this one cannot tell.
-    pub async fn answer(&self, question: Bytes) -> Bytes {
-        match decode_told::<Question>(&question) {
-            Some(Question::Hear(pulses)) if pulses.len() > PULSES_MAX => Bytes::new(),
-            Some(question) => {
-                let told = self.tell(&question).await;
-                told.map_or(Bytes::new(), |told| encode_told(&told))
+    /// Handles an encoded request from another member. An empty response means failure.
+    pub async fn answer(&self, request: Bytes) -> Bytes {
+        match decode_told::<BrokerRequest>(&request) {
+            Some(BrokerRequest::Heartbeats(heartbeats)) if heartbeats.len() > HEARTBEATS_MAX => {
+                Bytes::new()
+            }
+            Some(request) => {
+                let response = self.handle_request(&request).await;
+                response.map_or(Bytes::new(), |response| encode_told(&response))
             }
             None => Bytes::new(),
         }

@@ -1,9 +1,16 @@
-//! The leader's side of brokers at run time: hears their heartbeats, proves that it leads before it promises
-//! anything, and has done what the model and the silence of brokers ask for. Who counts as silent is decided in
-//! `placement`; how brokers and other members ask is the business of [`super::placement`].
+//! Broker liveness and failover on the Raft leader.
 //!
-//! Heartbeats pass neither the log nor the lock of the model, and wait for no other member, so that a busy center hears
-//! them as well as an idle one.
+//! From a heartbeat to a failover:
+//!
+//! 1. Any member accepts a broker's heartbeat in [`super::placement`]; a follower forwards it ([`forwarded`]).
+//! 2. The leader renews the broker's lease in memory ([`Brokers::renew_leases`]). The lease counts from the last time a
+//!    quorum confirmed this leader ([`proof`]).
+//! 3. When heartbeats stop, the [`controller`] probes the broker's addresses ([`probe`]) and, once the lease has
+//!    expired, proposes to fence it. The expiry rules are in `crate::placement`.
+//! 4. The controller then proposes new leaders for the fenced broker's shards, at a limited rate ([`throttle`]).
+//!
+//! A known broker's heartbeat needs no log entry, no lock on the placement state and normally no other member, so load
+//! on the center does not delay it.
 
 mod balancing;
 mod forwarded;
@@ -13,7 +20,7 @@ mod proof;
 mod steering;
 
 pub use balancing::balance;
-pub(super) use forwarded::{Question, Told};
+pub(super) use forwarded::{BrokerRequest, BrokerResponse};
 pub use proof::keep_proof;
 pub use steering::steer;
 
@@ -35,52 +42,52 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// What happened since the start of the node; lock-free reads.
+/// Counters since process start; reads are lock-free.
 #[derive(Debug, Default)]
 pub struct Counters {
-    /// Heartbeats answered, by the leader of the center.
+    /// Heartbeats acknowledged as leader.
     pub heartbeats: AtomicU64,
-    /// Brokers fenced for their silence.
+    /// Brokers fenced by the controller.
     pub fenced: AtomicU64,
-    /// Commands proposed because the model asked for them.
+    /// Commands proposed by the controller and the balancer.
     pub steps: AtomicU64,
-    /// Times that the model was looked through for such, and how long that took in all.
+    /// Reconcile passes over the placement state.
     pub looks: AtomicU64,
-    /// See `looks`.
+    /// Total duration of those passes.
     pub look_micros: AtomicU64,
 }
 
-/// The brokers of all clusters. One for the node, behind an `Arc`.
+/// Tracks the brokers of all clusters. One per member, behind an `Arc`.
 pub struct Brokers {
     handle: Handle<Reply>,
     published: Arc<Published>,
     sessions: Mutex<Sessions>,
-    /// Silent brokers that may not be fenced yet, by cluster.
+    /// Per cluster, the unresponsive brokers that the fence rate limit keeps from being fenced.
     frozen: Mutex<BTreeMap<ClusterId, usize>>,
     log_ends: Mutex<LogEnds>,
     proof: Mutex<Option<Proof>>,
     lease: Duration,
-    /// What brokers subtract from their lease: [`PlacementConfig::drift`], but no more than leaves time for the next
-    /// heartbeat. The center itself always waits for the whole drift.
+    /// The margin that brokers subtract from their lease: [`PlacementConfig::drift`], capped to leave time for the next
+    /// heartbeat. The center always waits out the full drift.
     pub(super) drift_ms: u32,
     /// See [`PlacementConfig::unclean_wait`].
     unclean_wait: Duration,
-    /// A relieved leader has said that it leads no more.
-    ceased: Notify,
-    /// Where the clock of the sessions begins.
+    /// Wakes the controller when a deposed shard leader reports that it has stepped down.
+    stepped_down: Notify,
+    /// Origin of the session clock.
     started: Instant,
-    /// What happened.
+    /// Exported as metrics.
     pub counters: Counters,
 }
 
 impl Brokers {
-    /// The brokers of a center with this configuration.
+    /// Creates the tracker. It is inactive until this member becomes the Raft leader.
     pub fn new(
         handle: Handle<Reply>,
         published: Arc<Published>,
         config: &PlacementConfig,
     ) -> Brokers {
-        let patience = Patience {
+        let timeouts = Patience {
             lease_ms: millis(config.lease),
             drift_ms: millis(config.drift),
             probe_ms: millis(config.probe),
@@ -90,7 +97,7 @@ impl Brokers {
         Brokers {
             handle,
             published,
-            sessions: Mutex::new(Sessions::new(patience)),
+            sessions: Mutex::new(Sessions::new(timeouts)),
             frozen: Mutex::default(),
             log_ends: Mutex::default(),
             proof: Mutex::default(),
@@ -98,55 +105,62 @@ impl Brokers {
             drift_ms: u32::try_from(config.drift.min(config.lease / 4).as_millis())
                 .unwrap_or(u32::MAX),
             unclean_wait: config.unclean_wait,
-            ceased: Notify::new(),
+            stepped_down: Notify::new(),
             started: Instant::now(),
             counters: Counters::default(),
         }
     }
 
-    /// Renews the leases of brokers, if this member leads the center. They count from a moment in which it is proven to
-    /// have led: whoever leads next begins to reckon later than the brokers do. An answer is `None` for a broker that
-    /// is not known by its epoch. Bound the wait. Cancel-safe: the leases may then be renewed or not.
+    /// Renews the leases of the brokers that sent `heartbeats`. Returns one acknowledgement each, or `None` for an
+    /// unknown broker or epoch.
+    ///
+    /// Each lease counts from a moment when this member was confirmed as leader, so it expires before the lease that
+    /// any later leader assumes. The caller must set a timeout. Cancel-safe: the leases may or may not be renewed.
     ///
     /// # Errors
-    /// When this member does not lead, or cannot prove it. Safe to repeat.
-    pub async fn hear(&self, pulses: &[Pulse]) -> Result<Vec<Option<Beat>>, ReadError> {
-        let (term, mut beats) = {
+    /// This member is not the leader, or cannot confirm it. Safe to retry.
+    pub async fn renew_leases(&self, heartbeats: &[Pulse]) -> Result<Vec<Option<Beat>>, ReadError> {
+        let (term, mut acks) = {
             let now = self.now_ms();
             let mut sessions = self.sessions.lock();
             let term = sessions.term().ok_or(ReadError::LeaderChanged)?;
-            if pulses.iter().any(|pulse| sessions.is_awaited(pulse)) {
-                self.ceased.notify_one();
+            if heartbeats
+                .iter()
+                .any(|heartbeat| sessions.is_awaited(heartbeat))
+            {
+                self.stepped_down.notify_one();
             }
-            let beats = pulses.iter().map(|pulse| sessions.hear(*pulse, now));
-            (term, beats.collect::<Vec<_>>())
+            let acks = heartbeats
+                .iter()
+                .map(|heartbeat| sessions.hear(*heartbeat, now));
+            (term, acks.collect::<Vec<_>>())
         };
-        if beats.contains(&None) {
-            // Registered a moment ago, perhaps: look at the model itself.
+        if acks.contains(&None) {
+            // The broker may have registered since the last reconcile pass: check the placement state.
             self.published.read(|state| {
                 let mut sessions = self.sessions.lock();
                 let now = self.now_ms();
-                for (beat, pulse) in beats.iter_mut().zip(pulses) {
-                    if beat.is_none() && sessions.term() == Some(term) {
-                        sessions.meet(state, pulse.session.node, now);
-                        *beat = sessions.hear(*pulse, now);
+                for (ack, heartbeat) in acks.iter_mut().zip(heartbeats) {
+                    if ack.is_none() && sessions.term() == Some(term) {
+                        sessions.meet(state, heartbeat.session.node, now);
+                        *ack = sessions.hear(*heartbeat, now);
                     }
                 }
             });
         }
-        let missing = self.proven(term).await?;
-        for beat in beats.iter_mut().flatten() {
-            beat.lease_ms = beat.lease_ms.saturating_sub(missing);
+        let proof_age_ms = self.proof_age(term).await?;
+        for ack in acks.iter_mut().flatten() {
+            ack.lease_ms = ack.lease_ms.saturating_sub(proof_age_ms);
         }
-        let heard = beats.iter().flatten().count();
-        self.counters.heartbeats.fetch_add(heard as u64, Relaxed);
-        Ok(beats)
+        let renewed = acks.iter().flatten().count();
+        self.counters.heartbeats.fetch_add(renewed as u64, Relaxed);
+        Ok(acks)
     }
 
-    /// The brokers of a cluster that this member heard since it leads the center.
+    /// Returns the brokers of a cluster that have sent a heartbeat in this leader's term.
     ///
     /// # Errors
-    /// When it does not lead.
+    /// This member is not the leader.
     pub fn contacts(&self, cluster: ClusterId) -> Result<Vec<Contact>, ReadError> {
         let sessions = self.sessions.lock();
         sessions.term().ok_or(ReadError::LeaderChanged)?;
@@ -156,18 +170,18 @@ impl Brokers {
     /// The expired leases of a cluster.
     ///
     /// # Errors
-    /// When this member does not lead.
+    /// This member is not the leader.
     pub fn lapses(&self, cluster: ClusterId) -> Result<Vec<Lapse>, ReadError> {
         let sessions = self.sessions.lock();
         sessions.term().ok_or(ReadError::LeaderChanged)?;
         Ok(sessions.lapses(cluster, self.now_ms()))
     }
 
-    /// Takes note of how far the copies of a broker go whose shards have no leader.
+    /// Records the log ends that a broker reports for its replicas of leaderless shards.
     ///
     /// # Errors
-    /// When this member does not lead.
-    pub fn hear_of_logs(&self, session: Session, logs: &[LogEnd]) -> Result<(), ReadError> {
+    /// This member is not the leader.
+    pub fn record_log_ends(&self, session: Session, logs: &[LogEnd]) -> Result<(), ReadError> {
         self.sessions
             .lock()
             .term()
@@ -178,10 +192,10 @@ impl Brokers {
         Ok(())
     }
 
-    /// What the copies of a shard without leader have said of their logs, since this member leads the center.
+    /// Returns the log ends reported for a leaderless shard in this leader's term.
     ///
     /// # Errors
-    /// When it does not lead.
+    /// This member is not the leader.
     pub fn log_ends(&self, shard: ShardId) -> Result<Vec<LogReport>, ReadError> {
         self.sessions
             .lock()
@@ -192,15 +206,15 @@ impl Brokers {
             .read(|state| self.log_ends.lock().of(state, shard)))
     }
 
-    /// Clusters in which brokers are silent that may not be fenced yet, because too many were, and how many.
+    /// Returns, per cluster, how many unresponsive brokers the fence rate limit keeps from being fenced.
     pub fn frozen(&self) -> BTreeMap<ClusterId, usize> {
         self.frozen.lock().clone()
     }
 
-    /// Returns once this member is known to have led in `term` at some time since the call.
-    async fn prove(&self, term: u64) -> Result<(), ReadError> {
+    /// Confirms with a quorum that this member was the leader of `term` at some time after the call began.
+    async fn confirm_leadership(&self, term: u64) -> Result<(), ReadError> {
         self.handle.confirm_leader().await?;
-        // A round of a follower is the leader's: it is confirmed, and proves nothing of this member.
+        // On a follower the confirmation also succeeds, but it is about the leader and not this member.
         if self.leads_in(term) {
             Ok(())
         } else {
@@ -208,8 +222,8 @@ impl Brokers {
         }
     }
 
-    /// The term in which this member judges, if there is anybody to judge.
-    fn judges_over_some(&self) -> Option<u64> {
+    /// The term in which this member tracks brokers; `None` if it is not the leader or there are none.
+    fn tracking_term(&self) -> Option<u64> {
         let sessions = self.sessions.lock();
         sessions.term().filter(|_| !sessions.is_empty())
     }

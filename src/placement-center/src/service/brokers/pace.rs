@@ -1,25 +1,27 @@
-//! The pace of very many elections. Shards without a leader want them soon, and whoever writes keys meanwhile wants not
-//! to meet them. So they keep to a timetable, in few full entries with room for writes in between: with many small
-//! ones, every write waited for one.
+//! Throttles mass shard leader elections.
+//!
+//! Leaderless shards need their elections soon, but key-value writes should not queue behind them. Elections therefore
+//! follow a fixed schedule of a few large log entries with gaps for writes. With many small entries, every write would
+//! wait for one.
 
 use scheduler::BATCH_MAX;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// The time allowed for a batch of elections: a hundred thousand shards take 1.7 seconds.
+/// Time budget per election batch: 100,000 shards take 1.7 seconds.
 const INTERVAL: Duration = Duration::from_micros(2_150);
-/// Batches that go together: an entry changes at most a thousand shards.
-const TOGETHER_MAX: usize = 1000 / BATCH_MAX;
+/// Batches per log entry, so that an entry changes at most 1,000 shards.
+const BATCHES_PER_ENTRY_MAX: usize = 1000 / BATCH_MAX;
 
-/// The timetable of one run of elections.
+/// The schedule of one run of elections.
 #[derive(Debug, Default)]
-pub(super) struct Pace {
-    /// When the next entry is due. The first one is at once.
+pub(super) struct ElectionThrottle {
+    /// When the next entry is due; `None` before the first, which is due immediately.
     next: Option<Instant>,
 }
 
-impl Pace {
-    /// Waits until an entry is due, and returns how many of the `waiting` batches it takes. Cancel-safe.
+impl ElectionThrottle {
+    /// Waits until the next entry is due and returns how many of the `waiting` batches go into it. Cancel-safe.
     pub(super) async fn due(&mut self, waiting: usize) -> usize {
         if let Some(next) = self.next.filter(|next| *next > Instant::now()) {
             sleep_until(next).await;
@@ -28,7 +30,7 @@ impl Pace {
     }
 
     fn take(&mut self, now: Instant, waiting: usize) -> usize {
-        let count = waiting.min(TOGETHER_MAX);
+        let count = waiting.min(BATCHES_PER_ENTRY_MAX);
         *self.next.get_or_insert(now) += INTERVAL * count as u32;
         count
     }
@@ -38,21 +40,21 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// How long a hundred thousand elections take where each entry takes so long, and the most shards of one entry.
+    /// Simulates 100,000 elections at `entry_ms` per entry. Returns the total time and the most shards in one entry.
     fn elect(entry_ms: u64) -> (Duration, usize) {
-        let begun = Instant::now();
-        let (mut pace, mut now) = (Pace::default(), begun);
+        let started = Instant::now();
+        let (mut pace, mut now) = (ElectionThrottle::default(), started);
         let (mut waiting, mut most) = (100_000_usize.div_ceil(BATCH_MAX), 0);
         while waiting > 0 {
             let count = pace.take(now, waiting);
             (waiting, most) = (waiting - count, most.max(count));
             now = (now + Duration::from_millis(entry_ms)).max(pace.next.expect("one was taken"));
         }
-        (now - begun, most * BATCH_MAX)
+        (now - started, most * BATCH_MAX)
     }
 
     #[test]
-    fn fast_and_slow_machines_take_the_same_time() {
+    fn total_time_is_independent_of_entry_latency() {
         for entry_ms in [1, 4, 12] {
             let (took, _) = elect(entry_ms);
             assert!((1650..1700).contains(&took.as_millis()), "{took:?}");
@@ -60,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn no_entry_changes_more_than_a_thousand_shards_however_late() {
+    fn entry_size_stays_bounded_when_behind_schedule() {
         assert!(elect(500).1 <= 1000);
     }
 }

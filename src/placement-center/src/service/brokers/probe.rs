@@ -1,11 +1,11 @@
-//! Tries whether a silent broker still accepts connections. One that does may have lost nothing but its stream of
-//! heartbeats; one that refuses is gone.
+//! TCP probe of a broker that has missed heartbeats. If it accepts a connection, it may have lost only its heartbeat
+//! stream; if it refuses, it is down.
 
 use futures::future::select_ok;
 use std::time::Duration;
 
-/// Whether one of the addresses, `host:port`, accepts a connection within `time` after its name lookup. `None` if
-/// there is none to try.
+/// Whether any of the `host:port` addresses accepts a connection within `time`, not counting the name lookup. `None` if
+/// there are no addresses.
 pub(super) async fn accepts(addresses: Vec<String>, time: Duration) -> Option<bool> {
     if addresses.is_empty() {
         return None;
@@ -24,7 +24,7 @@ mod tests {
     const TIME: Duration = Duration::from_secs(10);
 
     #[tokio::test]
-    async fn an_open_port_tells_a_live_broker_from_a_dead_one() {
+    async fn probe_succeeds_only_on_an_open_port() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback");
         let open = listener.local_addr().expect("bound").to_string();
         assert_eq!(accepts(vec![open.clone()], TIME).await, Some(true));

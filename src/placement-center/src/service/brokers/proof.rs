@@ -1,9 +1,9 @@
-//! How lately this member is known to have led the center. A heartbeat is answered on the strength of the last proof,
-//! so that it waits for no other member and for nobody's writes.
+//! Proof of Raft leadership for broker leases. Heartbeats are acknowledged from the latest proof, so they wait neither
+//! for other members nor for writes.
 //!
-//! Whoever leads next was elected after the round of the proof had begun, and gives every broker a full lease from then
-//! on. So a lease may count from the begin of that round, and from no later time: what is promised is the lease less
-//! the age of the proof.
+//! Any later leader is elected after the proof's confirmation round began, and gives every broker a full lease from its
+//! election. A lease is therefore safe if it counts from the start of that round: the granted lease is the configured
+//! lease minus the age of the proof.
 
 use super::{Brokers, millis};
 use crate::placement::STALL_MS;
@@ -13,87 +13,88 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// Proofs in the time of a lease. What a proof is old is missing from every lease.
+/// Proof renewals per lease period. The age of the proof is subtracted from every lease.
 const PROOFS_PER_LEASE: u32 = 40;
-/// Share of a lease that may be missing. With an older proof a heartbeat waits for a new one.
-const AGE_SHARE: u64 = 8;
+/// A proof is usable up to an age of `lease / AGE_DIVISOR`. After that, heartbeats wait for a new one.
+const AGE_DIVISOR: u64 = 8;
 
-/// A round in which a majority confirmed this member as leader.
+/// A round in which a quorum confirmed this member as leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Proof {
-    /// Term in which it led.
+    /// The leader's term.
     term: u64,
     /// When the round began.
-    began: Clocks,
+    started: Clocks,
 }
 
 /// The same moment on two clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Clocks {
-    /// On one that only goes forward, and stands still while the machine sleeps.
-    pub(super) steady_ms: u64,
-    /// On the one on the wall, which may jump.
+    /// The monotonic clock, which stops while the machine is suspended.
+    pub(super) monotonic_ms: u64,
+    /// The wall clock, which may jump.
     pub(super) wall_ms: u64,
 }
 
 impl Proof {
-    /// What a heartbeat that is answered now has to do without. `None`: the proof is of no use for it.
+    /// Returns the age in milliseconds; `None` if the proof is too old or from another term.
     fn age(&self, term: u64, now: Clocks, lease_ms: u64) -> Option<u64> {
-        // A clock that is wrong makes the proof older than it is, never younger than either says.
-        let steady = now.steady_ms.saturating_sub(self.began.steady_ms);
-        let wall = now.wall_ms.saturating_sub(self.began.wall_ms);
-        let age = steady.max(wall);
-        (self.term == term && age <= lease_ms / AGE_SHARE).then_some(age)
+        // Take the larger age, so that a faulty clock can only shorten the lease.
+        let monotonic = now.monotonic_ms.saturating_sub(self.started.monotonic_ms);
+        let wall = now.wall_ms.saturating_sub(self.started.wall_ms);
+        let age = monotonic.max(wall);
+        (self.term == term && age <= lease_ms / AGE_DIVISOR).then_some(age)
     }
 }
 
-/// Keeps the proof young for as long as this member leads, and notes that it listens, until stopped.
+/// Renews the proof while this member is the leader, and ticks the sessions' stall detection, until `stop` is
+/// cancelled.
 pub async fn keep_proof(brokers: Arc<Brokers>, stop: CancellationToken) -> Result<(), Infallible> {
-    // Apart, because a proof may take as long as the others like, and this member listens all the same.
-    let listening = async {
+    // A separate loop: a renewal can block on other members while this one still receives heartbeats.
+    let ticking = async {
         loop {
             tokio::time::sleep(Duration::from_millis(STALL_MS / 6)).await;
             brokers.sessions.lock().listens(brokers.now_ms());
         }
     };
-    let proving = async {
+    let renewing = async {
         loop {
             tokio::time::sleep(brokers.lease / PROOFS_PER_LEASE).await;
-            if let Some(term) = brokers.judges_over_some() {
-                // One that fails is followed by the next; heartbeats then ask for themselves.
+            if let Some(term) = brokers.tracking_term() {
+                // The next iteration retries a failure. Meanwhile heartbeats renew the proof themselves.
                 let _ = timeout(brokers.lease, brokers.renew_proof(term)).await;
             }
         }
     };
     tokio::select! {
         () = stop.cancelled() => Ok(()),
-        ended = listening => ended,
-        ended = proving => ended,
+        ended = ticking => ended,
+        ended = renewing => ended,
     }
 }
 
 impl Brokers {
-    /// What the leases of heartbeats that came a moment ago have to do without, once it is proven that this member led
-    /// in `term`.
-    pub(super) async fn proven(&self, term: u64) -> Result<u64, consensus::ReadError> {
+    /// Ensures that leadership in `term` is proven, and returns the milliseconds to subtract from the leases of
+    /// heartbeats that have just arrived.
+    pub(super) async fn proof_age(&self, term: u64) -> Result<u64, consensus::ReadError> {
         let lease_ms = millis(self.lease);
         let proof = *self.proof.lock();
         let age = proof.and_then(|proof| proof.age(term, self.clocks(), lease_ms));
         match age {
             Some(age) if self.leads_in(term) => Ok(age),
-            // The round begins after the heartbeats came, so nothing is missing.
+            // This round starts after the heartbeats arrived, so they get the full lease.
             _ => self.renew_proof(term).await.map(|()| 0),
         }
     }
 
     async fn renew_proof(&self, term: u64) -> Result<(), consensus::ReadError> {
-        let began = self.clocks();
-        self.prove(term).await?;
-        let proof = Proof { term, began };
+        let started = self.clocks();
+        self.confirm_leadership(term).await?;
+        let proof = Proof { term, started };
         let mut newest = self.proof.lock();
-        // Of two rounds at once the later one may end first.
+        // Concurrent rounds can finish out of order.
         let is_newer = |known: Proof| {
-            (known.term, known.began.steady_ms) < (proof.term, proof.began.steady_ms)
+            (known.term, known.started.monotonic_ms) < (proof.term, proof.started.monotonic_ms)
         };
         if newest.is_none_or(is_newer) {
             *newest = Some(proof);
@@ -103,7 +104,7 @@ impl Brokers {
 
     fn clocks(&self) -> Clocks {
         Clocks {
-            steady_ms: self.now_ms(),
+            monotonic_ms: self.now_ms(),
             wall_ms: self.handle.wall_ms(),
         }
     }
@@ -114,16 +115,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_counts_for_its_term_and_as_old_as_either_clock_says() {
-        let at = |steady_ms, wall_ms| Clocks { steady_ms, wall_ms };
+    fn proof_age_uses_the_older_clock_and_requires_the_same_term() {
+        let at = |monotonic_ms, wall_ms| Clocks {
+            monotonic_ms,
+            wall_ms,
+        };
         let proof = Proof {
             term: 3,
-            began: at(1_000, 50_000),
+            started: at(1_000, 50_000),
         };
         for (term, now, expected) in [
             (3, at(1_000, 50_000), Some(0)),
             (3, at(1_070, 50_070), Some(70)),
-            // The machine slept, and its steady clock with it.
+            // The machine was suspended, which stopped the monotonic clock.
             (3, at(1_001, 60_000), None),
             (3, at(1_001, 50_200), Some(200)),
             // The wall clock was set back.

@@ -1,7 +1,9 @@
-//! Has done what the model asks for, on the leader of the center: one task that looks, proposes, and looks again.
-//! It remembers nothing of importance between two looks, so a new leader goes on where the old one stopped.
+//! Placement controller. Runs on the Raft leader: checks broker liveness, derives the pending commands (fencing,
+//! elections, operator steps) from the placement state, and proposes them.
+//!
+//! Every pass starts from the current state, so a new leader continues where the old one stopped.
 
-use super::pace::Pace;
+use super::pace::ElectionThrottle;
 use super::{Brokers, probe};
 use crate::machine::{self, Reply};
 use crate::placement::{Census, LogEnds, Verdict};
@@ -17,49 +19,49 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// How often silence is looked at: what a dead broker may lead too long.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// Least time between two looks, so that a stream of changes is looked at a few times and not at each one.
-const REST_MIN: Duration = Duration::from_millis(5);
-/// After a look through the model the task rests for this many times as long, because commands wait meanwhile.
-const REST_SHARE: u32 = 2;
-/// Commands under way at once. Elections have their own [`Pace`].
+/// Interval between passes when nothing changes. It adds to the failover time.
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(100);
+/// Minimum pause between passes, so that a burst of changes is handled in a few passes.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+/// The pause is this many times as long as the pass took, because a pass blocks commands from being applied.
+const PAUSE_FACTOR: u32 = 2;
+/// Maximum commands in flight. Elections are limited by [`ElectionThrottle`] instead.
 const COMMANDS_MAX: usize = 128;
-/// Elections are proposed for so long before the next look: others may have fallen silent meanwhile.
-const ELECTIONS_TIME: Duration = Duration::from_millis(200);
-/// Commands of one look. What comes behind is found again by the next, after what became urgent meanwhile.
-const COMMANDS_PER_LOOK_MAX: usize = 512;
-/// Commands that are not answered in this time are looked at again: what was done is not asked for a second time.
-const PROPOSAL_TIME: Duration = Duration::from_secs(5);
-/// How long a new leader may take to learn what was committed before it led; then it tries again.
-const CATCH_UP_TIME: Duration = Duration::from_secs(5);
-/// Brokers that are tried at the same time; the others are given up on without a trial.
+/// Time spent proposing elections before the next pass, since more brokers may have failed meanwhile.
+const ELECTION_TIME_SLICE: Duration = Duration::from_millis(200);
+/// Maximum commands per pass. The next pass finds the rest again, after any that have become more urgent.
+const COMMANDS_PER_PASS_MAX: usize = 512;
+/// Time limit for a proposal. The next pass derives the command again only if it was not applied.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit for a new leader to apply the entries of earlier terms. It then retries.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum concurrent probes. Further suspects count as unreachable without a probe.
 const PROBES_MAX: usize = 256;
 
-/// What a look has brought.
-struct Findings {
-    /// What the model asks for.
+/// The result of one reconcile pass.
+struct PassResult {
+    /// Commands to propose, in order.
     commands: Vec<Command>,
     /// See [`Verdict::suspects`].
     suspects: Vec<Session>,
     /// See [`Verdict::frozen`].
     frozen: BTreeMap<ClusterId, usize>,
-    /// How long the model was held.
+    /// How long the placement state was locked.
     took: Duration,
 }
 
-/// Steers until stopped.
+/// Runs the controller until `stop` is cancelled.
 pub async fn steer(brokers: Arc<Brokers>, stop: CancellationToken) -> Result<(), Infallible> {
     let mut changes = brokers.published.subscribe();
     let mut probes = JoinSet::new();
-    let mut rest = Duration::ZERO;
+    let mut pause = Duration::ZERO;
     loop {
         let woken = async {
-            tokio::time::sleep(rest.max(REST_MIN)).await;
+            tokio::time::sleep(pause.max(PAUSE_MIN)).await;
             tokio::select! {
-                () = tokio::time::sleep(LOOK_INTERVAL) => {}
+                () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
                 () = brokers.handle.leader_changed() => {}
-                () = brokers.ceased.notified() => {}
+                () = brokers.stepped_down.notified() => {}
                 Ok(()) = changes.changed() => {}
             }
         };
@@ -70,132 +72,131 @@ pub async fn steer(brokers: Arc<Brokers>, stop: CancellationToken) -> Result<(),
         changes.mark_unchanged();
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            took = brokers.turn(&mut probes) => rest = took * REST_SHARE,
+            took = brokers.reconcile(&mut probes) => pause = took * PAUSE_FACTOR,
         }
     }
 }
 
 impl Brokers {
-    /// Looks once, and has done what is due. Returns how long the model was held.
-    async fn turn(self: &Arc<Self>, probes: &mut JoinSet<()>) -> Duration {
+    /// Runs passes and proposes their commands until no follow-up work remains. Returns the longest time that a pass
+    /// locked the placement state.
+    async fn reconcile(self: &Arc<Self>, probes: &mut JoinSet<()>) -> Duration {
         while probes.try_join_next().is_some() {}
         let Some(term) = self.follow_leadership().await else {
             return Duration::ZERO;
         };
-        let mut held = Duration::ZERO;
-        let mut pace = Pace::default();
+        let mut lock_time = Duration::ZERO;
+        let mut throttle = ElectionThrottle::default();
         loop {
             let brokers = Arc::clone(self);
-            let looking = tokio::task::spawn_blocking(move || brokers.look(term));
-            // This member judges no more; or a panic is in the log, and the next turn looks again.
-            let Ok(Some(findings)) = looking.await else {
-                return held;
+            let pass = tokio::task::spawn_blocking(move || brokers.run_pass(term));
+            // Leadership was lost, or the pass panicked, which is logged; the next call retries.
+            let Ok(Some(result)) = pass.await else {
+                return lock_time;
             };
-            held = held.max(findings.took);
-            self.tell_of_frozen(findings.frozen);
-            self.probe(&findings.suspects, probes);
-            let mut commands = findings.commands;
-            let is_more = commands.len() > COMMANDS_PER_LOOK_MAX;
-            commands.truncate(COMMANDS_PER_LOOK_MAX);
-            let goes_on = is_more || commands.iter().any(is_election);
-            if !commands.iter().any(elects) {
-                // Elections that come later are not late.
-                pace = Pace::default();
+            lock_time = lock_time.max(result.took);
+            self.update_frozen(result.frozen);
+            self.probe(&result.suspects, probes);
+            let mut commands = result.commands;
+            let has_more = commands.len() > COMMANDS_PER_PASS_MAX;
+            commands.truncate(COMMANDS_PER_PASS_MAX);
+            let has_follow_up = has_more || commands.iter().any(may_need_elections);
+            if !commands.iter().any(is_bulk_change) {
+                // Reset the schedule, so that later elections do not start out behind it.
+                throttle = ElectionThrottle::default();
             }
-            let changed = self.propose(term, commands, &mut pace).await;
-            if !(goes_on && changed) {
-                return held;
+            let changed = self.propose(term, commands, &mut throttle).await;
+            if !(has_follow_up && changed) {
+                return lock_time;
             }
         }
     }
 
-    /// Begins to judge when this member has come to lead the center, and ends when it does no more. Returns the term in
-    /// which it leads.
+    /// Starts tracking brokers when this member becomes the Raft leader, and stops when it steps down. Returns the term
+    /// while it is the leader.
     async fn follow_leadership(&self) -> Option<u64> {
         let status = self.handle.status();
-        let judges_in = self.sessions.lock().term();
+        let tracked_term = self.sessions.lock().term();
         if status.role != Role::Leader {
-            if judges_in.is_some() {
+            if tracked_term.is_some() {
                 self.sessions.lock().demote();
                 *self.log_ends.lock() = LogEnds::default();
                 self.frozen.lock().clear();
             }
             return None;
         }
-        if judges_in == Some(status.term) {
-            return judges_in;
+        if tracked_term == Some(status.term) {
+            return tracked_term;
         }
-        // Until it has applied what others committed, it does not know every broker.
-        let caught_up = timeout(CATCH_UP_TIME, self.handle.read_barrier()).await;
+        // The broker list is complete only after the entries of earlier terms are applied.
+        let caught_up = timeout(CATCH_UP_TIMEOUT, self.handle.read_barrier()).await;
         if !matches!(caught_up, Ok(Ok(()))) || !self.leads_in(status.term) {
             return None;
         }
-        // Refusals from before this term say nothing about the processes that run now.
+        // Registrations rejected before this term say nothing about the processes that run now.
         self.published.take_restarted();
         let count = self.published.read(|state| {
             let mut sessions = self.sessions.lock();
-            let stamp = self.handle.time_ms();
-            sessions.promote(status.term, state, self.now_ms(), stamp);
+            let log_time_ms = self.handle.time_ms();
+            sessions.promote(status.term, state, self.now_ms(), log_time_ms);
             state
                 .clusters()
                 .map(|cluster| state.nodes(cluster.id).count())
                 .sum::<usize>()
         });
         if count > 0 {
-            log::info!(
-                "this node watches over {count} brokers, as leader of term {}",
-                status.term
-            );
+            log::info!("tracking {count} brokers as leader of term {}", status.term);
         }
         Some(status.term)
     }
 
-    /// Looks at the brokers and at the model. `None`: this member judges no more in this term.
-    fn look(&self, term: u64) -> Option<Findings> {
-        let (started, stamp) = (Instant::now(), self.handle.time_ms());
-        let mut findings = self.published.read(|state| {
-            let verdict = self.judge(term, state)?;
-            let soft = Soft {
-                lapsed: verdict.lapsed,
-                caught_up: verdict.caught_up,
-                ceased: verdict.ceased,
-                away: verdict.away,
+    /// Runs one pass: checks liveness and derives the pending commands. `None` if this member no longer leads in
+    /// `term`.
+    fn run_pass(&self, term: u64) -> Option<PassResult> {
+        let (started, log_time_ms) = (Instant::now(), self.handle.time_ms());
+        let mut result = self.published.read(|state| {
+            let report = self.check_liveness(term, state)?;
+            let liveness = Soft {
+                lapsed: report.lapsed,
+                caught_up: report.caught_up,
+                ceased: report.ceased,
+                away: report.away,
             };
-            let mut commands = scheduler::checkers(state, &soft, stamp);
+            let mut commands = scheduler::checkers(state, &liveness, log_time_ms);
             commands.extend(self.unclean_elections(state));
-            Some(Findings {
+            Some(PassResult {
                 commands,
-                suspects: verdict.suspects,
-                frozen: verdict.frozen,
+                suspects: report.suspects,
+                frozen: report.frozen,
                 took: Duration::ZERO,
             })
         })?;
-        findings.took = started.elapsed();
-        let micros = u64::try_from(findings.took.as_micros()).unwrap_or(u64::MAX);
+        result.took = started.elapsed();
+        let micros = u64::try_from(result.took.as_micros()).unwrap_or(u64::MAX);
         self.counters.looks.fetch_add(1, Relaxed);
         self.counters.look_micros.fetch_add(micros, Relaxed);
-        Some(findings)
+        Some(result)
     }
 
-    /// Shards whose complete copies had their time to return, in groups that allow an incomplete one to lead then.
+    /// Returns unclean elections for shards whose in-sync replicas did not return in time, in groups that allow them.
     fn unclean_elections(&self, state: &State) -> impl Iterator<Item = Command> {
         let wait = super::millis(self.unclean_wait);
         let due = self.log_ends.lock().decide(state, self.now_ms(), wait);
         due.into_iter().map(Command::ApproveUnclean)
     }
 
-    /// Judges the brokers as the model has them now. By an older one, a broker that was removed a moment ago would not
-    /// be known as one that may still lead.
-    fn judge(&self, term: u64, state: &State) -> Option<Verdict> {
+    /// Checks broker liveness against the current `state`. With an older state, a broker that was just removed would
+    /// not be tracked as one that may still act as a shard leader.
+    fn check_liveness(&self, term: u64, state: &State) -> Option<Verdict> {
         let is_current = self.sessions.lock().is_current(state);
-        let census = (!is_current).then(|| Census::take(state));
+        let snapshot = (!is_current).then(|| Census::take(state));
         let mut sessions = self.sessions.lock();
         if sessions.term() != Some(term) {
             return None;
         }
         let now = self.now_ms();
-        if let Some(census) = census {
-            sessions.learn(census, now);
+        if let Some(snapshot) = snapshot {
+            sessions.learn(snapshot, now);
         }
         for key in self.published.take_restarted() {
             sessions.restarted(key);
@@ -203,33 +204,41 @@ impl Brokers {
         Some(sessions.judge(now))
     }
 
-    /// Proposes in order, some at a time. Returns whether any changed something.
-    async fn propose(&self, term: u64, commands: Vec<Command>, pace: &mut Pace) -> bool {
-        let mut electing: Option<Instant> = None;
+    /// Proposes `commands` in order, in limited batches. Returns whether any changed the state.
+    async fn propose(
+        &self,
+        term: u64,
+        commands: Vec<Command>,
+        throttle: &mut ElectionThrottle,
+    ) -> bool {
+        let mut elections_start: Option<Instant> = None;
         let mut changed = false;
-        for mut alike in commands.chunk_by(|one, next| elects(one) == elects(next)) {
-            while let Some(first) = alike.first() {
-                let count = if !elects(first) {
-                    alike.len().min(COMMANDS_MAX)
-                } else if electing.get_or_insert_with(Instant::now).elapsed() <= ELECTIONS_TIME {
-                    pace.due(alike.len()).await
+        for mut run in commands.chunk_by(|one, next| is_bulk_change(one) == is_bulk_change(next)) {
+            while let Some(first) = run.first() {
+                let count = if !is_bulk_change(first) {
+                    run.len().min(COMMANDS_MAX)
+                } else if elections_start.get_or_insert_with(Instant::now).elapsed()
+                    <= ELECTION_TIME_SLICE
+                {
+                    throttle.due(run.len()).await
                 } else {
                     return changed;
                 };
-                let (now, later) = alike.split_at(count);
-                match self.propose_some(term, now).await {
-                    Some(some_changed) => changed |= some_changed,
+                let (batch, rest) = run.split_at(count);
+                match self.propose_batch(term, batch).await {
+                    Some(batch_changed) => changed |= batch_changed,
                     None => return false,
                 }
-                alike = later;
+                run = rest;
             }
         }
         changed
     }
 
-    /// Proposes commands at once and waits for all; `None` when it is of no use to go on.
-    pub(super) async fn propose_some(&self, term: u64, commands: &[Command]) -> Option<bool> {
-        // What was concluded in one term is not for the log of another.
+    /// Proposes `commands` together and waits for all of them. Returns whether any changed the state, or `None` after a
+    /// lost leadership, a failed proposal or a timeout.
+    pub(super) async fn propose_batch(&self, term: u64, commands: &[Command]) -> Option<bool> {
+        // A decision made in one term must not be proposed in another.
         if !self.leads_in(term) {
             return None;
         }
@@ -238,15 +247,17 @@ impl Brokers {
         let mut changed = false;
         for (command, pending) in commands.iter().zip(pending) {
             let reply = async { pending?.await };
-            match timeout(PROPOSAL_TIME, reply).await {
-                Ok(Ok(Reply::Placed(placed))) => changed |= self.done(command, &placed.reply),
+            match timeout(PROPOSAL_TIMEOUT, reply).await {
+                Ok(Ok(Reply::Placed(placed))) => {
+                    changed |= self.record_outcome(command, &placed.reply)
+                }
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => {
-                    log::debug!("steer the brokers: {error}");
+                    log::debug!("placement controller: proposal failed: {error}");
                     return None;
                 }
                 Err(_) => {
-                    log::warn!("steering the brokers takes long");
+                    log::warn!("placement controller: proposal timed out");
                     return None;
                 }
             }
@@ -254,20 +265,24 @@ impl Brokers {
         Some(changed)
     }
 
-    /// Takes note of what became of a command; returns whether it changed something.
-    fn done(&self, command: &Command, reply: &scheduler::Reply) -> bool {
+    /// Logs and counts the outcome of a command. Returns whether it changed the state.
+    fn record_outcome(&self, command: &Command, reply: &scheduler::Reply) -> bool {
         self.counters.steps.fetch_add(1, Relaxed);
         match (command, reply) {
             (_, scheduler::Reply::Refused(refusal)) => {
-                log::debug!("{command:?} is refused: {refusal}");
+                log::debug!("{command:?} was rejected: {refusal}");
                 return false;
             }
             (Command::FenceNode(session), _) => {
                 self.counters.fenced.fetch_add(1, Relaxed);
-                let stops = |state: &State| state.node(session.node).is_some_and(|it| it.stopping);
-                match self.published.read(stops) {
-                    true => log::info!("broker {} has shut down", named(*session)),
-                    false => log::warn!("broker {} is silent and was fenced", named(*session)),
+                let is_stopping =
+                    |state: &State| state.node(session.node).is_some_and(|it| it.stopping);
+                match self.published.read(is_stopping) {
+                    true => log::info!("broker {} has shut down", broker_label(*session)),
+                    false => log::warn!(
+                        "fenced broker {}: heartbeat lease expired",
+                        broker_label(*session)
+                    ),
                 }
             }
             (Command::ApproveUnclean(Recovery { shard, .. }), _) => log::warn!(
@@ -275,9 +290,11 @@ impl Brokers {
                 shard.group.0,
                 shard.number
             ),
-            (Command::ServeNode(session), _) => log::info!("broker {} serves", named(*session)),
+            (Command::ServeNode(session), _) => {
+                log::info!("broker {} is serving", broker_label(*session))
+            }
             (Command::Rebalance(plan), scheduler::Reply::Plan(id)) => log::info!(
-                "plan {} evens out the load of cluster {} with {} moves; {} copies have to move at least",
+                "plan {} rebalances cluster {} with {} moves (lower bound: {})",
                 id.0,
                 plan.cluster.0,
                 plan.moves.len(),
@@ -292,7 +309,9 @@ impl Brokers {
                 },
             ) => {
                 if *unavailable > 0 {
-                    log::warn!("{unavailable} shards have no live complete copy, and no leader");
+                    log::warn!(
+                        "{unavailable} shards have no leader: no in-sync or eligible replica is live"
+                    );
                 }
                 return *changed > 0;
             }
@@ -301,22 +320,22 @@ impl Brokers {
         true
     }
 
-    fn tell_of_frozen(&self, silent: BTreeMap<ClusterId, usize>) {
+    fn update_frozen(&self, unresponsive: BTreeMap<ClusterId, usize>) {
         let mut frozen = self.frozen.lock();
-        for (cluster, count) in &silent {
+        for (cluster, count) in &unresponsive {
             if !frozen.contains_key(cluster) {
                 log::error!(
-                    "{count} more brokers of cluster {} are silent, but too many were fenced lately: is the center's \
-                     network at fault? They stay as they are for now",
+                    "{count} more brokers of cluster {} are unresponsive, but the fence rate limit is reached, so they \
+                     are not fenced yet; check the center's network",
                     cluster.0
                 );
             }
         }
-        *frozen = silent;
+        *frozen = unresponsive;
     }
 
-    /// Tries whether suspects accept connections. Each trial ends before the lease does, unless a name lookup is slow;
-    /// the broker then gets `probe_ms` more.
+    /// Starts a TCP probe of each suspect. A probe ends before the lease does unless the name lookup is slow, in which
+    /// case the broker gets another `probe_ms`.
     fn probe(self: &Arc<Self>, suspects: &[Session], probes: &mut JoinSet<()>) {
         if suspects.is_empty() {
             return;
@@ -344,13 +363,13 @@ impl Brokers {
     }
 }
 
-/// Whether more may be left to elect once this was done.
-fn is_election(command: &Command) -> bool {
-    elects(command) || matches!(command, Command::FenceNode(_))
+/// Whether applying the command can leave further elections pending.
+fn may_need_elections(command: &Command) -> bool {
+    is_bulk_change(command) || matches!(command, Command::FenceNode(_))
 }
 
-/// Whether it changes many shards.
-fn elects(command: &Command) -> bool {
+/// Whether the command changes many shards, and is therefore throttled.
+fn is_bulk_change(command: &Command) -> bool {
     matches!(
         command,
         Command::ElectBatch { .. }
@@ -360,7 +379,7 @@ fn elects(command: &Command) -> bool {
     )
 }
 
-fn named(session: Session) -> String {
+fn broker_label(session: Session) -> String {
     let node = session.node;
     format!("{} of cluster {}", node.node, node.cluster.0)
 }

@@ -83,7 +83,7 @@ impl AuthorityFilter {
                 }
                 // h2 has seen no altered byte, so it reports the fault as on any other connection.
                 Err(_) => {
-                    self.step_aside();
+                    self.become_transparent();
                     continue;
                 }
             }
@@ -110,7 +110,7 @@ impl AuthorityFilter {
             } else if PREFACE.starts_with(&self.input) {
                 return Ok(false);
             } else {
-                self.step_aside();
+                self.become_transparent();
             }
             return Ok(true);
         }
@@ -129,7 +129,7 @@ impl AuthorityFilter {
             self.input.advance(block.wire_bytes);
             block.write(&mut self.output);
         } else {
-            self.step_aside();
+            self.become_transparent();
         }
         Ok(true)
     }
@@ -158,7 +158,7 @@ impl AuthorityFilter {
         self.output = self.input.split_to(bytes);
     }
 
-    fn step_aside(&mut self) {
+    fn become_transparent(&mut self) {
         self.state = State::Transparent;
         self.forward(self.input.len());
     }

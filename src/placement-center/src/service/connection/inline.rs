@@ -1,8 +1,8 @@
-//! Requests that run in the task of their connection.
+//! Runs requests inside their connection's task.
 //!
-//! A put or the get of one key is less work than a task of its own: being spawned, stolen by another thread, and
-//! contending with it for the connection. Here, all that one read brought go to the group together, and the answers of
-//! one round leave in one write. Every request begins here; whatever may be more work calls [`own_task`] first.
+//! A single-key put or get costs less than spawning a task, having another thread steal it, and contending for the
+//! connection. Inline, all requests from one socket read are proposed together, and the responses of one round leave in
+//! one write. Every request starts here; expensive ones call [`own_task`] first.
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -19,40 +19,40 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
-/// Requests in the task of one connection. Others get their own, so that a single busy client has all cores.
+/// Maximum inline requests per connection. Further ones are spawned, so that one busy client can use all cores.
 const INLINE_MAX: usize = 64;
-/// Times that connection and requests take turns before other tasks get theirs. Reading, answering and writing are two.
-const TURNS_MAX: usize = 4;
-/// How long requests may keep their connection from its socket, as gets do that wait for the disk. Then all move out.
-const TURN_TIME: Duration = Duration::from_millis(2);
+/// Rounds of polling the connection and its requests before yielding. Reading, handling and writing take two.
+const ROUNDS_MAX: usize = 4;
+/// How long inline requests may block the socket, for example with disk reads. After that, all of them are spawned.
+const INLINE_TIME_MAX: Duration = Duration::from_millis(2);
 
-/// A request, from its head to the end of its answer.
+/// The future of a request, from its headers to the end of its response.
 pub(super) type Request = BoxFuture<'static, ()>;
 
 tokio::task_local! {
-    /// Whether the request that is being polled wants a task of its own. Not there once it has one.
-    static MOVES_OUT: Cell<bool>;
+    /// Whether the request being polled wants its own task. Unset once it has one.
+    static WANTS_OWN_TASK: Cell<bool>;
 }
 
-/// Goes on in a task of its own, if the request runs in that of its connection. Cancel-safe.
+/// Moves the current request to its own task, if it is running inline. Cancel-safe.
 pub(in crate::service) async fn own_task() {
     // No waker is needed: the new task begins with a poll.
-    poll_fn(|_| match MOVES_OUT.try_with(|moves| moves.set(true)) {
+    poll_fn(|_| match WANTS_OWN_TASK.try_with(|moves| moves.set(true)) {
         Ok(()) => Poll::Pending,
         Err(_) => Poll::Ready(()),
     })
     .await;
 }
 
-/// The requests in the task of one connection.
+/// The inline requests of one connection.
 pub(in crate::service) struct Inline {
     arrived_rx: mpsc::Receiver<Request>,
-    running: FuturesUnordered<Staying>,
+    running: FuturesUnordered<InlineRequest>,
     tracker: TaskTracker,
 }
 
 impl Inline {
-    /// None yet, and where the connection puts new ones while it is polled. `tracker` gets those that move out.
+    /// Returns an empty set and the sender for new requests. Requests that move out are spawned on `tracker`.
     pub(super) fn new(tracker: TaskTracker) -> (Inline, mpsc::Sender<Request>) {
         let (arrived_tx, arrived_rx) = mpsc::channel(INLINE_MAX);
         let inline = Inline {
@@ -63,15 +63,15 @@ impl Inline {
         (inline, arrived_tx)
     }
 
-    /// Runs the requests for as long as their connection. Those that are left then are dropped: nobody hears them.
-    pub(super) async fn beside<F: Future>(mut self, mut connection: Pin<&mut F>) -> F::Output {
-        let sleeper = Arc::new(AtomicWaker::new());
-        let (socket, socket_waker) = Bell::new(&sleeper);
-        let (requests, requests_waker) = Bell::new(&sleeper);
+    /// Polls `connection` and its requests until the connection ends. Unfinished requests are then dropped.
+    pub(super) async fn run_with<F: Future>(mut self, mut connection: Pin<&mut F>) -> F::Output {
+        let task_waker = Arc::new(AtomicWaker::new());
+        let (socket, socket_waker) = WakeFlag::new(&task_waker);
+        let (requests, requests_waker) = WakeFlag::new(&task_waker);
         poll_fn(|task| {
-            // The two wake each other all the time. The runtime need not hear of that: it would wake another thread.
-            sleeper.take();
-            for _ in 0..TURNS_MAX {
+            // The two wake each other constantly. Hide that from the runtime, which would wake another thread.
+            task_waker.take();
+            for _ in 0..ROUNDS_MAX {
                 let has_new = self.admit();
                 if requests.take() || has_new {
                     self.advance(&mut Context::from_waker(&requests_waker));
@@ -81,25 +81,25 @@ impl Inline {
                     if let Poll::Ready(ended) = connection.as_mut().poll(&mut task) {
                         return Poll::Ready(ended);
                     }
-                } else if !requests.has_rung() {
+                } else if !requests.is_set() {
                     break;
                 }
             }
-            sleeper.register(task.waker());
-            if socket.has_rung() || requests.has_rung() || !self.arrived_rx.is_empty() {
-                sleeper.wake();
+            task_waker.register(task.waker());
+            if socket.is_set() || requests.is_set() || !self.arrived_rx.is_empty() {
+                task_waker.wake();
             }
             Poll::Pending
         })
         .await
     }
 
-    /// Takes the requests that have arrived; returns whether any of them stays.
+    /// Accepts newly arrived requests. Returns whether any of them runs inline.
     fn admit(&mut self) -> bool {
         let before = self.running.len();
         while let Ok(request) = self.arrived_rx.try_recv() {
             if self.running.len() < INLINE_MAX {
-                self.running.push(Staying(Some(request)));
+                self.running.push(InlineRequest(Some(request)));
             } else {
                 self.tracker.spawn(request);
             }
@@ -108,14 +108,14 @@ impl Inline {
     }
 
     fn advance(&mut self, task: &mut Context<'_>) {
-        let begun = Instant::now();
+        let started = Instant::now();
         while let Poll::Ready(Some(left)) = self.running.poll_next_unpin(task) {
             if let Some(request) = left {
                 self.tracker.spawn(request);
             }
-            if begun.elapsed() > TURN_TIME {
+            if started.elapsed() > INLINE_TIME_MAX {
                 let others = std::mem::take(&mut self.running).into_iter();
-                for request in others.filter_map(|staying| staying.0) {
+                for request in others.filter_map(|inline| inline.0) {
                     self.tracker.spawn(request);
                 }
             }
@@ -123,16 +123,16 @@ impl Inline {
     }
 }
 
-/// A request for as long as it stays. Resolves to what is left of it: nothing, unless it moves out.
-struct Staying(Option<Request>);
+/// An inline request. Resolves to `None` when it completes, or to the request if it wants its own task.
+struct InlineRequest(Option<Request>);
 
-impl Future for Staying {
+impl Future for InlineRequest {
     type Output = Option<Request>;
 
     fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<Request>> {
-        MOVES_OUT.sync_scope(Cell::new(false), || {
+        WANTS_OWN_TASK.sync_scope(Cell::new(false), || {
             match self.0.as_mut().map(|request| request.as_mut().poll(task)) {
-                Some(Poll::Pending) if MOVES_OUT.with(Cell::get) => Poll::Ready(self.0.take()),
+                Some(Poll::Pending) if WANTS_OWN_TASK.with(Cell::get) => Poll::Ready(self.0.take()),
                 Some(Poll::Pending) => Poll::Pending,
                 Some(Poll::Ready(())) | None => Poll::Ready(None),
             }
@@ -140,39 +140,39 @@ impl Future for Staying {
     }
 }
 
-/// Remembers that one part of a task wants to be polled, and wakes the task if it sleeps.
-struct Bell {
-    has_rung: AtomicBool,
-    sleeper: Arc<AtomicWaker>,
+/// Records that one part of a task needs polling, and wakes the task if it is idle.
+struct WakeFlag {
+    is_set: AtomicBool,
+    task_waker: Arc<AtomicWaker>,
 }
 
-impl Bell {
-    /// One that has rung, for the first poll, and what rings it.
-    fn new(sleeper: &Arc<AtomicWaker>) -> (Arc<Bell>, Waker) {
-        let bell = Arc::new(Bell {
-            has_rung: AtomicBool::new(true),
-            sleeper: Arc::clone(sleeper),
+impl WakeFlag {
+    /// Returns a flag that is already set, for the first poll, and a waker that sets it.
+    fn new(task_waker: &Arc<AtomicWaker>) -> (Arc<WakeFlag>, Waker) {
+        let flag = Arc::new(WakeFlag {
+            is_set: AtomicBool::new(true),
+            task_waker: Arc::clone(task_waker),
         });
-        (Arc::clone(&bell), bell.into())
+        (Arc::clone(&flag), flag.into())
     }
 
-    fn has_rung(&self) -> bool {
-        self.has_rung.load(SeqCst)
+    fn is_set(&self) -> bool {
+        self.is_set.load(SeqCst)
     }
 
     fn take(&self) -> bool {
-        self.has_rung.swap(false, SeqCst)
+        self.is_set.swap(false, SeqCst)
     }
 }
 
-impl Wake for Bell {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        self.has_rung.store(true, SeqCst);
-        self.sleeper.wake();
+        self.is_set.store(true, SeqCst);
+        self.task_waker.wake();
     }
 }
 

@@ -5,7 +5,7 @@
 
 use crate::service::Failure;
 use crate::service::metrics::Rpc;
-use crate::service::unary::{Replayed, ShortKv};
+use crate::service::unary::{FastKv, Replayed};
 use consensus::ProposeError;
 use http::Request;
 use http_body_util::BodyExt;
@@ -38,8 +38,8 @@ impl Slots {
 
     /// Whether the RPC at `path` takes a slot: it is unary and does not wait for other clients.
     pub(in crate::service) fn are_needed_by(path: &str) -> bool {
-        ShortKv::has_short_way(path)
-            || Rpc::at(path).is_some_and(|rpc| {
+        FastKv::has_fast_path(path)
+            || Rpc::from_path(path).is_some_and(|rpc| {
                 rpc.kind() == "unary" && !matches!(rpc, Rpc::Lock | Rpc::Campaign | Rpc::Acquire)
             })
     }

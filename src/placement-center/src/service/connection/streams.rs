@@ -1,4 +1,4 @@
-//! The requests of one connection: runs them where the server can wait for them, and knows whether there were any.
+//! Executes and tracks the requests of one connection.
 
 use super::inline::{Inline, Request};
 use super::{PENDING_RESETS_MAX, Slots};
@@ -17,12 +17,12 @@ pub(super) fn stream_limit(limits: &LimitsConfig) -> u32 {
     limits.concurrent_streams_max.saturating_add(watchers)
 }
 
-/// What is under way on a connection.
+/// The activity of one connection.
 #[derive(Debug)]
 pub(in crate::service) struct Streams {
-    /// Requests and streams of HTTP/2 whose answers have not left yet.
+    /// HTTP/2 streams whose responses are not complete.
     open: AtomicUsize,
-    /// Whether anything was asked, over any HTTP, since somebody last looked.
+    /// Whether a request arrived, over either HTTP version, since the last idle check.
     was_used: AtomicBool,
     open_max: usize,
     pub(in crate::service) slots: Slots,
@@ -44,12 +44,12 @@ impl Streams {
         self.open.load(Relaxed) > self.open_max
     }
 
-    /// A request has come.
-    pub(in crate::service) fn use_now(&self) {
+    /// Records that a request arrived.
+    pub(in crate::service) fn mark_used(&self) {
         self.was_used.store(true, Relaxed);
     }
 
-    /// Whether anything was asked since the last call, or is still being answered.
+    /// Whether a request arrived since the last call, or is still in progress.
     pub(super) fn were_used(&self) -> bool {
         self.was_used.swap(false, Relaxed) || self.open.load(Relaxed) > 0
     }
@@ -64,7 +64,7 @@ pub(in crate::service) struct RequestExecutor {
 }
 
 impl RequestExecutor {
-    /// One whose futures `tracker` can wait for, but for those that the task of the connection has to run.
+    /// Creates an executor that spawns on `tracker`, and the set of requests that the connection's task must poll.
     pub(in crate::service) fn new(
         tracker: TaskTracker,
         limits: &LimitsConfig,
@@ -78,7 +78,7 @@ impl RequestExecutor {
         (executor, inline)
     }
 
-    /// What is under way.
+    /// The connection's activity.
     pub(in crate::service) fn streams(&self) -> Arc<Streams> {
         Arc::clone(&self.streams)
     }
@@ -90,7 +90,7 @@ where
 {
     fn execute(&self, future: F) {
         self.streams.open.fetch_add(1, Relaxed);
-        let open = Open(self.streams());
+        let open = OpenStreamGuard(self.streams());
         let request = future.map(move |()| drop(open)).boxed();
         if let Err(refused) = self.arrived_tx.try_send(request) {
             self.tracker.spawn(refused.into_inner());
@@ -98,10 +98,10 @@ where
     }
 }
 
-/// Counts a stream down, however it ends.
-struct Open(Arc<Streams>);
+/// Decrements the count of open streams on drop.
+struct OpenStreamGuard(Arc<Streams>);
 
-impl Drop for Open {
+impl Drop for OpenStreamGuard {
     fn drop(&mut self) {
         self.0.open.fetch_sub(1, Relaxed);
     }

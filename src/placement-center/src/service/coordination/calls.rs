@@ -1,4 +1,4 @@
-//! The calls that are one command, or one look.
+//! Coordination RPCs that consist of one command or one read.
 
 use super::filter::{Filter, Page};
 use super::translate;
@@ -8,13 +8,13 @@ use protocol::placement::v1::*;
 use registry::entity::Word;
 use registry::{Command, Reply};
 
-/// Weight of an instance that says nothing of it.
+/// Default weight of an instance.
 const WEIGHT: u32 = 100;
-/// How long brokers have to answer a broadcast that says nothing of it.
+/// Default time for brokers to acknowledge a broadcast.
 const BROADCAST_MS: u64 = 30_000;
-/// The same for the restart of one broker.
+/// Default time limit for restarting one broker.
 const RESTART_MS: u64 = 600_000;
-/// Entries of a page that was not asked for by size, and of the largest.
+/// Default and maximum page size.
 const PAGE: (usize, usize) = (1_000, 10_000);
 
 impl Context {
@@ -25,7 +25,7 @@ impl Context {
     ) -> Result<RegisterInstanceResponse, Failure> {
         let instance = request
             .instance
-            .ok_or(Failure::Invalid("no instance is given"))?;
+            .ok_or(Failure::Invalid("instance is required"))?;
         let weight = match instance.weight {
             0 => WEIGHT,
             weight => weight,
@@ -37,7 +37,7 @@ impl Context {
             owner: instance.owner.map(translate::owner_from).transpose()?,
             address: instance.address,
             weight: u8::try_from(weight)
-                .map_err(|_| Failure::Invalid("a weight is from 1 to 100"))?,
+                .map_err(|_| Failure::Invalid("weight must be from 1 to 100"))?,
             metadata: instance.metadata.into_iter().collect(),
             process: registry::entity::Process {
                 id: instance.process_id,
@@ -46,11 +46,11 @@ impl Context {
             gather: request.gather,
             incarnation: translate::incarnation_from(&instance.incarnation)?,
         });
-        let answered = self.coordinate(&command, deadline).await?;
-        match answered.reply {
+        let applied = self.coordinate(&command, deadline).await?;
+        match applied.reply {
             Reply::Registered(epoch) => Ok(RegisterInstanceResponse {
                 epoch,
-                revision: answered.revision,
+                revision: applied.revision,
             }),
             _ => Err(Failure::Broken),
         }
@@ -81,7 +81,7 @@ impl Context {
             name: request.name,
             check: request.check.map(translate::check_from).transpose()?,
             protect: u8::try_from(request.protect_percent)
-                .map_err(|_| Failure::Invalid("a share is at most 100 percent"))?,
+                .map_err(|_| Failure::Invalid("protect_percent must be at most 100"))?,
         };
         let revision = self.coordinate(&command, deadline).await?.revision;
         Ok(SetServiceResponse { revision })
@@ -98,11 +98,11 @@ impl Context {
             add: request.add,
             expected: request.expected,
         };
-        let answered = self.coordinate(&command, deadline).await?;
-        match answered.reply {
+        let applied = self.coordinate(&command, deadline).await?;
+        match applied.reply {
             Reply::Counter(value) => Ok(AddCounterResponse {
                 value,
-                revision: answered.revision,
+                revision: applied.revision,
             }),
             _ => Err(Failure::Broken),
         }
@@ -122,7 +122,7 @@ impl Context {
                 time => time,
             },
         };
-        let (id, revision) = self.make(&command, deadline).await?;
+        let (id, revision) = self.create(&command, deadline).await?;
         Ok(PublishResponse { id, revision })
     }
 
@@ -160,7 +160,7 @@ impl Context {
                 time => time,
             },
         };
-        let (id, revision) = self.make(&command, deadline).await?;
+        let (id, revision) = self.create(&command, deadline).await?;
         Ok(StartRestartResponse { id, revision })
     }
 
@@ -178,11 +178,11 @@ impl Context {
         Ok(StopRestartResponse { revision })
     }
 
-    /// Has something with a number made.
-    async fn make(&self, command: &Command, deadline: Deadline) -> Result<(u64, u64), Failure> {
-        let answered = self.coordinate(command, deadline).await?;
-        match answered.reply {
-            Reply::Made(id) => Ok((id, answered.revision)),
+    /// Proposes a command that creates a broadcast or a restart. Returns its id and the revision.
+    async fn create(&self, command: &Command, deadline: Deadline) -> Result<(u64, u64), Failure> {
+        let applied = self.coordinate(command, deadline).await?;
+        match applied.reply {
+            Reply::Made(id) => Ok((id, applied.revision)),
             _ => Err(Failure::Broken),
         }
     }
@@ -195,16 +195,16 @@ impl Context {
         let cluster = self.cluster(request.cluster, deadline).await?;
         let filter = Filter::new(request.filter)?;
         let after = request.after.map(translate::key_from).transpose()?;
-        let (default, most) = PAGE;
+        let (default, max) = PAGE;
         let limit = match usize::try_from(request.limit) {
             Ok(0) => default,
-            Ok(limit) if limit <= most => limit,
-            _ => return Err(Failure::Invalid("a page has at most 10000 entries")),
+            Ok(limit) if limit <= max => limit,
+            _ => return Err(Failure::Invalid("limit must be at most 10000")),
         };
         self.read_barrier(deadline).await?;
-        let look =
+        let read =
             |state: &registry::State| (filter.page(state, cluster, after, limit), state.revision());
-        let (page, revision) = self.coordination().read(look);
+        let (page, revision) = self.coordination().read(read);
         let Page {
             entries,
             more,

@@ -1,7 +1,7 @@
-//! Names, locks and elections: taken, waited for, given back.
+//! Acquiring, waiting for and releasing names, locks and elections.
 
 use super::translate;
-use crate::service::deadline::Cut;
+use crate::service::deadline::Interrupted;
 use crate::service::{Context, Deadline, Failure, Outcome};
 use protocol::placement::v1::*;
 use registry::entity::{Claim, Entry, Key, Place};
@@ -12,10 +12,10 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// Longest wait of one request.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Part of the time of a request that is left to give up the place in the queue and to say so: a quarter, at most this.
+/// Time reserved at the end of a request to leave the queue and respond: a quarter of what remains, at most this.
 const WITHDRAWAL_TIME: Duration = Duration::from_secs(1);
-/// After a change that brought nothing, one who waits looks again no sooner than this: many may wait.
-const LOOK_PAUSE: Duration = Duration::from_millis(5);
+/// Minimum interval between a waiter's checks of the registry, since there may be many waiters.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
 
 impl Context {
     pub(crate) async fn acquire(
@@ -24,7 +24,7 @@ impl Context {
         deadline: Deadline,
     ) -> Result<AcquireResponse, Failure> {
         let purpose = translate::purpose(request.kind())?;
-        // The deadline is that of the wait; to get into the queue must not take as long.
+        // `deadline` includes the wait. Joining the queue gets only the ordinary request timeout.
         let step = deadline.no_later_than(self.limits.request_timeout);
         let cluster = self.cluster(request.cluster, step).await?;
         let bid = Bid {
@@ -35,24 +35,26 @@ impl Context {
             hold: (request.hold_ms != 0).then_some(request.hold_ms),
             waits: request.wait_ms > 0,
         };
-        let answered = self
+        let applied = self
             .coordinate(&Command::Acquire(bid.clone()), step)
             .await?;
         let Reply::Claim {
             mut acquired,
             claim,
-        } = answered.reply
+        } = applied.reply
         else {
             return Err(Failure::Broken);
         };
-        let (mut claim, mut revision) = (Some(claim), answered.revision);
+        let (mut claim, mut revision) = (Some(claim), applied.revision);
         if !acquired && bid.waits {
             let left = deadline.at().saturating_duration_since(Instant::now());
             let longest = left - WITHDRAWAL_TIME.min(left / 4);
             let wait = Duration::from_millis(request.wait_ms).min(longest);
-            claim = self.given(&bid, revision, Instant::now() + wait).await?;
+            claim = self
+                .wait_for_claim(&bid, revision, Instant::now() + wait)
+                .await?;
             if claim.is_none() {
-                // Whoever is told no waits no more, and it may have become a yes.
+                // Leave the queue before reporting failure. The claim may have been granted meanwhile.
                 claim = self.withdraw(&bid, deadline).await?;
             }
             let holder = claim.as_ref().map(|claim| &claim.holder);
@@ -66,8 +68,9 @@ impl Context {
         })
     }
 
-    /// Waits in the queue; returns the claim once it is the bidder's, `None` if it is not by then or cannot be any more.
-    async fn given(
+    /// Waits in the queue. Returns the claim once the bidder holds it; `None` at `until` or if the bidder is no longer
+    /// queued.
+    async fn wait_for_claim(
         &self,
         bid: &Bid,
         revision: u64,
@@ -78,55 +81,55 @@ impl Context {
             self.coordination().reached(revision).await;
             loop {
                 changes.mark_unchanged();
-                let entry = self.bid_for(bid);
+                let entry = self.claim_entry(bid);
                 let Some(Entry::Claim(claim)) = entry.as_deref() else {
                     return None;
                 };
                 if claim.holder.is_still(&bid.holder) {
                     return Some(claim.clone());
                 }
-                // Another process may have come into its place, and has the claim instead of it.
+                // Another process may have replaced this bidder in the queue.
                 let mut waiting = claim.waiting.iter();
                 if !waiting.any(|waiter| waiter.holder.is_still(&bid.holder)) {
                     return None;
                 }
-                sleep(LOOK_PAUSE).await;
+                sleep(POLL_INTERVAL_MIN).await;
                 changes.changed().await.ok()?;
             }
         };
         tokio::select! {
-            given = timeout_at(until, waiting) => Ok(given.unwrap_or(None)),
-            // The place is kept for a while: the client asks another member.
+            claim = timeout_at(until, waiting) => Ok(claim.unwrap_or(None)),
+            // The queue position is kept for a while, so the client can retry at another member.
             () = self.draining.cancelled() => Err(Failure::Stopping(Outcome::Unknown)),
-            // So it does when this one would not hear of its turn.
+            // Likewise without a leader: this member would never see the grant.
             () = self.deserted() => Err(consensus::ProposeError::OutcomeUnknown { leader: None }.into()),
         }
     }
 
-    /// Leaves the queue, but gives back nothing that the bidder has by now. Returns the claim as it is then.
+    /// Leaves the queue without releasing a claim that was granted meanwhile. Returns the resulting claim.
     async fn withdraw(&self, bid: &Bid, deadline: Deadline) -> Result<Option<Claim>, Failure> {
         let command = Command::Release {
             cluster: bid.cluster,
             purpose: bid.purpose,
             name: bid.name.clone(),
             holder: bid.holder.clone(),
-            // Nothing is ever held under it.
+            // No claim ever has token 0.
             token: Some(0),
         };
         let revision = self.coordinate(&command, deadline).await?.revision;
         let reached = self.coordination().reached(revision);
-        match deadline.within(&self.cut, reached).await {
-            Ok(()) => Ok(match self.bid_for(bid).as_deref() {
+        match deadline.within(&self.abort, reached).await {
+            Ok(()) => Ok(match self.claim_entry(bid).as_deref() {
                 Some(Entry::Claim(claim)) => Some(claim.clone()),
                 _ => None,
             }),
-            Err(Cut::TimedOut) => Err(Failure::TimedOut(Outcome::Unknown)),
-            Err(Cut::Stopping) => Err(Failure::Stopping(Outcome::Unknown)),
+            Err(Interrupted::TimedOut) => Err(Failure::TimedOut(Outcome::Unknown)),
+            Err(Interrupted::Stopping) => Err(Failure::Stopping(Outcome::Unknown)),
         }
     }
 
-    /// What a bid is for, as this member knows it; none: nobody has it.
-    fn bid_for(&self, bid: &Bid) -> Option<Arc<Entry>> {
+    /// Returns the local registry entry that `bid` is for; `None` if the claim is free.
+    fn claim_entry(&self, bid: &Bid) -> Option<Arc<Entry>> {
         let place = Place {
             cluster: bid.cluster,
             key: Key::Claim(bid.purpose, bid.name.clone()),
@@ -146,11 +149,11 @@ impl Context {
             holder: translate::holder_from(request.holder)?,
             token: (request.token != 0).then_some(request.token),
         };
-        let answered = self.coordinate(&command, deadline).await?;
-        match answered.reply {
+        let applied = self.coordinate(&command, deadline).await?;
+        match applied.reply {
             Reply::Released(released) => Ok(ReleaseResponse {
                 released,
-                revision: answered.revision,
+                revision: applied.revision,
             }),
             _ => Err(Failure::Broken),
         }

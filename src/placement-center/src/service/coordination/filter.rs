@@ -1,4 +1,4 @@
-//! Which part of a registry is meant, and a walk over it.
+//! Registry filters and filtered pagination.
 
 use super::translate;
 use crate::coordination::Sieve;
@@ -11,48 +11,48 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Entries that one page looks at: about a millisecond's worth.
-const LOOKED_MAX: usize = 20_000;
-/// What the entries of a page take, in bytes. It has to fit into one message.
+/// Maximum entries scanned for one page: about a millisecond of work.
+const SCANNED_MAX: usize = 20_000;
+/// Size limit of a page's entries, so that it fits into one message.
 const PAGE_BYTES: usize = 512 * 1024;
 
-/// Which part of a registry is meant.
+/// Selects registry entries by kind, name and broker.
 #[derive(Clone, Debug)]
 pub(super) struct Filter {
-    /// None: all.
+    /// Empty means all kinds.
     kinds: BTreeSet<Kind>,
     name: String,
     is_prefix: bool,
     node: Option<NodeId>,
 }
 
-/// A part of what a filter lets through.
+/// One page of matching entries.
 #[derive(Debug, Default)]
 pub(super) struct Page {
     pub(super) entries: Vec<(Place, Arc<Entry>)>,
-    /// There may be more behind `last`.
+    /// Whether more entries may follow `last`.
     pub(super) more: bool,
-    /// The last that was looked at.
+    /// The last key scanned, matching or not.
     pub(super) last: Option<Key>,
 }
 
 impl Sieve for Filter {
     fn lets_through(&self, key: &Key, entry: &Entry) -> bool {
         let concerns = |node| *key == Key::Node(node) || entry.concerns(node);
-        self.names(key) && self.node.is_none_or(concerns)
+        self.matches_key(key) && self.node.is_none_or(concerns)
     }
 
     fn passes(&self, event: &Event) -> bool {
-        self.names(&event.place.key) && self.node.is_none_or(|node| event.concerns(node))
+        self.matches_key(&event.place.key) && self.node.is_none_or(|node| event.concerns(node))
     }
 }
 
 impl Filter {
-    /// A filter as it was asked for.
+    /// Validates the filter of a request.
     pub(super) fn new(filter: Option<wire::Filter>) -> Result<Filter, Failure> {
         let filter = filter.unwrap_or_default();
         let kinds = filter.kinds.iter().map(|kind| match Kind::try_from(*kind) {
-            Ok(Kind::Unspecified) | Err(_) => Err(Failure::Invalid("no such kind of entry")),
+            Ok(Kind::Unspecified) | Err(_) => Err(Failure::Invalid("unknown entry kind")),
             Ok(kind) => Ok(kind),
         });
         Ok(Filter {
@@ -63,7 +63,7 @@ impl Filter {
         })
     }
 
-    fn names(&self, key: &Key) -> bool {
+    fn matches_key(&self, key: &Key) -> bool {
         if !self.kinds.is_empty() && !self.kinds.contains(&translate::kind(key)) {
             return false;
         }
@@ -74,7 +74,7 @@ impl Filter {
         }
     }
 
-    /// At most `limit` of those behind `after`.
+    /// Returns up to `limit` matching entries after the key `after`.
     pub(super) fn page(
         &self,
         state: &State,
@@ -83,7 +83,7 @@ impl Filter {
         limit: usize,
     ) -> Page {
         let mut page = Page::default();
-        let (mut looked, mut bytes) = (0, 0);
+        let (mut scanned, mut bytes) = (0, 0);
         for (mut start, end) in self.ranges() {
             if let Some(after) = &after {
                 if end.as_ref().is_some_and(|end| after >= end) {
@@ -97,15 +97,15 @@ impl Filter {
                 if end.as_ref().is_some_and(|end| place.key >= *end) {
                     break;
                 }
-                if page.entries.len() == limit || looked == LOOKED_MAX || bytes >= PAGE_BYTES {
+                if page.entries.len() == limit || scanned == SCANNED_MAX || bytes >= PAGE_BYTES {
                     page.more = true;
                     return page;
                 }
-                let has_passed = !self.kinds.is_empty() && translate::is_sorted(&place.key);
-                if has_passed && !self.names(&place.key) {
+                let is_ordered = !self.kinds.is_empty() && translate::is_sorted(&place.key);
+                if is_ordered && !self.matches_key(&place.key) {
                     break;
                 }
-                looked += 1;
+                scanned += 1;
                 if self.lets_through(&place.key, entry) {
                     bytes += place.size() + entry.size();
                     page.entries.push((place.clone(), Arc::clone(entry)));
@@ -116,7 +116,7 @@ impl Filter {
         page
     }
 
-    /// Where to look: from a key to before another, in order. The names of a kind begin with the one that is meant.
+    /// The half-open key ranges to scan, in order: one per kind, starting at the filter's name.
     fn ranges(&self) -> Vec<(Bound<Key>, Option<Key>)> {
         if self.kinds.is_empty() {
             return vec![(Bound::Unbounded, None)];

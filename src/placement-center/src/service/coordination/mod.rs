@@ -1,4 +1,4 @@
-//! `placement.v1.CoordinationService`: what processes coordinate by.
+//! `placement.v1.CoordinationService`: claims, service discovery, counters, broadcasts and rolling restarts.
 
 mod calls;
 mod claims;
@@ -21,7 +21,7 @@ use registry::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
-use words::Change;
+use words::Audited;
 
 /// The service.
 #[derive(Clone)]
@@ -35,25 +35,25 @@ impl CoordinationService {
         CoordinationService { context }
     }
 
-    /// One RPC from begin to end.
-    async fn answer<Q, A, F>(
+    /// Runs a unary RPC, with an audit log entry if the request needs one.
+    async fn handle<Q, A, F>(
         &self,
         rpc: Rpc,
         request: Request<Q>,
         work: impl FnOnce(Q, Deadline) -> F,
     ) -> Result<Response<A>, Status>
     where
-        Q: Change,
+        Q: Audited,
         F: Future<Output = Result<A, Failure>>,
     {
         let (call, request) = Call::native(&self.context, rpc, request)?;
-        let words = request.words();
+        let audit_text = request.audit_text();
         let working = work(request, call.deadline());
-        let worked = match words {
-            Some(words) => noted(&words, working).await,
+        let result = match audit_text {
+            Some(text) => noted(&text, working).await,
             None => working.await,
         };
-        call.finish_native(worked)
+        call.finish_native(result)
     }
 }
 
@@ -63,11 +63,12 @@ impl Context {
         &self.published.coordination
     }
 
-    /// Has the registry changed, on whichever member leads. When this returns, the change is committed; this member
-    /// may not have applied it yet.
+    /// Proposes a registry command through the leader. On return it is committed, but this member may not have applied
+    /// it yet.
     ///
     /// # Errors
-    /// [`Failure::Registry`] when the registry refuses, which changes nothing; else as for [`Context::put`].
+    /// [`Failure::Registry`] if the registry rejects the command, which changes nothing; otherwise as for
+    /// [`Context::put`].
     pub async fn coordinate(
         &self,
         command: &Command,
@@ -79,7 +80,7 @@ impl Context {
                 reply: registry::Reply::Refused(refusal),
                 ..
             }) => Err(Failure::Registry(refusal)),
-            Reply::Answered(answered) => Ok(answered),
+            Reply::Answered(applied) => Ok(applied),
             _ => Err(Failure::Broken),
         }
     }
@@ -93,16 +94,16 @@ impl Service for CoordinationService {
         &self,
         request: Request<AcquireRequest>,
     ) -> Result<Response<AcquireResponse>, Status> {
-        // It may wait longer than other requests may take.
+        // Extend the deadline by the requested wait.
         let wait = Duration::from_millis(request.get_ref().wait_ms).min(claims::WAIT_MAX);
         let longest = self.context.limits.request_timeout + wait;
         let deadline = Deadline::of_request(request.metadata(), longest);
         let (call, request) = Call::native(&self.context, Rpc::Acquire, request)?;
-        let line = request.words().map(|words| Line::begin(&words));
+        let line = request.audit_text().map(|words| Line::begin(&words));
         let acquired = self.context.acquire(request, deadline).await;
         match (line, &acquired) {
-            // Who was told no has changed nothing.
-            (Some(line), Ok(answer)) if !answer.acquired => line.leave_out(),
+            // A failed attempt changed nothing.
+            (Some(line), Ok(handle)) if !handle.acquired => line.leave_out(),
             (Some(line), acquired) => line.end(acquired.as_ref()),
             (None, _) => {}
         }
@@ -115,7 +116,7 @@ impl Service for CoordinationService {
     ) -> Result<Response<ReleaseResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.release(request, deadline);
-        self.answer(Rpc::Release, request, work).await
+        self.handle(Rpc::Release, request, work).await
     }
 
     async fn register_instance(
@@ -124,7 +125,7 @@ impl Service for CoordinationService {
     ) -> Result<Response<RegisterInstanceResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.register_instance(request, deadline);
-        self.answer(Rpc::RegisterInstance, request, work).await
+        self.handle(Rpc::RegisterInstance, request, work).await
     }
 
     async fn unregister_instance(
@@ -133,7 +134,7 @@ impl Service for CoordinationService {
     ) -> Result<Response<UnregisterInstanceResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.unregister_instance(request, deadline);
-        self.answer(Rpc::UnregisterInstance, request, work).await
+        self.handle(Rpc::UnregisterInstance, request, work).await
     }
 
     async fn set_service(
@@ -142,7 +143,7 @@ impl Service for CoordinationService {
     ) -> Result<Response<SetServiceResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.set_service(request, deadline);
-        self.answer(Rpc::SetService, request, work).await
+        self.handle(Rpc::SetService, request, work).await
     }
 
     async fn add_counter(
@@ -151,7 +152,7 @@ impl Service for CoordinationService {
     ) -> Result<Response<AddCounterResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.add_counter(request, deadline);
-        self.answer(Rpc::AddCounter, request, work).await
+        self.handle(Rpc::AddCounter, request, work).await
     }
 
     async fn publish(
@@ -160,7 +161,7 @@ impl Service for CoordinationService {
     ) -> Result<Response<PublishResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.publish(request, deadline);
-        self.answer(Rpc::Publish, request, work).await
+        self.handle(Rpc::Publish, request, work).await
     }
 
     async fn acknowledge(
@@ -169,7 +170,7 @@ impl Service for CoordinationService {
     ) -> Result<Response<AcknowledgeResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.acknowledge(request, deadline);
-        self.answer(Rpc::Acknowledge, request, work).await
+        self.handle(Rpc::Acknowledge, request, work).await
     }
 
     async fn start_restart(
@@ -178,7 +179,7 @@ impl Service for CoordinationService {
     ) -> Result<Response<StartRestartResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.start_restart(request, deadline);
-        self.answer(Rpc::StartRestart, request, work).await
+        self.handle(Rpc::StartRestart, request, work).await
     }
 
     async fn stop_restart(
@@ -187,7 +188,7 @@ impl Service for CoordinationService {
     ) -> Result<Response<StopRestartResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.stop_restart(request, deadline);
-        self.answer(Rpc::StopRestart, request, work).await
+        self.handle(Rpc::StopRestart, request, work).await
     }
 
     async fn list_registry(
@@ -196,7 +197,7 @@ impl Service for CoordinationService {
     ) -> Result<Response<ListRegistryResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.list_registry(request, deadline);
-        self.answer(Rpc::ListRegistry, request, work).await
+        self.handle(Rpc::ListRegistry, request, work).await
     }
 
     async fn watch_registry(
@@ -208,7 +209,7 @@ impl Service for CoordinationService {
         let ready = async {
             let cluster = context.cluster(request.cluster, call.deadline()).await?;
             let filter = Filter::new(request.filter)?;
-            // A revision that this member does not have yet is one that it will have after the barrier.
+            // After the barrier, this member has every revision that the client can have seen.
             context.read_barrier(call.deadline()).await?;
             Ok((cluster, filter))
         };

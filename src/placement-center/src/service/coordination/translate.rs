@@ -1,4 +1,4 @@
-//! The registry in the words of `placement.v1`, and back.
+//! Conversions between registry types and `placement.v1` messages.
 
 use crate::auth::Caller;
 use crate::service::Failure;
@@ -8,9 +8,9 @@ use protocol::placement::v1::{self as wire, Kind, check, owner, receipt, restart
 use registry::Event;
 use registry::entity::*;
 
-/// How often instances are checked, and how long that may take, where nothing is said of it.
+/// Default health check interval and timeout.
 const CHECK_MS: (u64, u64) = (10_000, 1_000);
-/// Failures and successes that it takes, where nothing is said of them.
+/// Default numbers of consecutive failures and successes that change an instance's health.
 const THRESHOLDS: (u8, u8) = (3, 2);
 
 pub(super) fn purpose(kind: Kind) -> Result<Purpose, Failure> {
@@ -18,7 +18,7 @@ pub(super) fn purpose(kind: Kind) -> Result<Purpose, Failure> {
         Kind::Name => Ok(Purpose::Name),
         Kind::Lock => Ok(Purpose::Lock),
         Kind::Election => Ok(Purpose::Election),
-        _ => Err(Failure::Invalid("the kind is NAME, LOCK or ELECTION")),
+        _ => Err(Failure::Invalid("kind must be NAME, LOCK or ELECTION")),
     }
 }
 
@@ -34,7 +34,7 @@ pub(super) fn owner_from(owner: wire::Owner) -> Result<Owner, Failure> {
     match owner.owner {
         Some(owner::Owner::Node(node)) => Ok(Owner::Node(node_id(node.node)?, node.epoch)),
         Some(owner::Owner::Lease(lease)) => Ok(Owner::Lease(lease)),
-        None => Err(Failure::Invalid("an owner is a node or a lease")),
+        None => Err(Failure::Invalid("owner must be a node or a lease")),
     }
 }
 
@@ -50,10 +50,10 @@ fn owner(owner: Owner) -> wire::Owner {
 }
 
 pub(super) fn holder_from(holder: Option<wire::Holder>) -> Result<Holder, Failure> {
-    let holder = holder.ok_or(Failure::Invalid("no holder is named"))?;
+    let holder = holder.ok_or(Failure::Invalid("holder is required"))?;
     let owner = holder
         .owner
-        .ok_or(Failure::Invalid("a holder has an owner"))?;
+        .ok_or(Failure::Invalid("holder must have an owner"))?;
     Ok(Holder {
         owner: owner_from(owner)?,
         id: holder.id,
@@ -62,12 +62,14 @@ pub(super) fn holder_from(holder: Option<wire::Holder>) -> Result<Holder, Failur
     })
 }
 
-/// What a process says of itself; where it does not say where it is, that is where it asks from.
+/// Converts a process identity. Its address defaults to the client's IP address.
 fn identity_from(identity: wire::Identity) -> Result<Identity, Failure> {
     let incarnation = incarnation_from(&identity.incarnation)?;
-    let seen = || Caller::current()?.client.address;
+    let client_address = || Caller::current()?.client.address;
     let address = match identity.address.is_empty() && incarnation != 0 {
-        true => seen().map_or_else(String::new, |seen| seen.ip().to_string()),
+        true => client_address().map_or_else(String::new, |client_address| {
+            client_address.ip().to_string()
+        }),
         false => identity.address,
     };
     Ok(Identity {
@@ -86,14 +88,14 @@ pub(super) fn incarnation_from(bytes: &[u8]) -> Result<Incarnation, Failure> {
         bytes => bytes
             .try_into()
             .map(u128::from_be_bytes)
-            .map_err(|_| Failure::Invalid("an incarnation has 16 bytes, or none")),
+            .map_err(|_| Failure::Invalid("incarnation must be empty or 16 bytes")),
     }
 }
 
 fn incarnation(incarnation: Incarnation) -> Bytes {
     match incarnation {
         0 => Bytes::new(),
-        said => said.to_be_bytes().to_vec().into(),
+        value => value.to_be_bytes().to_vec().into(),
     }
 }
 
@@ -132,7 +134,9 @@ pub(super) fn check_from(check: wire::Check) -> Result<Check, Failure> {
     };
     let threshold = |given: u32, default| match given {
         0 => Ok(default),
-        given => u8::try_from(given).map_err(|_| Failure::Invalid("thresholds are from 2 to 10")),
+        given => {
+            u8::try_from(given).map_err(|_| Failure::Invalid("thresholds must be from 2 to 10"))
+        }
     };
     let interval = time(check.interval_ms, interval);
     Ok(Check {
@@ -143,13 +147,13 @@ pub(super) fn check_from(check: wire::Check) -> Result<Check, Failure> {
                 status: match http.status {
                     0 => 200,
                     status => u16::try_from(status)
-                        .map_err(|_| Failure::Invalid("a status is from 100 to 599"))?,
+                        .map_err(|_| Failure::Invalid("status must be from 100 to 599"))?,
                 },
             },
             Some(check::Check::Grpc(grpc)) => Probe::Grpc {
                 service: grpc.service,
             },
-            None => return Err(Failure::Invalid("a check is one of tcp, http and grpc")),
+            None => return Err(Failure::Invalid("check must be tcp, http or grpc")),
         },
         interval,
         timeout: time(check.timeout_ms, timeout),
@@ -159,7 +163,7 @@ pub(super) fn check_from(check: wire::Check) -> Result<Check, Failure> {
 }
 
 fn check(check: &Check) -> wire::Check {
-    // What came in as 32 bits goes out as such.
+    // These values arrived as `u32`, so they fit.
     let ms = |time: Millis| u32::try_from(time).unwrap_or(u32::MAX);
     wire::Check {
         check: Some(match &check.probe {
@@ -262,46 +266,46 @@ fn restart(id: u64, restart: &Restart) -> wire::Restart {
     }
 }
 
-/// An entry with what it is called.
+/// Converts an entry together with its key.
 pub(super) fn entry(key: &Key, entry: &Entry) -> wire::Entry {
-    use wire::entry::Entry as Told;
-    let told = match (key, entry) {
-        (Key::Node(node), Entry::Presence(presence)) => Some(Told::Node(wire::Presence {
+    use wire::entry::Entry as Wire;
+    let received = match (key, entry) {
+        (Key::Node(node), Entry::Presence(presence)) => Some(Wire::Node(wire::Presence {
             node: node.0,
             epoch: presence.epoch,
             up: presence.up,
             hidden: presence.hidden,
         })),
         (Key::Claim(purpose, name), Entry::Claim(held)) => {
-            Some(Told::Claim(claim(*purpose, name, held)))
+            Some(Wire::Claim(claim(*purpose, name, held)))
         }
-        (Key::Service(name), Entry::Service(known)) => Some(Told::Service(service(name, known))),
+        (Key::Service(name), Entry::Service(known)) => Some(Wire::Service(service(name, known))),
         (Key::Instance(service, id), Entry::Instance(known)) => {
-            Some(Told::Instance(instance(service, id, known)))
+            Some(Wire::Instance(instance(service, id, known)))
         }
-        (Key::Counter(name), Entry::Counter(value)) => Some(Told::Counter(wire::Counter {
+        (Key::Counter(name), Entry::Counter(value)) => Some(Wire::Counter(wire::Counter {
             name: name.clone(),
             value: *value,
         })),
         (Key::Broadcast(id), Entry::Broadcast(known)) => {
-            Some(Told::Broadcast(broadcast(*id, known)))
+            Some(Wire::Broadcast(broadcast(*id, known)))
         }
-        (Key::Restart(id), Entry::Restart(known)) => Some(Told::Restart(restart(*id, known))),
-        // The model keeps each sort of thing under its sort of key.
+        (Key::Restart(id), Entry::Restart(known)) => Some(Wire::Restart(restart(*id, known))),
+        // Unreachable: the registry stores each kind of entry under its own kind of key.
         _ => None,
     };
-    wire::Entry { entry: told }
+    wire::Entry { entry: received }
 }
 
-/// A change as watchers are told of it.
+/// Converts a change into a watch event.
 pub(super) fn event(event: &Event) -> wire::RegistryEvent {
-    use wire::registry_event::Event as Told;
+    use wire::registry_event::Event as Wire;
     let key = &event.place.key;
     wire::RegistryEvent {
         revision: event.revision,
         event: Some(match &event.after {
-            Some(after) => Told::Set(entry(key, after)),
-            None => Told::Removed(entry_id(key)),
+            Some(after) => Wire::Set(entry(key, after)),
+            None => Wire::Removed(entry_id(key)),
         }),
     }
 }
@@ -328,12 +332,12 @@ pub(super) fn name(key: &Key) -> String {
     }
 }
 
-/// Whether keys of its kind are in the order of their names. The others are in that of their numbers.
+/// Whether keys of this kind are ordered by name. The others are ordered by number.
 pub(super) fn is_sorted(key: &Key) -> bool {
     !matches!(key, Key::Node(_) | Key::Broadcast(_) | Key::Restart(_))
 }
 
-/// No key of the kind whose name begins with `name` is before this one.
+/// The lower bound of the keys of `kind` whose names start with `name`.
 pub(super) fn first_key(kind: Kind, name: &str) -> Key {
     let name = name.to_owned();
     match kind {
@@ -360,19 +364,19 @@ pub(super) fn entry_id(key: &Key) -> wire::EntryId {
     }
 }
 
-/// The key that an id names.
+/// Parses an entry id into a key.
 pub(super) fn key_from(id: wire::EntryId) -> Result<Key, Failure> {
     let kind = id.kind();
     let number = || {
         let number = id.name.parse::<u64>();
-        number.map_err(|_| Failure::Invalid("the name of such an entry is a number"))
+        number.map_err(|_| Failure::Invalid("name must be a number for this entry kind"))
     };
     Ok(match kind {
-        Kind::Unspecified => return Err(Failure::Invalid("no such kind of entry")),
+        Kind::Unspecified => return Err(Failure::Invalid("unknown entry kind")),
         Kind::Node => {
             let node = u32::try_from(number()?);
             Key::Node(NodeId(
-                node.map_err(|_| Failure::Invalid("no node has this number"))?,
+                node.map_err(|_| Failure::Invalid("node id is out of range"))?,
             ))
         }
         Kind::Broadcast => Key::Broadcast(number()?),

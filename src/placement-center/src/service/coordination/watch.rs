@@ -1,7 +1,7 @@
-//! `WatchRegistry`: what is in a registry, then every change, once and in order.
+//! `WatchRegistry`: a snapshot of the registry, then every change, once and in order.
 //!
-//! It takes the changes since whenever its connection can send more, so a slow one delays nobody. One that is too slow
-//! begins anew.
+//! A watcher pulls changes whenever its connection can send, so a slow one delays no others. One that falls too far
+//! behind gets a new snapshot.
 
 use super::filter::Filter;
 use super::translate;
@@ -15,10 +15,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// What one message tells, in bytes, more or less.
+/// Approximate size limit of a message.
 const MESSAGE_BYTES: usize = 256 * 1024;
-/// After changes that do not concern it, a watcher waits this long before it is told how far it has seen: by then there
-/// may be more such changes, and one message does for all.
+/// Delay before a progress message after changes that the filter excludes, so that one message covers many.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(20);
 
 struct Watcher {
@@ -28,7 +27,7 @@ struct Watcher {
     follower: Follower,
 }
 
-/// Tells a watcher what it wants to know, from behind a revision.
+/// Opens a stream of the matching changes after revision `after`.
 pub(super) fn watch(
     context: Arc<Context>,
     call: Call,

@@ -1,9 +1,9 @@
-//! What becomes of a call whose handler panics: it is counted, logged, and an error of this one call.
+//! Catches handler panics. A panic is counted, logged, and fails only its own call.
 
 use super::super::metrics::Metrics;
 use super::super::server::LOG_TARGET;
 use super::super::{Context, Failure};
-use super::{in_etcds_words, status_text};
+use super::{status_text, translate_size_error};
 use crate::http::panic_text;
 use bytes::Bytes;
 use futures::FutureExt;
@@ -18,38 +18,38 @@ use std::task::{Context as TaskContext, Poll};
 use tonic::Status;
 use tonic::body::Body;
 
-/// What `answering` gives, or nothing if it panics.
-pub(super) async fn caught<F: Future>(metrics: &Metrics, answering: F) -> Option<F::Output> {
-    let answered = AssertUnwindSafe(answering).catch_unwind().await;
-    answered
-        .inspect_err(|panic| note(metrics, panic.as_ref()))
+/// Awaits a future; `None` if it panics.
+pub(super) async fn catch_panic<F: Future>(metrics: &Metrics, handler: F) -> Option<F::Output> {
+    let result = AssertUnwindSafe(handler).catch_unwind().await;
+    result
+        .inspect_err(|panic| record_panic(metrics, panic.as_ref()))
         .ok()
 }
 
-fn note(metrics: &Metrics, panic: &(dyn Any + Send)) {
+fn record_panic(metrics: &Metrics, panic: &(dyn Any + Send)) {
     metrics.panics.fetch_add(1, Relaxed);
     log::error!(target: LOG_TARGET, "a handler panicked: {}", panic_text(panic));
 }
 
-/// The body of a gRPC answer. A stream works long after its call returned, and may panic then, too.
-/// Its trailers get the same status texts as the headers of a call that fails at once.
-pub(super) struct Caught {
+/// A gRPC response body that catches panics, since a stream runs long after its handler returned. It also gives
+/// trailers the same status texts as the headers of a call that fails immediately.
+pub(super) struct PanicGuardBody {
     /// `None` once it has panicked.
     body: Option<Body>,
     context: Arc<Context>,
 }
 
-impl Caught {
-    /// Sends the rest of `response`, and an error if that panics.
-    pub(super) fn of(context: Arc<Context>, response: Response<Body>) -> Response<Body> {
+impl PanicGuardBody {
+    /// Wraps the body of `response`.
+    pub(super) fn wrap(context: Arc<Context>, response: Response<Body>) -> Response<Body> {
         response.map(|body| {
             let body = Some(body);
-            Body::new(Caught { body, context })
+            Body::new(PanicGuardBody { body, context })
         })
     }
 }
 
-impl hyper::body::Body for Caught {
+impl hyper::body::Body for PanicGuardBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -60,7 +60,7 @@ impl hyper::body::Body for Caught {
         let Some(mut body) = self.body.take() else {
             return Poll::Ready(None);
         };
-        // The body is dropped by the panic itself, so that its call knows how it ended.
+        // Move the body into the closure, so that it is dropped during unwinding and its call is counted as failed.
         let polled = catch_unwind(AssertUnwindSafe(move || {
             let polled = Pin::new(&mut body).poll_frame(task);
             (body, polled)
@@ -71,8 +71,8 @@ impl hyper::body::Body for Caught {
                 polled
             }
             Err(panic) => {
-                note(self.context.metrics(), panic.as_ref());
-                Poll::Ready(Some(broken()))
+                record_panic(self.context.metrics(), panic.as_ref());
+                Poll::Ready(Some(internal_error_trailers()))
             }
         };
         if let Poll::Ready(Some(Ok(frame))) = &mut polled
@@ -80,7 +80,7 @@ impl hyper::body::Body for Caught {
             // Success is `grpc-status` alone.
             && trailers.len() > 1
         {
-            in_etcds_words(trailers);
+            translate_size_error(trailers);
             status_text::unescape(trailers);
         }
         polled
@@ -95,8 +95,8 @@ impl hyper::body::Body for Caught {
     }
 }
 
-/// The end of an answer that cannot go on.
-fn broken() -> Result<Frame<Bytes>, Status> {
+/// The trailers that end a response after a panic.
+fn internal_error_trailers() -> Result<Frame<Bytes>, Status> {
     let mut trailers = HeaderMap::new();
     let status = Failure::Broken.into_etcd_status();
     status.add_header(&mut trailers)?;
@@ -116,29 +116,29 @@ mod tests {
     type Polled = Poll<Option<Result<Frame<Bytes>, Status>>>;
 
     #[tokio::test]
-    async fn a_call_that_panics_is_counted_as_one_that_failed() {
+    async fn panicking_call_is_counted_as_failed() {
         let node = Fixture::start().await;
         let context = Arc::clone(&node.context);
-        let answering = async move {
+        let handler = async move {
             let _call = Call::native(&context, Rpc::Set, Request::new(()));
-            panic!("a planted bug")
+            panic!("injected panic")
         };
-        let answered: Option<()> = caught(node.context.metrics(), answering).await;
-        assert_eq!(answered, None);
+        let result: Option<()> = catch_panic(node.context.metrics(), handler).await;
+        assert_eq!(result, None);
         let set = node.context.metrics().rpc(Rpc::Set);
         assert_eq!((set.handled(Code::Internal), set.handled_total()), (1, 1));
     }
 
     #[tokio::test]
-    async fn a_stream_that_panics_is_counted_and_ends_with_an_error() {
+    async fn panicking_stream_is_counted_and_ends_with_an_error() {
         let node = Fixture::start().await;
         let (call, ()) = Call::native(&node.context, Rpc::Watch, Request::new(())).expect("a call");
-        let broken = stream::poll_fn(move |_| -> Polled {
+        let panicking = stream::poll_fn(move |_| -> Polled {
             let _call = &call;
-            panic!("a planted bug")
+            panic!("injected panic")
         });
-        let response = Response::new(Body::new(StreamBody::new(broken)));
-        let mut body = Caught::of(Arc::clone(&node.context), response).into_body();
+        let response = Response::new(Body::new(StreamBody::new(panicking)));
+        let mut body = PanicGuardBody::wrap(Arc::clone(&node.context), response).into_body();
         let end = body.frame().await.expect("an end").expect("no reset");
         let trailers = end.into_trailers().expect("trailers");
         assert_eq!(trailers["grpc-status"], "13");

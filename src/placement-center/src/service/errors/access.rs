@@ -1,14 +1,14 @@
-//! The rows of the table for users and roles: etcd's codes and texts.
+//! Error mapping for authentication, users and roles, with etcd's codes and texts.
 
-use super::{HINT_FIX, HINT_RETRY, Row, row};
+use super::{ErrorInfo, HINT_FIX, HINT_RETRY, row};
 use crate::auth::Refusal;
 use http::StatusCode;
 use tonic::Code;
 
 const HINT_LOG_IN: &str = "log in again: POST /v1/login, or Authenticate over gRPC";
-const HINT_USERS: &str = "look at the users and roles: GET /v1/users, GET /v1/roles";
+const HINT_USERS: &str = "list the users and roles: GET /v1/users, GET /v1/roles";
 
-pub(super) fn access(refusal: Refusal) -> Row {
+pub(super) fn access(refusal: Refusal) -> ErrorInfo {
     let (code, status, word, hint) = parts(refusal);
     row(code, refusal.to_string(), status, word, hint)
 }
@@ -35,20 +35,20 @@ fn parts(refusal: Refusal) -> (Code, StatusCode, &'static str, &'static str) {
             HINT_USERS,
         ),
         UserEmpty | AuthenticationFailed | InvalidToken | OldRevision => {
-            let (code, word, hint) = unknown(refusal);
+            let (code, word, hint) = unauthenticated(refusal);
             (code, StatusCode::UNAUTHORIZED, word, hint)
         }
         PermissionDenied => (
             Code::PermissionDenied,
             StatusCode::FORBIDDEN,
             "permission_denied",
-            "ask an administrator for a role that may do it",
+            "ask an administrator for a role with this permission",
         ),
         NotEnabled => (
             Code::FailedPrecondition,
             StatusCode::CONFLICT,
             "access_not_restricted",
-            "leave name and password out: everybody may do everything",
+            "omit name and password: authentication is disabled",
         ),
         RoleEmpty | InvalidManagement | PermissionNotGiven | NameTooLong => (
             Code::InvalidArgument,
@@ -65,8 +65,8 @@ fn parts(refusal: Refusal) -> (Code, StatusCode, &'static str, &'static str) {
     }
 }
 
-/// Nobody knows who asks: to HTTP, that is a question.
-fn unknown(refusal: Refusal) -> (Code, &'static str, &'static str) {
+/// The caller could not be identified: HTTP 401.
+fn unauthenticated(refusal: Refusal) -> (Code, &'static str, &'static str) {
     match refusal {
         Refusal::InvalidToken => (Code::Unauthenticated, "invalid_token", HINT_LOG_IN),
         Refusal::OldRevision => (Code::InvalidArgument, "user_changed", HINT_LOG_IN),

@@ -1,14 +1,14 @@
-//! The rows of the table for what administrators ask: etcd's codes and texts where etcd has them.
+//! Error mapping for administrative requests, with etcd's codes and texts where etcd has them.
 
-use super::{Failure, HINT_FIX, HINT_LEADER, HINT_RETRY, Outcome, Row, row, unavailable};
+use super::{ErrorInfo, Failure, HINT_FIX, HINT_LEADER, HINT_RETRY, Outcome, row, unavailable};
 use crate::admin::AdminError;
 use http::StatusCode;
 use tonic::Code;
 
-/// What to do about a change that the cluster is not ready for.
-const HINT_MEMBERS: &str = "look at the members: GET /v1/members";
+/// Hint for a membership change that the cluster cannot accept now.
+const HINT_MEMBERS: &str = "list the members: GET /v1/members";
 
-pub(super) fn administration(error: &AdminError) -> Row {
+pub(super) fn administration(error: &AdminError) -> ErrorInfo {
     match error {
         AdminError::NotFound(_) => row(
             Code::NotFound,
@@ -35,7 +35,7 @@ pub(super) fn administration(error: &AdminError) -> Row {
         AdminError::CannotLead(_) => conflict("bad leader transferee"),
         AdminError::Refused(text) => conflict(text.clone()),
         AdminError::Busy => unavailable(
-            "another membership change is under way",
+            "another membership change is in progress",
             "change_pending",
             Outcome::NotApplied,
         )
@@ -45,7 +45,7 @@ pub(super) fn administration(error: &AdminError) -> Row {
     }
 }
 
-pub(super) fn not_leading() -> Row {
+pub(super) fn not_leading() -> ErrorInfo {
     row(
         Code::FailedPrecondition,
         "not leader",
@@ -55,7 +55,7 @@ pub(super) fn not_leading() -> Row {
     )
 }
 
-pub(super) fn no_downgrade() -> Row {
+pub(super) fn no_downgrade() -> ErrorInfo {
     row(
         Code::FailedPrecondition,
         "no inflight downgrade job",
@@ -65,7 +65,7 @@ pub(super) fn no_downgrade() -> Row {
     )
 }
 
-fn conflict(message: impl Into<std::borrow::Cow<'static, str>>) -> Row {
+fn conflict(message: impl Into<std::borrow::Cow<'static, str>>) -> ErrorInfo {
     row(
         Code::FailedPrecondition,
         message,
@@ -75,7 +75,7 @@ fn conflict(message: impl Into<std::borrow::Cow<'static, str>>) -> Row {
     )
 }
 
-pub(super) fn corrupt() -> Row {
+pub(super) fn corrupt() -> ErrorInfo {
     row(
         Code::DataLoss,
         "corrupt cluster",

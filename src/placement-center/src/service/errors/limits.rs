@@ -1,10 +1,10 @@
-//! Requests that want more than there is room for, or than one may have.
+//! Error mapping for exceeded quotas and size limits.
 
-use super::{Row, row};
+use super::{ErrorInfo, row};
 use http::StatusCode;
 use tonic::Code;
 
-pub(super) fn no_space() -> Row {
+pub(super) fn no_space() -> ErrorInfo {
     row(
         Code::ResourceExhausted,
         "mvcc: database space exceeded",
@@ -14,7 +14,7 @@ pub(super) fn no_space() -> Row {
     )
 }
 
-pub(super) fn too_many_leases() -> Row {
+pub(super) fn too_many_leases() -> ErrorInfo {
     row(
         Code::ResourceExhausted,
         "too many leases",
@@ -24,7 +24,7 @@ pub(super) fn too_many_leases() -> Row {
     )
 }
 
-pub(super) fn too_large() -> Row {
+pub(super) fn too_large() -> ErrorInfo {
     row(
         Code::InvalidArgument,
         "request is too large",
@@ -34,10 +34,10 @@ pub(super) fn too_large() -> Row {
     )
 }
 
-pub(super) fn too_long() -> Row {
+pub(super) fn too_long() -> ErrorInfo {
     row(
         Code::ResourceExhausted,
-        "the answer is too long: read the range in parts, with a limit or as a stream",
+        "the response is too large: read the range in parts, with a limit or as a stream",
         StatusCode::PAYLOAD_TOO_LARGE,
         "answer_too_long",
         "read the range in parts, or raise limits.range_bytes_max",

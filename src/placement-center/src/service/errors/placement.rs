@@ -1,15 +1,15 @@
-//! Rows of the table for refusals of cluster control. Their texts name what stands in the way.
+//! Error mapping for placement rejections.
 
-use super::{HINT_FIX, Row, row};
+use super::{ErrorInfo, HINT_FIX, row};
 use http::StatusCode;
 use scheduler::Refusal;
 use tonic::Code;
 
-pub(super) const HINT_READ_AGAIN: &str = "read again what it is about, and decide again";
+pub(super) const HINT_READ_AGAIN: &str = "read the current state, then retry if still needed";
 
 pub(super) const HINT_HIDDEN: &str = "register without `hidden` to take part";
 
-pub(super) fn refused(refusal: &Refusal) -> Row {
+pub(super) fn refused(refusal: &Refusal) -> ErrorInfo {
     let (code, status, word, hint) = match refusal {
         Refusal::Unknown(_) => return not_found(refusal.to_string()),
         Refusal::Invalid(_) => (
@@ -53,15 +53,15 @@ pub(super) fn refused(refusal: &Refusal) -> Row {
             HINT_READ_AGAIN,
         ),
         Refusal::AlreadyAlive(_) => blocked("wait until the lease of the other process has ended"),
-        Refusal::NotServing { .. } => blocked("wait until the node serves"),
+        Refusal::NotServing { .. } => blocked("wait until the broker is serving"),
         Refusal::Hidden(_) => blocked(HINT_HIDDEN),
         Refusal::ElectionsPending { .. } | Refusal::Waiting(_) | Refusal::Busy(_) => {
             blocked("wait, and try again")
         }
-        Refusal::Automatic => blocked("have administrators balance it: set its balance to manual"),
+        Refusal::Automatic => blocked("set the balance mode to manual first"),
         Refusal::NotEmpty { .. } => blocked("drain the node first, or force it"),
         Refusal::TooFewNodes { .. } | Refusal::TooFewDomains { .. } | Refusal::CapsReached(_) => {
-            blocked("add nodes, or ask for less")
+            blocked("add brokers, or request fewer replicas or shards")
         }
         Refusal::Node { .. }
         | Refusal::Limit(_)
@@ -70,14 +70,14 @@ pub(super) fn refused(refusal: &Refusal) -> Row {
         | Refusal::TooFewInSync { .. }
         | Refusal::NotLost
         | Refusal::UncleanForbidden(_)
-        | Refusal::ReportMissing(_) => blocked("remove what stands in the way"),
+        | Refusal::ReportMissing(_) => blocked("resolve the conflict named in the message"),
     };
     row(code, refusal.to_string(), status, word, hint)
 }
 
-pub(super) fn not_found(message: String) -> Row {
+pub(super) fn not_found(message: String) -> ErrorInfo {
     let (code, status) = (Code::NotFound, StatusCode::NOT_FOUND);
-    row(code, message, status, "not_found", "list what there is")
+    row(code, message, status, "not_found", "check the name or id")
 }
 
 pub(super) fn blocked(hint: &'static str) -> (Code, StatusCode, &'static str, &'static str) {
@@ -92,7 +92,7 @@ mod tests {
     use scheduler::entity::{GroupId, NodeId};
 
     #[test]
-    fn a_code_says_whether_to_correct_to_wait_or_to_read_again() {
+    fn rejections_map_to_grpc_codes() {
         let cases = [
             (Refusal::Invalid("no".to_owned()), Code::InvalidArgument),
             (Refusal::Unknown(Missing::Group(GroupId(3))), Code::NotFound),

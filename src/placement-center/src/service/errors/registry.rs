@@ -1,12 +1,12 @@
-//! Rows of the table for refusals of the registry. Their texts name what stands in the way.
+//! Error mapping for registry rejections.
 
 use super::placement::{HINT_HIDDEN, HINT_READ_AGAIN, blocked, not_found};
-use super::{HINT_FIX, Row, row};
+use super::{ErrorInfo, HINT_FIX, row};
 use http::StatusCode;
 use registry::Refusal;
 use tonic::Code;
 
-pub(super) fn refused(refusal: &Refusal) -> Row {
+pub(super) fn refused(refusal: &Refusal) -> ErrorInfo {
     let stale = |hint| (Code::Aborted, StatusCode::CONFLICT, "stale_epoch", hint);
     let (code, status, word, hint) = match refusal {
         Refusal::Unknown(_) => return not_found(refusal.to_string()),
@@ -22,9 +22,9 @@ pub(super) fn refused(refusal: &Refusal) -> Row {
             "already_exists",
             "choose another id, or wait until the owner of this one has ended",
         ),
-        Refusal::StaleNode { .. } => stale("give up what the earlier registration had"),
+        Refusal::StaleNode { .. } => stale("release what the earlier registration held"),
         Refusal::StaleInstance(_) | Refusal::Unexpected(_) => stale(HINT_READ_AGAIN),
-        Refusal::NotServing(_) => blocked("wait until the node serves"),
+        Refusal::NotServing(_) => blocked("wait until the broker is serving"),
         Refusal::Hidden(_) => blocked(HINT_HIDDEN),
         Refusal::NotYours => (
             Code::PermissionDenied,
@@ -33,7 +33,7 @@ pub(super) fn refused(refusal: &Refusal) -> Row {
             "register an owner of your own, or ask an administrator",
         ),
         Refusal::Waiting(_) | Refusal::Busy(_) => blocked("wait, and try again"),
-        Refusal::Limit(_) | Refusal::Ended => blocked("remove what stands in the way"),
+        Refusal::Limit(_) | Refusal::Ended => blocked("resolve the conflict named in the message"),
     };
     row(code, refusal.to_string(), status, word, hint)
 }
@@ -44,7 +44,7 @@ mod tests {
     use scheduler::entity::NodeId;
 
     #[test]
-    fn a_code_says_whether_to_correct_to_wait_or_to_read_again() {
+    fn rejections_map_to_grpc_codes() {
         let (node, current) = (NodeId(1), 3);
         let cases = [
             (Refusal::Invalid("no".to_owned()), Code::InvalidArgument),

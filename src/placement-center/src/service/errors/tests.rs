@@ -1,11 +1,11 @@
-//! The whole table, row by row. A new failure does not compile here until it has its row.
+//! Checks every row of the error table. A new error variant does not compile here until it is listed.
 
 use super::*;
 use crate::admin::MemberRef;
 use auth::Refusal as Denial;
 use kv::Refusal;
 
-/// (failure, gRPC code on etcd services, text there, HTTP status, word, outcome, leader).
+/// (error, gRPC code and text on the etcd services, HTTP status, error code, outcome, leader).
 type Expected = (
     Failure,
     Code,
@@ -48,11 +48,11 @@ fn table() -> Vec<Expected> {
         (Failure::Corrupt, DataLoss, "etcdserver: corrupt cluster", 503, "corrupt", NotApplied, None),
         (Failure::NoSpace, ResourceExhausted, "etcdserver: mvcc: database space exceeded", 507, "no_space", NotApplied, None),
         (Failure::TooManyLeases, ResourceExhausted, "etcdserver: too many leases", 429, "too_many_leases", NotApplied, None),
-        (Failure::TooLong, ResourceExhausted, "etcdserver: the answer is too long: read the range in parts, with a limit or as a stream", 413, "answer_too_long", NotApplied, None),
+        (Failure::TooLong, ResourceExhausted, "etcdserver: the response is too large: read the range in parts, with a limit or as a stream", 413, "answer_too_long", NotApplied, None),
         (Failure::TooLarge, InvalidArgument, "etcdserver: request is too large", 413, "request_too_large", NotApplied, None),
         (Failure::NoLeader, Unavailable, "etcdserver: no leader", 503, "no_leader", NotApplied, None),
-        (Failure::Behind { leader: None }, Unavailable, "etcdserver: the revision demanded is not here yet", 503, "behind", NotApplied, None),
-        (Failure::Behind { leader: Some(3) }, Unavailable, "etcdserver: the revision demanded is not here yet", 503, "behind", NotApplied, Some(3)),
+        (Failure::Behind { leader: None }, Unavailable, "etcdserver: this member has not reached the required revision", 503, "behind", NotApplied, None),
+        (Failure::Behind { leader: Some(3) }, Unavailable, "etcdserver: this member has not reached the required revision", 503, "behind", NotApplied, Some(3)),
         denied(Denial::NoRootUser, FailedPrecondition, "etcdserver: root user does not exist", 409, "no_root"),
         denied(Denial::NoRootRole, FailedPrecondition, "etcdserver: root user does not have root role", 409, "no_root"),
         denied(Denial::UserExists, FailedPrecondition, "etcdserver: user name already exists", 409, "name_taken"),
@@ -80,7 +80,7 @@ fn table() -> Vec<Expected> {
         (AdminError::QuorumAtRisk("few".to_owned()).into(), FailedPrecondition, "etcdserver: re-configuration failed due to not enough started members", 409, "refused", NotApplied, None),
         (AdminError::CannotLead(4).into(), FailedPrecondition, "etcdserver: bad leader transferee", 409, "refused", NotApplied, None),
         (AdminError::Refused("no".to_owned()).into(), FailedPrecondition, "etcdserver: no", 409, "refused", NotApplied, None),
-        (AdminError::Busy.into(), Unavailable, "etcdserver: another membership change is under way", 503, "change_pending", NotApplied, None),
+        (AdminError::Busy.into(), Unavailable, "etcdserver: another membership change is in progress", 503, "change_pending", NotApplied, None),
         (AdminError::NoLeader.into(), Unavailable, "etcdserver: no leader", 503, "no_leader", NotApplied, None),
         (AdminError::Unknown("lost".to_owned()).into(), Unavailable, "etcdserver: request timed out", 504, "timed_out", Outcome::Unknown, None),
         (Failure::NoDowngrade, FailedPrecondition, "etcdserver: no inflight downgrade job", 409, "refused", NotApplied, None),
@@ -103,13 +103,13 @@ fn table() -> Vec<Expected> {
         (Failure::TimedOut(Outcome::Unknown), Unavailable, "etcdserver: request timed out", 504, "timed_out", Outcome::Unknown, None),
         (Failure::Stopping(NotApplied), Unavailable, "etcdserver: server stopped", 503, "stopping", NotApplied, None),
         (Failure::Stopping(Outcome::Unknown), Unavailable, "etcdserver: server stopped", 503, "stopping", Outcome::Unknown, None),
-        (Failure::SweepPending, DeadlineExceeded, "etcdserver: compaction is applied, removal of the forgotten versions is still under way", 504, "sweep_pending", Applied, None),
+        (Failure::SweepPending, DeadlineExceeded, "etcdserver: compaction is applied, but the compacted versions are still being removed", 504, "sweep_pending", Applied, None),
         (Failure::Store, Internal, "etcdserver: the local store could not be read", 500, "store_failed", NotApplied, None),
         (Failure::Broken, Internal, "etcdserver: internal error", 500, "internal", Outcome::Unknown, None),
     ]
 }
 
-/// What the table lists a failure by. Without a wildcard, so that the compiler asks for new ones.
+/// Names the variant of an error. The match has no wildcard, so that a new variant fails to compile.
 fn kind(failure: &Failure) -> &'static str {
     match failure {
         Failure::Refused(refusal) => match refusal {
@@ -179,15 +179,15 @@ fn kind(failure: &Failure) -> &'static str {
         Failure::Stopping(_) => "stopping",
         Failure::SweepPending => "sweep pending",
         Failure::Store => "store",
-        Failure::Broken => "broken",
+        Failure::Broken => "internal",
     }
 }
 
-/// Arms of [`kind`]: whoever adds one there adds rows above.
+/// Number of cases in [`kind`]. A new one also needs a row in the table above.
 const KINDS: usize = 73;
 
 #[test]
-fn every_failure_looks_as_the_table_says() {
+fn every_error_matches_the_table() {
     let table = table();
     for (failure, code, text, status, word, outcome, leader) in &table {
         let row = failure.row();
@@ -227,7 +227,7 @@ fn every_failure_looks_as_the_table_says() {
 }
 
 #[test]
-fn native_clients_never_see_unavailable_for_what_may_have_happened() {
+fn native_codes_are_not_retryable_when_the_request_may_be_applied() {
     for (failure, code, text, ..) in table() {
         let (row, status) = (failure.row(), failure.clone().into_native_status());
         assert_eq!(

@@ -1,4 +1,4 @@
-//! `etcdserverpb.Auth`: translates between messages and what every API does with users and roles.
+//! `etcdserverpb.Auth`: maps its messages to the user and role operations that all APIs share.
 
 use crate::admin::wording;
 use crate::auth::{Asked, Caller, Password, Refusal};
@@ -29,8 +29,8 @@ impl AuthService {
         Some(self.context.header(self.context.published().revision()))
     }
 
-    /// Begins a call, makes a change, and ends the call with what `respond` makes of the header.
-    async fn changed<Q, A>(
+    /// Runs an RPC that changes users or roles. `respond` builds the response from the header.
+    async fn apply_change<Q, A>(
         &self,
         rpc: Rpc,
         request: Request<Q>,
@@ -46,7 +46,7 @@ impl AuthService {
         call.finish_etcd(changed.map(|()| respond(self.header())))
     }
 
-    /// The roles of a user, who may ask for itself.
+    /// Returns a user's roles. Requires `root` unless the caller is that user.
     async fn roles_of(&self, name: &str, deadline: Deadline) -> Result<Vec<String>, Failure> {
         let users = self.context.users_now(deadline).await?;
         let author = Caller::current().and_then(|caller| caller.author.clone());
@@ -57,7 +57,7 @@ impl AuthService {
         Ok(user.roles().to_vec())
     }
 
-    /// What a role may do; whoever has it may ask.
+    /// Returns a role's permissions. Requires `root` unless the caller has the role.
     async fn permissions_of(
         &self,
         role: &str,
@@ -81,7 +81,7 @@ impl Auth for AuthService {
     ) -> Result<Response<AuthEnableResponse>, Status> {
         let describe = |_| ("restrict access".to_owned(), Change::Enable(true));
         let respond = |header| AuthEnableResponse { header };
-        self.changed(Rpc::AuthEnable, request, describe, respond)
+        self.apply_change(Rpc::AuthEnable, request, describe, respond)
             .await
     }
 
@@ -91,7 +91,7 @@ impl Auth for AuthService {
     ) -> Result<Response<AuthDisableResponse>, Status> {
         let describe = |_| ("let everybody in".to_owned(), Change::Enable(false));
         let respond = |header| AuthDisableResponse { header };
-        self.changed(Rpc::AuthDisable, request, describe, respond)
+        self.apply_change(Rpc::AuthDisable, request, describe, respond)
             .await
     }
 
@@ -174,7 +174,7 @@ impl Auth for AuthService {
             (format!("delete user {name:?}"), Change::DeleteUser(name))
         };
         let respond = |header| AuthUserDeleteResponse { header };
-        self.changed(Rpc::UserDelete, request, describe, respond)
+        self.apply_change(Rpc::UserDelete, request, describe, respond)
             .await
     }
 
@@ -202,7 +202,7 @@ impl Auth for AuthService {
             (what, Change::GrantRole(RoleOfUser { user, role }))
         };
         let respond = |header| AuthUserGrantRoleResponse { header };
-        self.changed(Rpc::UserGrantRole, request, describe, respond)
+        self.apply_change(Rpc::UserGrantRole, request, describe, respond)
             .await
     }
 
@@ -215,7 +215,7 @@ impl Auth for AuthService {
             (what, Change::RevokeRole(RoleOfUser { user, role }))
         };
         let respond = |header| AuthUserRevokeRoleResponse { header };
-        self.changed(Rpc::UserRevokeRole, request, describe, respond)
+        self.apply_change(Rpc::UserRevokeRole, request, describe, respond)
             .await
     }
 
@@ -226,7 +226,8 @@ impl Auth for AuthService {
         let describe =
             |AuthRoleAddRequest { name }| (format!("add role {name:?}"), Change::AddRole(name));
         let respond = |header| AuthRoleAddResponse { header };
-        self.changed(Rpc::RoleAdd, request, describe, respond).await
+        self.apply_change(Rpc::RoleAdd, request, describe, respond)
+            .await
     }
 
     async fn role_get(
@@ -261,7 +262,7 @@ impl Auth for AuthService {
             (format!("delete role {role:?}"), Change::DeleteRole(role))
         };
         let respond = |header| AuthRoleDeleteResponse { header };
-        self.changed(Rpc::RoleDelete, request, describe, respond)
+        self.apply_change(Rpc::RoleDelete, request, describe, respond)
             .await
     }
 
@@ -280,7 +281,7 @@ impl Auth for AuthService {
             (what, Change::GrantPermission(permission))
         };
         let respond = |header| AuthRoleGrantPermissionResponse { header };
-        self.changed(Rpc::RoleGrantPermission, request, describe, respond)
+        self.apply_change(Rpc::RoleGrantPermission, request, describe, respond)
             .await
     }
 
@@ -308,7 +309,7 @@ impl Auth for AuthService {
             (what, Change::RevokePermission(permission))
         };
         let respond = |header| AuthRoleRevokePermissionResponse { header };
-        self.changed(Rpc::RoleRevokePermission, request, describe, respond)
+        self.apply_change(Rpc::RoleRevokePermission, request, describe, respond)
             .await
     }
 }

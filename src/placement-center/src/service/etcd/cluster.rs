@@ -1,4 +1,4 @@
-//! `etcdserverpb.Cluster`: who the members are, and changes of that. Its headers carry no revision, as in etcd.
+//! `etcdserverpb.Cluster`: lists and changes members. As in etcd, its response headers carry no revision.
 
 use crate::service::call::Call;
 use crate::service::metrics::Rpc;
@@ -43,7 +43,7 @@ impl ClusterService {
         })
     }
 
-    /// A member that has not announced itself has no name and no client URL, as in etcd one that has not started.
+    /// A member that has not announced itself has no name and no client URL, like an unstarted member in etcd.
     fn member(&self, id: u64, is_learner: bool) -> Member {
         let identity = self.context.identity();
         let known = self.context.members();
@@ -84,8 +84,8 @@ impl Cluster for ClusterService {
         request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
         let (call, request) = Call::etcd(&self.context, Rpc::MemberAdd, request)?;
-        let answer = self.context.member_add(request, call.deadline()).await;
-        call.finish_etcd(answer)
+        let response = self.context.member_add(request, call.deadline()).await;
+        call.finish_etcd(response)
     }
 
     async fn member_remove(
@@ -93,8 +93,8 @@ impl Cluster for ClusterService {
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
         let (call, request) = Call::etcd(&self.context, Rpc::MemberRemove, request)?;
-        let answer = self.context.member_remove(request, call.deadline()).await;
-        call.finish_etcd(answer)
+        let response = self.context.member_remove(request, call.deadline()).await;
+        call.finish_etcd(response)
     }
 
     async fn member_update(
@@ -102,8 +102,8 @@ impl Cluster for ClusterService {
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
         let (call, request) = Call::etcd(&self.context, Rpc::MemberUpdate, request)?;
-        let answer = self.context.member_update(request, call.deadline()).await;
-        call.finish_etcd(answer)
+        let response = self.context.member_update(request, call.deadline()).await;
+        call.finish_etcd(response)
     }
 
     async fn member_promote(
@@ -111,8 +111,8 @@ impl Cluster for ClusterService {
         request: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
         let (call, request) = Call::etcd(&self.context, Rpc::MemberPromote, request)?;
-        let answer = self.context.member_promote(request, call.deadline()).await;
-        call.finish_etcd(answer)
+        let response = self.context.member_promote(request, call.deadline()).await;
+        call.finish_etcd(response)
     }
 
     async fn member_list(

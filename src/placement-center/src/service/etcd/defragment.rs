@@ -1,27 +1,27 @@
-//! `Defragment`: disk space that deleted data takes is given back while everything goes on. etcd stops for it.
+//! `Defragment`: reclaims the disk space of deleted data. Unlike in etcd, the member keeps serving meanwhile.
 
 use crate::service::{Context, Deadline, Failure};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 impl Context {
-    /// Has the store rewrite what holds deleted data, in small steps; as much as the deadline allows. The store does
-    /// the same by itself in the long run, so that not getting to the end is no failure.
+    /// Rewrites the files that hold deleted data, in small steps, until done or until the deadline. Stopping early is
+    /// not an error: the store eventually does the same in the background.
     pub(super) async fn reclaim(self: &Arc<Self>, deadline: Deadline) -> Result<(), Failure> {
-        let turn = deadline.within(&self.cut, Arc::clone(&self.reclaiming).acquire_owned());
-        let Ok(turn) = turn.await else {
-            // Somebody else is at it.
+        let permit = deadline.within(&self.abort, Arc::clone(&self.reclaiming).acquire_owned());
+        let Ok(permit) = permit.await else {
+            // Another defragmentation is running.
             return Ok(());
         };
-        let wanted = CancellationToken::new();
-        let _wanted = wanted.clone().drop_guard();
-        let (context, cut) = (Arc::clone(self), self.cut.clone());
+        let abandoned = CancellationToken::new();
+        let _abandon_on_drop = abandoned.clone().drop_guard();
+        let (context, abort) = (Arc::clone(self), self.abort.clone());
         let working = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
-            let go_on = || !wanted.is_cancelled() && !cut.is_cancelled();
-            context.state().reclaim(go_on)
+            let _permit = permit;
+            let should_continue = || !abandoned.is_cancelled() && !abort.is_cancelled();
+            context.state().reclaim(should_continue)
         });
-        match deadline.within(&self.cut, working).await {
+        match deadline.within(&self.abort, working).await {
             Ok(Ok(Ok(()))) | Err(_) => Ok(()),
             Ok(Ok(Err(error))) => Err(crate::kv::ReadFailure::from(error).into()),
             Ok(Err(_)) => Err(Failure::Broken),

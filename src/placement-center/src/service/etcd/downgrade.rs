@@ -1,11 +1,10 @@
-//! `Downgrade`, answered honestly: there is no older version of this program whose data could be written, so no
-//! version is a valid target, and no downgrade is ever under way.
+//! `Downgrade`. No older data format exists, so every target version is invalid and no downgrade is ever in progress.
 
 use crate::service::Failure;
 use protocol::etcdserverpb::downgrade_request::DowngradeAction;
 use protocol::etcdserverpb::{DowngradeRequest, DowngradeResponse};
 
-pub(super) fn answer(request: &DowngradeRequest) -> Result<DowngradeResponse, Failure> {
+pub(super) fn handle(request: &DowngradeRequest) -> Result<DowngradeResponse, Failure> {
     match DowngradeAction::try_from(request.action) {
         Ok(DowngradeAction::Cancel) => Err(Failure::NoDowngrade),
         Ok(DowngradeAction::Validate | DowngradeAction::Enable) => {
@@ -19,7 +18,7 @@ pub(super) fn answer(request: &DowngradeRequest) -> Result<DowngradeResponse, Fa
     }
 }
 
-/// Numbers with dots between, the first two at least.
+/// Whether `text` is `major.minor` or `major.minor.patch`.
 fn is_version(text: &str) -> bool {
     let parts: Vec<&str> = text.split('.').collect();
     (2..=3).contains(&parts.len()) && parts.iter().all(|part| part.parse::<u32>().is_ok())
@@ -30,27 +29,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_version_can_be_gone_back_to() {
-        let told = |action: DowngradeAction, version: &str| {
+    fn every_downgrade_is_rejected() {
+        let error_text = |action: DowngradeAction, version: &str| {
             let request = DowngradeRequest {
                 action: action.into(),
                 version: version.to_owned(),
             };
-            let failure = answer(&request).expect_err("never possible");
+            let failure = handle(&request).expect_err("never possible");
             failure.into_etcd_status().message().to_owned()
         };
         for action in [DowngradeAction::Validate, DowngradeAction::Enable] {
             for version in ["3.4", "3.4.0"] {
                 let text = "etcdserver: invalid downgrade target version";
-                assert_eq!(told(action, version), text);
+                assert_eq!(error_text(action, version), text);
             }
             for version in ["", "3", "three.four", "3.4.0.0", "3.-4"] {
                 let text = "etcdserver: wrong downgrade target version format";
-                assert_eq!(told(action, version), text);
+                assert_eq!(error_text(action, version), text);
             }
         }
         assert_eq!(
-            told(DowngradeAction::Cancel, ""),
+            error_text(DowngradeAction::Cancel, ""),
             "etcdserver: no inflight downgrade job"
         );
     }

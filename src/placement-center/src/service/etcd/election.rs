@@ -1,11 +1,13 @@
-//! `v3electionpb.Election`: the leader has the turn in a queue of candidates.
+//! `v3electionpb.Election`: the leader is the head of a queue of candidates.
 
 mod observe;
 
-use super::lock::TURN_TIME_MAX;
+use super::lock::QUEUE_WAIT_MAX;
 use crate::service::call::Call;
 use crate::service::metrics::Rpc;
-use crate::service::queue::{Bid, QueueError, deletion, is_still, prefix_range, rewritten};
+use crate::service::queue::{
+    Bid, QueueError, conditional_delete, conditional_put, has_create_revision, prefix_range,
+};
 use crate::service::{Context, Deadline};
 use bytes::Bytes;
 use observe::Observed;
@@ -42,14 +44,14 @@ impl ElectionService {
             lease: request.lease,
             value: request.value,
         };
-        let turn = self.context.turn(bid, deadline).await?.keep();
+        let head = self.context.wait_for_head(bid, deadline).await?.keep();
         Ok(CampaignResponse {
-            header: Some(self.context.header(turn.revision)),
+            header: Some(self.context.header(head.revision)),
             leader: Some(LeaderKey {
                 name,
-                key: turn.key,
-                rev: turn.created,
-                lease: turn.lease,
+                key: head.key,
+                rev: head.created,
+                lease: head.lease,
             }),
         })
     }
@@ -61,16 +63,18 @@ impl ElectionService {
         deadline: Deadline,
     ) -> Result<ProclaimResponse, QueueError> {
         let leader = leader.ok_or(QueueError::LeaderMissing)?;
-        let condition = is_still(&leader.key, leader.rev);
+        let condition = has_create_revision(&leader.key, leader.rev);
         let put = PutRequest {
             key: leader.key,
             value,
             lease: leader.lease,
-            // Who does not say under which lease it leads must not lead without one.
+            // If the request names no lease, keep the current one instead of detaching the key.
             ignore_lease: leader.lease == 0,
             ..PutRequest::default()
         };
-        let proclaiming = self.context.change_if(rewritten(put, condition), deadline);
+        let proclaiming = self
+            .context
+            .change_if(conditional_put(put, condition), deadline);
         match proclaiming.await? {
             (revision, true) => Ok(ProclaimResponse {
                 header: Some(self.context.header(revision)),
@@ -79,15 +83,15 @@ impl ElectionService {
         }
     }
 
-    /// Ends a leadership; one that has ended already is no error.
+    /// Gives up leadership. It is not an error if it has already ended.
     async fn resign(
         &self,
         leader: Option<LeaderKey>,
         deadline: Deadline,
     ) -> Result<ResignResponse, QueueError> {
         let leader = leader.ok_or(QueueError::LeaderMissing)?;
-        let deletion = deletion(&leader.key, is_still(&leader.key, leader.rev));
-        let (revision, _) = self.context.change_if(deletion, deadline).await?;
+        let delete = conditional_delete(&leader.key, has_create_revision(&leader.key, leader.rev));
+        let (revision, _) = self.context.change_if(delete, deadline).await?;
         Ok(ResignResponse {
             header: Some(self.context.header(revision)),
         })
@@ -105,7 +109,7 @@ impl ElectionService {
     }
 }
 
-/// Reads the place in a queue whose turn it is.
+/// Builds a request for the head of the queue.
 fn oldest(name: &[u8]) -> RangeRequest {
     RangeRequest {
         limit: 1,
@@ -123,7 +127,7 @@ impl Election for ElectionService {
         &self,
         request: Request<CampaignRequest>,
     ) -> Result<Response<CampaignResponse>, Status> {
-        let deadline = Deadline::of_request(request.metadata(), TURN_TIME_MAX);
+        let deadline = Deadline::of_request(request.metadata(), QUEUE_WAIT_MAX);
         let (call, request) = Call::etcd(&self.context, Rpc::Campaign, request)?;
         let won = self.campaign(request, deadline).await;
         call.finish(won.map_err(QueueError::into_status))

@@ -1,4 +1,4 @@
-//! The hashes by which members, and operators, compare what they hold.
+//! Hashes for comparing the state of members.
 
 use crate::auth::Asked;
 use crate::kv;
@@ -9,13 +9,13 @@ use storage::View;
 use tokio_util::sync::CancellationToken;
 
 impl Context {
-    /// A hash over everything that was ever applied: equal on all members at the same applied index. What etcd
-    /// hashes here is its file, so the two have nothing in common but their purpose.
+    /// A hash chain over all applied entries, equal on all members at the same applied index. It is not comparable with
+    /// etcd's, which hashes its database file.
     pub(super) fn applied_hash(&self) -> HashResponse {
         let chain = self.state().applied().chain_hash;
         HashResponse {
             header: Some(self.header(self.published().revision())),
-            // Both halves: either alone would be as good a hash.
+            // Fold the 64 bits into 32.
             hash: (chain >> 32) as u32 ^ chain as u32,
         }
     }
@@ -26,12 +26,12 @@ impl Context {
         request: HashKvRequest,
         deadline: Deadline,
     ) -> Result<HashKvResponse, Failure> {
-        // Dropped with this future: nobody wants the hash then.
-        let wanted = CancellationToken::new();
-        let _wanted = wanted.clone().drop_guard();
-        let cut = self.cut.clone();
-        let go_on = move || !wanted.is_cancelled() && !cut.is_cancelled();
-        let hashing = move |view: &View| kv::history_hash(view, request.revision, go_on);
+        // Stops the hashing when this future is dropped.
+        let abandoned = CancellationToken::new();
+        let _abandon_on_drop = abandoned.clone().drop_guard();
+        let abort = self.abort.clone();
+        let should_continue = move || !abandoned.is_cancelled() && !abort.is_cancelled();
+        let hashing = move |view: &View| kv::history_hash(view, request.revision, should_continue);
         let claim = self.claim(Asked::Everything);
         let Some(hash) = self.read(claim, true, deadline, hashing).await? else {
             return Err(Failure::Stopping(crate::service::Outcome::NotApplied));

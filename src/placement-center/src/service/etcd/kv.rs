@@ -1,4 +1,4 @@
-//! `etcdserverpb.KV`: translates nothing, the store speaks these messages. Completes their headers.
+//! `etcdserverpb.KV`. The store uses these messages directly; this module completes their response headers.
 
 use super::range_stream::{self, ChunkStream};
 use crate::service::call::Call;
@@ -24,8 +24,8 @@ impl KvService {
         KvService { context }
     }
 
-    /// The store fills the revision alone.
-    fn completed(&self, header: Option<ResponseHeader>) -> Option<ResponseHeader> {
+    /// Completes a header in which the store has set only the revision.
+    fn complete_header(&self, header: Option<ResponseHeader>) -> Option<ResponseHeader> {
         Some(
             self.context
                 .header(header.map_or(0, |header| header.revision)),
@@ -44,7 +44,7 @@ impl Kv for KvService {
         let (call, request) = Call::etcd(&self.context, Rpc::Range, request)?;
         let reply = self.context.range(request, call.deadline()).await;
         call.finish_etcd(reply.map(|reply| RangeResponse {
-            header: self.completed(reply.header),
+            header: self.complete_header(reply.header),
             ..reply
         }))
     }
@@ -61,7 +61,7 @@ impl Kv for KvService {
         let (call, request) = Call::etcd(&self.context, Rpc::Put, request)?;
         let reply = self.context.put(request, call.deadline()).await;
         call.finish_etcd(reply.map(|reply| PutResponse {
-            header: self.completed(reply.header),
+            header: self.complete_header(reply.header),
             ..reply
         }))
     }
@@ -73,7 +73,7 @@ impl Kv for KvService {
         let (call, request) = Call::etcd(&self.context, Rpc::DeleteRange, request)?;
         let reply = self.context.delete_range(request, call.deadline()).await;
         call.finish_etcd(reply.map(|reply| DeleteRangeResponse {
-            header: self.completed(reply.header),
+            header: self.complete_header(reply.header),
             ..reply
         }))
     }
@@ -82,7 +82,7 @@ impl Kv for KvService {
         let (call, request) = Call::etcd(&self.context, Rpc::Txn, request)?;
         let reply = self.context.txn(request, call.deadline()).await;
         call.finish_etcd(reply.map(|reply| TxnResponse {
-            header: self.completed(reply.header),
+            header: self.complete_header(reply.header),
             ..reply
         }))
     }
@@ -98,7 +98,7 @@ impl Kv for KvService {
             None => self.context.compact(request, call.deadline()).await,
         };
         call.finish_etcd(reply.map(|reply| CompactionResponse {
-            header: self.completed(reply.header),
+            header: self.complete_header(reply.header),
         }))
     }
 }

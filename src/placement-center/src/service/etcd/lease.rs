@@ -1,5 +1,4 @@
-//! `etcdserverpb.Lease`. A lease that does not exist is no error of the stream: its renewal is answered with
-//! TTL 0, the question after it with TTL -1.
+//! `etcdserverpb.Lease`. A missing lease is not an error: a keep-alive returns TTL 0, and `LeaseTimeToLive` TTL -1.
 
 use crate::lease::Life;
 use crate::service::call::Call;
@@ -17,9 +16,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-/// Renewals of one stream that are asked for together: a client with many leases sends them in one go.
+/// Maximum renewals of one stream sent to the leader together. A client with many leases sends them in bursts.
 const RENEWALS_MAX: usize = 256;
-/// Leases of one stream whose end is awaited; with more it reads no further.
+/// Maximum expiring leases that one stream waits for. At the limit it stops reading requests.
 const EXPIRING_MAX: usize = 1024;
 
 /// The service.
@@ -34,8 +33,8 @@ impl LeaseService {
         LeaseService { context }
     }
 
-    /// The header of a reply that the state machine made: it fills the revision alone.
-    fn completed(&self, header: Option<ResponseHeader>) -> Option<ResponseHeader> {
+    /// Completes a header in which the state machine has set only the revision.
+    fn complete_header(&self, header: Option<ResponseHeader>) -> Option<ResponseHeader> {
         Some(
             self.context
                 .header(header.map_or(0, |header| header.revision)),
@@ -47,7 +46,7 @@ impl LeaseService {
     }
 }
 
-/// Answers to renewals.
+/// The response stream of `LeaseKeepAlive`.
 pub type KeepAliveStream =
     Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send>>;
 
@@ -62,7 +61,7 @@ impl Lease for LeaseService {
         let (call, request) = Call::etcd(&self.context, Rpc::LeaseGrant, request)?;
         let reply = self.context.lease_grant(request, call.deadline()).await;
         call.finish_etcd(reply.map(|reply| LeaseGrantResponse {
-            header: self.completed(reply.header),
+            header: self.complete_header(reply.header),
             ..reply
         }))
     }
@@ -74,7 +73,7 @@ impl Lease for LeaseService {
         let (call, request) = Call::etcd(&self.context, Rpc::LeaseRevoke, request)?;
         let reply = self.context.lease_revoke(request.id, call.deadline()).await;
         call.finish_etcd(reply.map(|reply| LeaseRevokeResponse {
-            header: self.completed(reply.header),
+            header: self.complete_header(reply.header),
         }))
     }
 
@@ -83,15 +82,15 @@ impl Lease for LeaseService {
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<KeepAliveStream>, Status> {
         let (call, requests) = Call::etcd(&self.context, Rpc::LeaseKeepAlive, request)?;
-        let keeping = Keeping {
+        let keep_alive = KeepAlive {
             context: Arc::clone(&self.context),
             call,
             requests: Some(requests.ready_chunks(RENEWALS_MAX)),
-            answers: VecDeque::new(),
+            responses: VecDeque::new(),
             expiring: FuturesUnordered::new(),
         };
-        let answers = stream::unfold(Some(keeping), next);
-        Ok(Response::new(Box::pin(answers)))
+        let responses = stream::unfold(Some(keep_alive), next);
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn lease_time_to_live(
@@ -125,7 +124,7 @@ impl Lease for LeaseService {
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let (call, LeaseLeasesRequest {}) = Call::etcd(&self.context, Rpc::LeaseLeases, request)?;
-        let ids = self.context.lease_ids_shown(call.deadline()).await;
+        let ids = self.context.visible_lease_ids(call.deadline()).await;
         call.finish_etcd(ids.map(|ids| LeaseLeasesResponse {
             header: self.header(),
             leases: ids.into_iter().map(|id| LeaseStatus { id }).collect(),
@@ -136,7 +135,7 @@ impl Lease for LeaseService {
 /// What a stream waits for.
 enum Event {
     Requests(Option<Vec<Result<LeaseKeepAliveRequest, Status>>>),
-    /// A lease that was expiring is gone, or lives again.
+    /// An expiring lease was revoked, or is live again.
     Ended(Result<LeaseKeepAliveResponse, Failure>),
     Finished,
     Draining,
@@ -144,43 +143,43 @@ enum Event {
 
 type Ending = Pin<Box<dyn Future<Output = Result<LeaseKeepAliveResponse, Failure>> + Send>>;
 
-/// A stream of renewals. It has no task of its own: the connection drives it when it can take an answer.
-struct Keeping {
+/// A keep-alive stream. It has no task of its own: the connection polls it when it can send.
+struct KeepAlive {
     context: Arc<Context>,
     call: Call,
-    /// `None` once the client has said everything.
+    /// `None` once the client has closed its side.
     requests: Option<ReadyChunks<Streaming<LeaseKeepAliveRequest>>>,
-    answers: VecDeque<LeaseKeepAliveResponse>,
-    /// Leases whose end is awaited. Renewals of others do not wait for it.
+    responses: VecDeque<LeaseKeepAliveResponse>,
+    /// Expiring leases whose revocation is awaited. They do not delay other renewals.
     expiring: FuturesUnordered<Ending>,
 }
 
 async fn next(
-    keeping: Option<Keeping>,
-) -> Option<(Result<LeaseKeepAliveResponse, Status>, Option<Keeping>)> {
-    let mut keeping = keeping?;
-    match keeping.answer().await {
-        Ok(Some(answer)) => Some((Ok(answer), Some(keeping))),
+    keep_alive: Option<KeepAlive>,
+) -> Option<(Result<LeaseKeepAliveResponse, Status>, Option<KeepAlive>)> {
+    let mut keep_alive = keep_alive?;
+    match keep_alive.next_response().await {
+        Ok(Some(response)) => Some((Ok(response), Some(keep_alive))),
         Ok(None) => {
-            keeping.call.end(Code::Ok);
+            keep_alive.call.end(Code::Ok);
             None
         }
         Err(status) => {
-            keeping.call.end(status.code());
+            keep_alive.call.end(status.code());
             Some((Err(status), None))
         }
     }
 }
 
-impl Keeping {
-    /// The next answer; `None` when there will be none.
-    async fn answer(&mut self) -> Result<Option<LeaseKeepAliveResponse>, Status> {
+impl KeepAlive {
+    /// Returns the next response; `None` at the end of the stream.
+    async fn next_response(&mut self) -> Result<Option<LeaseKeepAliveResponse>, Status> {
         loop {
-            if let Some(answer) = self.answers.pop_front() {
-                return Ok(Some(answer));
+            if let Some(response) = self.responses.pop_front() {
+                return Ok(Some(response));
             }
             match self.event().await {
-                Event::Requests(batch) => self.took(batch).await?,
+                Event::Requests(batch) => self.renew_batch(batch).await?,
                 Event::Ended(ended) => return ended.map(Some).map_err(Failure::into_etcd_status),
                 Event::Finished => return Ok(None),
                 Event::Draining => {
@@ -190,7 +189,7 @@ impl Keeping {
         }
     }
 
-    /// What happens next. Cancel-safe.
+    /// Waits for the next event. Cancel-safe.
     async fn event(&mut self) -> Event {
         if self.requests.is_none() && self.expiring.is_empty() {
             return Event::Finished;
@@ -209,7 +208,7 @@ impl Keeping {
         }
     }
 
-    async fn took(
+    async fn renew_batch(
         &mut self,
         batch: Option<Vec<Result<LeaseKeepAliveRequest, Status>>>,
     ) -> Result<(), Status> {
@@ -217,9 +216,9 @@ impl Keeping {
             self.requests = None;
             return Ok(());
         };
-        // The revision of the answer is one from before the renewal, as in etcd.
+        // As in etcd, the response carries a revision from before the renewal.
         let header = self.context.header(self.context.published().revision());
-        let answer = move |id| {
+        let response = move |id| {
             move |ttl| LeaseKeepAliveResponse {
                 header: Some(header),
                 id,
@@ -232,23 +231,23 @@ impl Keeping {
             let may_renew = self.context.may_renew(id);
             match may_renew.map_err(Failure::into_etcd_status)? {
                 true => ids.push(id),
-                false => self.answers.push_back(answer(id)(0)),
+                false => self.responses.push_back(response(id)(0)),
             }
         }
         if ids.is_empty() {
             return Ok(());
         }
         let deadline = Deadline::after(self.context.limits().request_timeout);
-        let lives = self.context.ask_leader(&ids, true, deadline).await;
+        let lives = self.context.query_leader(&ids, true, deadline).await;
         let lives = lives.map_err(Failure::into_etcd_status)?;
         for (id, life) in ids.into_iter().zip(lives) {
-            let answer = answer(id);
+            let response = response(id);
             match life {
-                Life::Live { ttl, .. } => self.answers.push_back(answer(ttl)),
-                Life::Missing => self.answers.push_back(answer(0)),
+                Life::Live { ttl, .. } => self.responses.push_back(response(ttl)),
+                Life::Missing => self.responses.push_back(response(0)),
                 Life::Expiring => {
                     let context = Arc::clone(&self.context);
-                    let ending = async move { context.lease_end(id).await.map(answer) };
+                    let ending = async move { context.lease_end(id).await.map(response) };
                     self.expiring.push(Box::pin(ending));
                 }
             }

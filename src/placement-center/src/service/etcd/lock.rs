@@ -1,4 +1,4 @@
-//! `v3lockpb.Lock`: a lock is the turn in a queue of its name.
+//! `v3lockpb.Lock`: the holder of a lock is the head of the queue with its name.
 
 use crate::service::call::Call;
 use crate::service::metrics::Rpc;
@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
 
-/// Longest wait for a turn. Clients that want less say so, and one that is gone ends its wait; this is there so
-/// that no wait is without an end.
-pub(super) const TURN_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+/// Upper bound on the wait for a lock or leadership, so that no wait is unbounded. Clients set a shorter deadline or
+/// disconnect.
+pub(super) const QUEUE_WAIT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The service.
 #[derive(Clone)]
@@ -32,19 +32,19 @@ impl LockService {
 #[tonic::async_trait]
 impl Lock for LockService {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
-        let deadline = Deadline::of_request(request.metadata(), TURN_TIME_MAX);
+        let deadline = Deadline::of_request(request.metadata(), QUEUE_WAIT_MAX);
         let (call, request) = Call::etcd(&self.context, Rpc::Lock, request)?;
         let bid = Bid {
             name: request.name,
             lease: request.lease,
             value: Bytes::new(),
         };
-        let turn = self.context.turn(bid, deadline).await;
-        let reply = turn.map(|turn| {
-            let turn = turn.keep();
+        let head = self.context.wait_for_head(bid, deadline).await;
+        let reply = head.map(|head| {
+            let head = head.keep();
             LockResponse {
-                header: Some(self.context.header(turn.revision)),
-                key: turn.key,
+                header: Some(self.context.header(head.revision)),
+                key: head.key,
             }
         });
         call.finish(reply.map_err(QueueError::into_status))

@@ -1,5 +1,4 @@
-//! `etcdserverpb.Maintenance`: what an operator asks one member. Local answers, but for alarms and the transfer of
-//! leadership.
+//! `etcdserverpb.Maintenance`. All RPCs are local to this member, except alarms and leadership transfer.
 
 use super::snapshot::{self, BackupStream};
 use super::{ETCD_API_VERSION, downgrade};
@@ -19,8 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
 
-/// Longest time that hashing may take: it reads all that is stored, and no operator waits longer.
-const HASH_TIME: Duration = Duration::from_secs(120);
+/// Time limit for `HashKV`, which reads the whole store.
+const HASH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The service.
 #[derive(Clone)]
@@ -29,7 +28,7 @@ pub struct MaintenanceService {
 }
 
 impl MaintenanceService {
-    /// Serves the state of `context`'s node.
+    /// Serves the state of this member.
     pub fn new(context: Arc<Context>) -> MaintenanceService {
         MaintenanceService { context }
     }
@@ -62,7 +61,7 @@ impl MaintenanceService {
         StatusResponse {
             header: Some(context.header(context.published().revision())),
             version: ETCD_API_VERSION.to_owned(),
-            // What the quota counts, for clients hold it against that. Never 0, for etcdctl divides by it.
+            // Report the size that the quota counts, since clients compare the two. Never 0: etcdctl divides by it.
             db_size: logical_bytes.max(1),
             leader: status.leader.unwrap_or(0),
             raft_index: status.committed_index,
@@ -79,8 +78,8 @@ impl MaintenanceService {
 }
 
 impl MaintenanceService {
-    /// Only the leader hands over, as in etcd: who asks another member is told so.
-    async fn hand_over(
+    /// Transfers Raft leadership. As in etcd, the request must be sent to the leader.
+    async fn transfer_leadership(
         &self,
         target: u64,
         deadline: Deadline,
@@ -95,11 +94,11 @@ impl MaintenanceService {
         }
         let transfer = context.admin.transfer(Some(MemberRef::Id(target)));
         let moving = async {
-            let moved = deadline.within(&context.cut, transfer).await;
-            moved.unwrap_or_else(|_| Err(AdminError::Unknown("it takes long".to_owned())))
+            let moved = deadline.within(&context.abort, transfer).await;
+            moved.unwrap_or_else(|_| Err(AdminError::Unknown("timed out".to_owned())))
         };
         audited(&format!("transfer leadership to member {target}"), moving).await?;
-        // etcd gives no header here.
+        // etcd sends no header here.
         Ok(MoveLeaderResponse { header: None })
     }
 }
@@ -125,7 +124,7 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<StatusRequest>,
     ) -> Result<Response<StatusResponse>, Status> {
-        // Must be answered above all by a member without a leader, so it takes no demand for one.
+        // Must work without a leader, so `hasleader` is ignored.
         let (call, StatusRequest {}) = Call::native(&self.context, Rpc::Status, request)?;
         call.finish_etcd(Ok(self.status()))
     }
@@ -134,7 +133,7 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<SnapshotRequest>,
     ) -> Result<Response<BackupStream>, Status> {
-        // A member that has lost the others must be able to give what it has.
+        // A member without a quorum must still be able to export its state.
         let (call, SnapshotRequest {}) = Call::native(&self.context, Rpc::Snapshot, request)?;
         snapshot::open(Arc::clone(&self.context), call).await
     }
@@ -145,7 +144,7 @@ impl Maintenance for MaintenanceService {
     ) -> Result<Response<DefragmentResponse>, Status> {
         let (call, DefragmentRequest {}) = Call::etcd(&self.context, Rpc::Defragment, request)?;
         let reclaimed = self.context.reclaim(call.deadline()).await;
-        // etcd gives no header here either.
+        // etcd sends no header here.
         call.finish_etcd(reclaimed.map(|()| DefragmentResponse { header: None }))
     }
 
@@ -158,7 +157,7 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<HashKvRequest>,
     ) -> Result<Response<HashKvResponse>, Status> {
-        let deadline = Deadline::of_request(request.metadata(), HASH_TIME);
+        let deadline = Deadline::of_request(request.metadata(), HASH_TIMEOUT);
         let (call, request) = Call::etcd(&self.context, Rpc::HashKV, request)?;
         call.finish_etcd(self.context.history_hash(request, deadline).await)
     }
@@ -168,7 +167,9 @@ impl Maintenance for MaintenanceService {
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
         let (call, request) = Call::etcd(&self.context, Rpc::MoveLeader, request)?;
-        let moved = self.hand_over(request.target_id, call.deadline()).await;
+        let moved = self
+            .transfer_leadership(request.target_id, call.deadline())
+            .await;
         call.finish_etcd(moved)
     }
 
@@ -177,6 +178,6 @@ impl Maintenance for MaintenanceService {
         request: Request<DowngradeRequest>,
     ) -> Result<Response<DowngradeResponse>, Status> {
         let (call, request) = Call::etcd(&self.context, Rpc::Downgrade, request)?;
-        call.finish_etcd(downgrade::answer(&request))
+        call.finish_etcd(downgrade::handle(&request))
     }
 }

@@ -1,5 +1,5 @@
-//! Changes of membership in etcd's words. What may change and how is `admin`'s business; here peer URLs become
-//! the one address that a member has, and its refusals become etcd's.
+//! etcd's membership RPCs. The rules are in `admin`; this module converts peer URLs to a member's single address and
+//! maps errors to etcd's.
 
 use crate::admin::{AddMember, AdminError, MemberRef, MemberRole, MemberView, audited, noted};
 use crate::machine::{self, Reply};
@@ -13,12 +13,12 @@ use protocol::etcdserverpb::{
 use protocol::placement::internal::v1::MemberUpdate;
 use std::time::Duration;
 
-/// Pause before a change that found another one under way tries again.
+/// Retry interval while another membership change is in progress.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 impl Context {
-    /// Adds a learner under a number that the leader chooses. It becomes a voter by itself, unless the client
-    /// asked for a learner.
+    /// Adds a learner with an id chosen by the leader. It is promoted automatically unless the client asked for a
+    /// learner.
     pub(super) async fn member_add(
         &self,
         request: MemberAddRequest,
@@ -33,28 +33,28 @@ impl Context {
             stays_learner: request.is_learner,
         };
         let add = || self.admin.add(member.clone());
-        let added = audited(&what, self.one_at_a_time(deadline, add)).await?;
+        let added = audited(&what, self.retry_while_busy(deadline, add)).await?;
         Ok(MemberAddResponse {
             header: Some(self.header(0)),
-            member: Some(shown(&self.identity, added)),
+            member: Some(to_etcd_member(&self.identity, added)),
             members: self.members_after(deadline).await?,
         })
     }
 
-    /// Removes a member for good.
+    /// Removes a member permanently.
     pub(super) async fn member_remove(
         &self,
         request: MemberRemoveRequest,
         deadline: Deadline,
     ) -> Result<MemberRemoveResponse, Failure> {
         let what = format!("remove member {}", request.id);
-        // Nobody tells a removed member anything, so this one has to know before who will be left.
+        // A removed member gets no further updates, so when removing itself it reads the list first.
         let known = match request.id == self.identity.node_id {
-            true => Some(self.members_now(deadline).await?),
+            true => Some(self.leader_members(deadline).await?),
             false => None,
         };
         let remove = || self.admin.remove(MemberRef::Id(request.id));
-        audited(&what, self.one_at_a_time(deadline, remove)).await?;
+        audited(&what, self.retry_while_busy(deadline, remove)).await?;
         let mut members = match known {
             Some(known) => known,
             None => self.members_after(deadline).await?,
@@ -66,7 +66,7 @@ impl Context {
         })
     }
 
-    /// Makes a learner a voter now.
+    /// Promotes a learner to voter.
     pub(super) async fn member_promote(
         &self,
         request: MemberPromoteRequest,
@@ -74,14 +74,14 @@ impl Context {
     ) -> Result<MemberPromoteResponse, Failure> {
         let what = format!("promote member {}", request.id);
         let promote = || self.admin.promote(MemberRef::Id(request.id));
-        audited(&what, self.one_at_a_time(deadline, promote)).await?;
+        audited(&what, self.retry_while_busy(deadline, promote)).await?;
         Ok(MemberPromoteResponse {
             header: Some(self.header(0)),
             members: self.members_after(deadline).await?,
         })
     }
 
-    /// Tells the others where a member is reached.
+    /// Changes a member's peer address.
     pub(super) async fn member_update(
         &self,
         request: MemberUpdateRequest,
@@ -112,9 +112,8 @@ impl Context {
         })
     }
 
-    /// What `change` answers, once no other change is under way. A client of etcd expects changes to wait for
-    /// each other.
-    async fn one_at_a_time<T, F>(
+    /// Runs `change`, retrying while another change is in progress: etcd clients expect changes to wait for each other.
+    async fn retry_while_busy<T, F>(
         &self,
         deadline: Deadline,
         mut change: impl FnMut() -> F,
@@ -130,42 +129,44 @@ impl Context {
                 }
             }
         };
-        let changed = deadline.within(&self.cut, changing).await;
-        changed.unwrap_or_else(|_| Err(AdminError::Unknown("it takes too long".to_owned())))
+        let changed = deadline.within(&self.abort, changing).await;
+        changed.unwrap_or_else(|_| Err(AdminError::Unknown("timed out".to_owned())))
     }
 
-    /// The members after a change. The change was made, whatever becomes of the question who they are now.
+    /// Lists the members after a change. The change is already applied, so a failure must not be reported as "not
+    /// applied".
     async fn members_after(&self, deadline: Deadline) -> Result<Vec<Member>, Failure> {
-        let members = self.members_now(deadline).await;
+        let members = self.leader_members(deadline).await;
         members.map_err(|_| Failure::TimedOut(Outcome::Unknown))
     }
 
-    /// The members as the leader sees them: this one may not have heard of the newest change yet.
-    async fn members_now(&self, deadline: Deadline) -> Result<Vec<Member>, Failure> {
-        let view = deadline.within(&self.cut, self.admin.members()).await;
+    /// Lists the members as the leader sees them; this member may not have the latest change yet.
+    async fn leader_members(&self, deadline: Deadline) -> Result<Vec<Member>, Failure> {
+        let view = deadline.within(&self.abort, self.admin.members()).await;
         let view = view.map_err(not_applied)??;
         Ok(view
             .members
             .into_iter()
-            .map(|view| shown(&self.identity, view))
+            .map(|view| to_etcd_member(&self.identity, view))
             .collect())
     }
 }
 
-/// The address in the one URL that a member here can have.
+/// Extracts the address from a member's peer URL. Exactly one URL is supported.
 fn peer_address(urls: &[String]) -> Result<String, Failure> {
     let invalid = |why: &str| Failure::Admin(AdminError::BadAddress(why.to_owned()));
     let [url] = urls else {
-        return Err(invalid("a member has exactly one peer URL"));
+        return Err(invalid("a member must have exactly one peer URL"));
     };
     let schemes = ["http://", "https://"];
     let address = schemes.iter().find_map(|scheme| url.strip_prefix(scheme));
-    let address = address.ok_or_else(|| invalid("a peer URL starts with http:// or https://"))?;
+    let address =
+        address.ok_or_else(|| invalid("a peer URL must start with http:// or https://"))?;
     crate::config::check_reachable(address).map_err(invalid)?;
     Ok(address.to_owned())
 }
 
-fn shown(identity: &Identity, view: MemberView) -> Member {
+fn to_etcd_member(identity: &Identity, view: MemberView) -> Member {
     Member {
         id: view.id,
         name: view.alias,
@@ -180,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peer_url_is_an_address_and_nothing_else() {
+    fn peer_url_must_be_a_single_host_and_port() {
         let read = |urls: &[&str]| {
             let urls: Vec<String> = urls.iter().map(|url| (*url).to_owned()).collect();
             peer_address(&urls)

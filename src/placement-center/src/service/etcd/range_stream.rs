@@ -1,6 +1,6 @@
-//! `KV.RangeStream`: a range of any size in bounded memory. One revision is chosen at the start and every
-//! chunk is read at it; between two chunks nothing of the store is held, so a slow client costs nothing.
-//! The price: a compaction above that revision ends the stream with "compacted".
+//! `KV.RangeStream`: reads a range of any size in bounded memory. Every chunk is read at the revision chosen at the
+//! start, and no store resources are held between chunks, so a slow client costs nothing. In exchange, a compaction
+//! past that revision ends the stream with "compacted".
 
 use crate::auth::Asked;
 use crate::kv::{self, PageRequest};
@@ -15,21 +15,21 @@ use std::sync::Arc;
 use storage::View;
 use tonic::{Code, Response, Status};
 
-/// Keys of a chunk at most.
+/// Maximum keys per chunk.
 const CHUNK_KEYS_MAX: usize = 1000;
-/// A chunk ends with the key that brings it to this many bytes. Well below what clients accept in one
-/// message, which is 4 MiB, even when the last value is as large as a value can be.
+/// A chunk ends with the key that brings it to this size. Even with a maximum-size last value, it stays well below the
+/// 4 MiB that clients accept.
 const CHUNK_BYTES_MAX: usize = 1024 * 1024;
 
-/// Chunks of an answer, in order.
+/// The response stream of `RangeStream`.
 pub type ChunkStream = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
 
-/// What is left to send.
-struct Rest {
+/// The state of a stream between chunks.
+struct Cursor {
     context: Arc<Context>,
     call: Call,
     page: PageRequest,
-    /// Keys that the client's limit leaves; `None` when it set none.
+    /// What remains of the client's limit; `None` if it set none.
     keys_left: Option<usize>,
     header: ResponseHeader,
     count: i64,
@@ -56,7 +56,7 @@ pub(super) async fn open(
     } else {
         header.revision
     };
-    let rest = Rest {
+    let cursor = Cursor {
         context,
         call,
         page: PageRequest {
@@ -73,10 +73,10 @@ pub(super) async fn open(
         header,
         count: first.count,
     };
-    Ok(Response::new(Box::pin(stream::unfold(Some(rest), next))))
+    Ok(Response::new(Box::pin(stream::unfold(Some(cursor), next))))
 }
 
-/// The count, which also tells whether the revision can be read.
+/// Validates the request and counts its keys, which also checks that the revision is readable.
 async fn count(
     context: &Arc<Context>,
     request: &RangeRequest,
@@ -93,7 +93,7 @@ async fn count(
     ];
     if !in_key_order || filters != [0; 4] {
         return Err(Failure::Unsupported(
-            "a range stream has key order and no revision filters",
+            "a range stream supports only key order and no revision filters",
         ));
     }
     let counting = RangeRequest {
@@ -104,23 +104,25 @@ async fn count(
     context.range(counting, deadline).await
 }
 
-async fn next(rest: Option<Rest>) -> Option<(Result<RangeStreamResponse, Status>, Option<Rest>)> {
-    let mut rest = rest?;
-    match rest.read().await {
+async fn next(
+    cursor: Option<Cursor>,
+) -> Option<(Result<RangeStreamResponse, Status>, Option<Cursor>)> {
+    let mut cursor = cursor?;
+    match cursor.read().await {
         Ok((chunk, true)) => {
-            rest.call.end(Code::Ok);
+            cursor.call.end(Code::Ok);
             Some((Ok(chunk), None))
         }
-        Ok((chunk, false)) => Some((Ok(chunk), Some(rest))),
+        Ok((chunk, false)) => Some((Ok(chunk), Some(cursor))),
         Err(failure) => {
             let status = failure.into_etcd_status();
-            rest.call.end(status.code());
+            cursor.call.end(status.code());
             Some((Err(status), None))
         }
     }
 }
 
-impl Rest {
+impl Cursor {
     /// The next chunk, and whether it is the last.
     async fn read(&mut self) -> Result<(RangeStreamResponse, bool), Failure> {
         let page = PageRequest {
@@ -149,7 +151,7 @@ impl Rest {
     }
 }
 
-/// A chunk; the last one says what the others leave open.
+/// Builds a chunk. Only the last one carries the header, `more` and the count.
 fn chunk(
     kvs: Vec<protocol::mvccpb::KeyValue>,
     last: Option<(ResponseHeader, bool, i64)>,
@@ -171,7 +173,7 @@ fn chunk(
     }
 }
 
-/// The first key behind `key`.
+/// The smallest key greater than `key`.
 pub(in crate::service) fn successor(key: &[u8]) -> Bytes {
     let mut next = BytesMut::with_capacity(key.len() + 1);
     next.put_slice(key);

@@ -1,8 +1,7 @@
 //! `etcdserverpb.Watch`: any number of watchers on one stream.
 //!
-//! The stream is a state machine that the connection polls; it has no task of its own. A client that does not
-//! read its answers is not polled, so it is not read from either, and what waits for it stays within the bound
-//! of its outbox.
+//! The stream is a state machine polled by the connection, without a task of its own. If a client does not read its
+//! responses, its requests are not read either, and its backlog stays within the bound of its outbox.
 
 mod guard;
 mod response;
@@ -28,12 +27,11 @@ use std::task::{Context as TaskContext, Poll};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-/// Requests taken from a client before its answers get their turn, so that one stream does not keep a runtime
-/// worker for long.
-const REQUESTS_AT_ONCE: usize = 64;
-/// Answers after which the client's requests are looked at even though there are more answers: it may want to
-/// cancel what floods it. Looked at with them is whether the node stops.
-const ANSWERS_AT_ONCE: usize = 64;
+/// Requests handled per poll, so that one stream does not hold a runtime worker for long.
+const REQUESTS_PER_POLL: usize = 64;
+/// Responses sent before checking for requests and for shutdown, even if more are ready: the client may want to cancel
+/// the watcher that floods it.
+const RESPONSES_PER_POLL: usize = 64;
 
 /// The service.
 #[derive(Clone)]
@@ -56,7 +54,7 @@ impl Watch for WatchService {
         &self,
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<WatchStream>, Status> {
-        let needs_leader = Call::demands_leader(&request);
+        let needs_leader = Call::requires_leader(&request);
         let (call, requests) = Call::etcd(&self.context, Rpc::Watch, request)?;
         let subscription = self.context.watches.open(needs_leader);
         Ok(Response::new(WatchStream {
@@ -66,39 +64,39 @@ impl Watch for WatchService {
             call,
             requests: Some(requests),
             subscription,
-            answers: 0,
+            sent: 0,
             is_over: false,
         }))
     }
 }
 
-/// One stream of a client.
+/// One client's watch stream.
 pub struct WatchStream {
     call: Call,
-    /// `None` once the client has said everything; its watchers go on.
+    /// `None` once the client has closed its side; its watchers continue.
     requests: Option<Streaming<WatchRequest>>,
     subscription: Subscription,
     responses: Responses,
     guard: Guard,
-    /// Answers since the requests were looked at.
-    answers: usize,
+    /// Responses sent since requests were last polled.
+    sent: usize,
     is_over: bool,
     draining: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
 impl WatchStream {
-    /// Takes what the client asks for, as long as there is a place for it. An error when the node stops.
+    /// Handles client requests while the subscription has capacity. Fails on shutdown.
     fn poll_requests(&mut self, task: &mut TaskContext<'_>) -> Result<(), Status> {
-        self.answers = 0;
+        self.sent = 0;
         if self.draining.as_mut().poll(task).is_ready() {
             return Err(status(End::Stopping));
         }
-        for _ in 0..REQUESTS_AT_ONCE {
+        for _ in 0..REQUESTS_PER_POLL {
             match self.subscription.poll_ready(task) {
                 Poll::Ready(ready) => ready.map_err(status)?,
                 Poll::Pending => return Ok(()),
             }
-            if let Some(watch_id) = self.guard.next_end() {
+            if let Some(watch_id) = self.guard.next_cancellation() {
                 self.subscription.cancel(watch_id);
                 continue;
             }
@@ -106,7 +104,7 @@ impl WatchStream {
                 return Ok(());
             };
             match Pin::new(requests).poll_next(task) {
-                Poll::Ready(Some(request)) => self.ask(request?),
+                Poll::Ready(Some(request)) => self.handle_request(request?),
                 Poll::Ready(None) => self.requests = None,
                 Poll::Pending => return Ok(()),
             }
@@ -115,27 +113,27 @@ impl WatchStream {
         Ok(())
     }
 
-    fn ask(&mut self, request: WatchRequest) {
+    fn handle_request(&mut self, request: WatchRequest) {
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
-                // 0 is how a client leaves the choice to the server.
+                // 0 asks the server to assign the id.
                 let watch_id = Some(create.watch_id).filter(|id| *id != 0);
                 let spec = spec(create).and_then(|spec| self.guard.check(spec));
                 self.subscription.create(watch_id, spec);
             }
             Some(RequestUnion::CancelRequest(cancel)) => self.subscription.cancel(cancel.watch_id),
             Some(RequestUnion::ProgressRequest(_)) => self.subscription.ask_progress(),
-            // Nothing is asked, or something that is newer than this program: passed over, as etcd does.
+            // An empty or unknown request is ignored, as in etcd.
             None => {}
         }
     }
 
-    fn take(&mut self, notice: Notice) {
+    fn handle_notice(&mut self, notice: Notice) {
         match &notice {
-            Notice::Events(batch) if !self.guard.lets_pass(batch) => return,
+            Notice::Events(batch) if !self.guard.authorize_batch(batch) => return,
             Notice::Canceled { watch_id, .. } => {
-                if let Some(refusal) = self.guard.ended(*watch_id) {
-                    self.responses.add_ended(*watch_id, &refusal);
+                if let Some(refusal) = self.guard.take_denial(*watch_id) {
+                    self.responses.add_denied(*watch_id, &refusal);
                     return;
                 }
             }
@@ -147,30 +145,31 @@ impl WatchStream {
         }
     }
 
-    /// The next answer, or the end.
-    fn poll_answer(&mut self, task: &mut TaskContext<'_>) -> Poll<Result<WatchResponse, Status>> {
+    /// Polls for the next response or the final error.
+    fn poll_response(&mut self, task: &mut TaskContext<'_>) -> Poll<Result<WatchResponse, Status>> {
         if self.guard.must_wait() {
             task.waker().wake_by_ref();
             return Poll::Pending;
         }
         loop {
             if let Some(response) = self.responses.next() {
-                self.answers += 1;
+                self.sent += 1;
                 return Poll::Ready(Ok(response));
             }
-            let mut asked = self.answers >= ANSWERS_AT_ONCE || self.guard.has_end();
-            if asked {
+            let mut polled_requests =
+                self.sent >= RESPONSES_PER_POLL || self.guard.has_cancellation();
+            if polled_requests {
                 self.poll_requests(task)?;
             }
             let mut polled = self.subscription.poll_notice(task);
-            if polled.is_pending() && !asked {
-                asked = true;
+            if polled.is_pending() && !polled_requests {
+                polled_requests = true;
                 self.poll_requests(task)?;
                 polled = self.subscription.poll_notice(task);
             }
             match polled {
-                Poll::Ready(notice) => self.take(notice.map_err(status)?),
-                Poll::Pending if asked => return Poll::Pending,
+                Poll::Ready(notice) => self.handle_notice(notice.map_err(status)?),
+                Poll::Pending if polled_requests => return Poll::Pending,
                 Poll::Pending => {}
             }
         }
@@ -185,25 +184,25 @@ impl Stream for WatchStream {
         if this.is_over {
             return Poll::Ready(None);
         }
-        let answer = std::task::ready!(this.poll_answer(task));
-        let answer = this.call.check_integrity().and(answer);
-        if let Err(status) = &answer {
+        let response = std::task::ready!(this.poll_response(task));
+        let response = this.call.check_integrity().and(response);
+        if let Err(status) = &response {
             this.is_over = true;
             this.requests = None;
             this.call.end(status.code());
         }
-        Poll::Ready(Some(answer))
+        Poll::Ready(Some(response))
     }
 }
 
 impl Drop for WatchStream {
-    /// A client ends its watches by going away, so that is how a good stream ends.
+    /// Disconnecting is the normal way for a client to end this stream.
     fn drop(&mut self) {
         self.call.end(Code::Ok);
     }
 }
 
-/// What a client asks of a watcher.
+/// Converts a create request into a watcher specification.
 fn spec(create: WatchCreateRequest) -> Result<Spec, crate::watch::Refusal> {
     let filters: Vec<FilterType> = create.filters().collect();
     Ok(Spec {
@@ -217,8 +216,8 @@ fn spec(create: WatchCreateRequest) -> Result<Spec, crate::watch::Refusal> {
     })
 }
 
-/// How a stream ends that the server ends. Clients of etcd watch again, at another member, if the code is UNAVAILABLE;
-/// on most others they give up all their watches.
+/// The status with which the server ends a stream. On UNAVAILABLE, etcd clients watch again at another member; on most
+/// other codes they drop all their watches.
 fn status(end: End) -> Status {
     let failure = match end {
         End::NoLeader => Failure::NoLeader,

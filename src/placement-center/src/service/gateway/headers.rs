@@ -1,32 +1,32 @@
-//! Which headers of an HTTP request count, and as which metadata the services get them.
+//! Maps HTTP request headers to gRPC metadata.
 
 use crate::service::session::MIN_REVISION_METADATA;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
-/// Headers that pass under their own names.
-const PASSED: [HeaderName; 4] = [
+/// Headers that are forwarded unchanged.
+const FORWARDED: [HeaderName; 4] = [
     HeaderName::from_static("grpc-timeout"),
     MIN_REVISION_METADATA,
     HeaderName::from_static("token"),
     HeaderName::from_static("hasleader"),
 ];
 
-/// Headers that pass under what follows this, as in every gateway of this kind.
+/// Headers with this prefix are forwarded without it, as in grpc-gateway.
 const METADATA_PREFIX: &str = "grpc-metadata-";
 
-/// Names that mean something to gRPC or HTTP themselves and cannot be set from outside.
+/// Names that gRPC or HTTP reserve, and that a client cannot set through the prefix.
 const RESERVED: [&str; 4] = ["content-type", "te", "host", "connection"];
 
-/// The headers of the gRPC request. The token of a user is expected in `authorization` by those who follow
-/// the gateway, in `token` by those who follow gRPC; it is in both.
+/// Builds the headers of the gRPC request. The `authorization` header is also copied to `token`, where gRPC clients put
+/// it.
 pub(super) fn metadata(headers: &HeaderMap) -> HeaderMap {
     let mut metadata = HeaderMap::new();
     for (name, value) in headers {
         let renamed = name.as_str().strip_prefix(METADATA_PREFIX);
         let name = match renamed {
-            Some(name) if is_free(name) => HeaderName::try_from(name).ok(),
+            Some(name) if is_allowed(name) => HeaderName::try_from(name).ok(),
             Some(_) => None,
-            None => PASSED.contains(name).then(|| name.clone()),
+            None => FORWARDED.contains(name).then(|| name.clone()),
         };
         if let Some(name) = name {
             metadata.append(name, value.clone());
@@ -35,7 +35,7 @@ pub(super) fn metadata(headers: &HeaderMap) -> HeaderMap {
     if let Some(value) = headers.get(header::AUTHORIZATION) {
         metadata.insert(header::AUTHORIZATION, value.clone());
         if !metadata.contains_key("token") {
-            metadata.insert("token", bare(value));
+            metadata.insert("token", strip_bearer(value));
         }
     }
     metadata.insert(
@@ -46,12 +46,12 @@ pub(super) fn metadata(headers: &HeaderMap) -> HeaderMap {
     metadata
 }
 
-fn is_free(name: &str) -> bool {
+fn is_allowed(name: &str) -> bool {
     !name.is_empty() && !name.starts_with("grpc-") && !RESERVED.contains(&name)
 }
 
-/// A token without the word that HTTP wants in front of it.
-fn bare(value: &HeaderValue) -> HeaderValue {
+/// Strips the `Bearer` scheme from a token.
+fn strip_bearer(value: &HeaderValue) -> HeaderValue {
     let token = value
         .to_str()
         .ok()
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_is_what_is_meant_for_the_services() {
+    fn only_allowed_headers_become_metadata() {
         let metadata = metadata(
             &head(&[
                 ("authorization", "Bearer abc"),

@@ -1,8 +1,8 @@
-//! From JSON to the messages of an RPC, as Go's gateway of etcd has it: names as in the .proto files or in camel case,
-//! 64-bit numbers as text too, bytes in base64, unknown fields overlooked.
+//! Converts JSON to protobuf like etcd's Go gateway: field names as in the .proto files or in camel case, 64-bit
+//! integers also as strings, bytes in base64, unknown fields ignored.
 //!
-//! Anybody may send a body, and a tree of its values would take a hundred times its length. So each value is encoded
-//! as it is read, and nothing else is kept.
+//! Bodies are unauthenticated, and a tree of JSON values can take a hundred times a body's size. Each value is
+//! therefore encoded as it is parsed, and nothing else is kept.
 
 use prost::{Message, encoding};
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor};
@@ -15,21 +15,21 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::iter;
 
-/// Why a body is no message, in words for whoever sent it.
+/// Why a body cannot be converted. The text goes to the client.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Malformed {
-    /// The text is no JSON.
-    #[error("the body is no JSON: {0}")]
+    /// The body is not valid JSON.
+    #[error("the body is not valid JSON: {0}")]
     Syntax(#[source] serde_json::Error),
     /// The JSON does not describe the message.
-    #[error("the body is no {message}: {source}")]
+    #[error("the body is not a valid {message}: {source}")]
     Shape {
         message: String,
         #[source]
         source: serde_json::Error,
     },
-    /// One value was asked for.
-    #[error("the body goes on behind its first value")]
+    /// The body has more than the one expected value.
+    #[error("the body has trailing data after its first value")]
     Trailing,
 }
 
@@ -43,7 +43,7 @@ pub(super) fn read_one(body: &[u8], message: &MessageDescriptor) -> Result<Vec<u
     }
 }
 
-/// Encodes the messages that follow each other in `body`, one at a time.
+/// Lazily encodes the concatenated messages in `body`.
 pub(super) fn read_all(
     body: &[u8],
     message: &MessageDescriptor,
@@ -62,7 +62,7 @@ pub(super) fn read_all(
 
 fn encode(text: &[u8], message: &MessageDescriptor) -> Result<Vec<u8>, Malformed> {
     let mut json = serde_json::Deserializer::from_slice(text);
-    match Whole(message).deserialize(&mut json) {
+    match MessageSeed(message).deserialize(&mut json) {
         Ok(encoded) => Ok(encoded.unwrap_or_default()),
         Err(source) if source.is_data() => Err(Malformed::Shape {
             message: message.name().to_owned(),
@@ -72,10 +72,10 @@ fn encode(text: &[u8], message: &MessageDescriptor) -> Result<Vec<u8>, Malformed
     }
 }
 
-/// Encodes a message; `null` is none.
-struct Whole<'a>(&'a MessageDescriptor);
+/// Encodes a message; `null` yields `None`.
+struct MessageSeed<'a>(&'a MessageDescriptor);
 
-impl<'de> DeserializeSeed<'de> for Whole<'_> {
+impl<'de> DeserializeSeed<'de> for MessageSeed<'_> {
     type Value = Option<Vec<u8>>;
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Self::Value, D::Error> {
@@ -83,7 +83,7 @@ impl<'de> DeserializeSeed<'de> for Whole<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Whole<'_> {
+impl<'de> Visitor<'de> for MessageSeed<'_> {
     type Value = Option<Vec<u8>>;
 
     fn expecting(&self, text: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -95,7 +95,7 @@ impl<'de> Visitor<'de> for Whole<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut json: A) -> Result<Self::Value, A::Error> {
-        // In the order of their numbers, as everybody encodes them. Of a name that comes twice the last counts.
+        // Encode in field number order, like other encoders. The last duplicate of a field wins.
         let mut fields: BTreeMap<u32, Vec<u8>> = BTreeMap::new();
         while let Some(name) = json.next_key::<String>()? {
             let by_json_name = self.0.get_field_by_json_name(&name);
@@ -103,15 +103,15 @@ impl<'de> Visitor<'de> for Whole<'_> {
                 json.next_value::<IgnoredAny>()?;
                 continue;
             };
-            let Some(encoded) = json.next_value_seed(Field(&field))? else {
+            let Some(encoded) = json.next_value_seed(FieldSeed(&field))? else {
                 continue;
             };
-            let is_rival =
+            let conflicts =
                 |other: FieldDescriptor| other != field && fields.contains_key(&other.number());
-            if let Some(choice) = field.containing_oneof()
-                && choice.fields().any(is_rival)
+            if let Some(oneof) = field.containing_oneof()
+                && oneof.fields().any(conflicts)
             {
-                let text = format!("multiple fields for '{}'", choice.name());
+                let text = format!("multiple fields for '{}'", oneof.name());
                 return Err(A::Error::custom(text));
             }
             fields.insert(field.number(), encoded);
@@ -124,22 +124,22 @@ impl<'de> Visitor<'de> for Whole<'_> {
     }
 }
 
-/// Encodes what a field holds, with its number; `null` is nothing.
-struct Field<'a>(&'a FieldDescriptor);
+/// Encodes a field with its tag; `null` yields `None`.
+struct FieldSeed<'a>(&'a FieldDescriptor);
 
-impl<'de> DeserializeSeed<'de> for Field<'_> {
+impl<'de> DeserializeSeed<'de> for FieldSeed<'_> {
     type Value = Option<Vec<u8>>;
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Self::Value, D::Error> {
         match self.0.is_list() {
             true => json.deserialize_any(self),
-            false => Element(self.0).deserialize(json),
+            false => ElementSeed(self.0).deserialize(json),
         }
     }
 }
 
-/// For lists.
-impl<'de> Visitor<'de> for Field<'_> {
+/// Used for repeated fields.
+impl<'de> Visitor<'de> for FieldSeed<'_> {
     type Value = Option<Vec<u8>>;
 
     fn expecting(&self, text: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -152,7 +152,7 @@ impl<'de> Visitor<'de> for Field<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut json: A) -> Result<Self::Value, A::Error> {
         let mut list = Vec::new();
-        while let Some(element) = json.next_element_seed(Element(self.0))? {
+        while let Some(element) = json.next_element_seed(ElementSeed(self.0))? {
             let null = || A::Error::invalid_type(Unexpected::Unit, &"an element");
             list.append(&mut element.ok_or_else(null)?);
         }
@@ -160,20 +160,22 @@ impl<'de> Visitor<'de> for Field<'_> {
     }
 }
 
-/// Encodes one value of a field, with its number; `null` is none.
-struct Element<'a>(&'a FieldDescriptor);
+/// Encodes one value of a field with its tag; `null` yields `None`.
+struct ElementSeed<'a>(&'a FieldDescriptor);
 
-impl<'de> DeserializeSeed<'de> for Element<'_> {
+impl<'de> DeserializeSeed<'de> for ElementSeed<'_> {
     type Value = Option<Vec<u8>>;
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Self::Value, D::Error> {
         let Kind::Message(message) = self.0.kind() else {
-            return match json.deserialize_any(Single)? {
+            return match json.deserialize_any(ScalarVisitor)? {
                 Value::Null => Ok(None),
-                value => single(self.0, value).map(Some).map_err(D::Error::custom),
+                value => encode_scalar(self.0, value)
+                    .map(Some)
+                    .map_err(D::Error::custom),
             };
         };
-        let message = Whole(&message).deserialize(json)?;
+        let message = MessageSeed(&message).deserialize(json)?;
         Ok(message.map(|message| {
             let mut encoded = Vec::new();
             encoding::bytes::encode(self.0.number(), &message, &mut encoded);
@@ -182,10 +184,10 @@ impl<'de> DeserializeSeed<'de> for Element<'_> {
     }
 }
 
-/// Encodes a value that has no parts. The library knows in which forms it may be written.
-fn single(field: &FieldDescriptor, mut value: Value) -> Result<Vec<u8>, serde_json::Error> {
+/// Encodes a scalar. prost-reflect handles its accepted JSON forms.
+fn encode_scalar(field: &FieldDescriptor, mut value: Value) -> Result<Vec<u8>, serde_json::Error> {
     if let (Kind::Bytes, Value::String(text)) = (field.kind(), &mut value) {
-        // Some encoders break lines, and Go overlooks it.
+        // Some base64 encoders insert line breaks, which Go ignores.
         text.retain(|letter| !matches!(letter, '\r' | '\n'));
     }
     if field.is_list() {
@@ -197,14 +199,14 @@ fn single(field: &FieldDescriptor, mut value: Value) -> Result<Vec<u8>, serde_js
     Ok(message.encode_to_vec())
 }
 
-/// Takes a value that has no parts.
-struct Single;
+/// Accepts a JSON scalar.
+struct ScalarVisitor;
 
-impl Visitor<'_> for Single {
+impl Visitor<'_> for ScalarVisitor {
     type Value = Value;
 
     fn expecting(&self, text: &mut fmt::Formatter<'_>) -> fmt::Result {
-        text.write_str("a text, a number or a boolean")
+        text.write_str("a string, a number or a boolean")
     }
 
     fn visit_unit<E: Error>(self) -> Result<Value, E> {

@@ -1,9 +1,8 @@
-//! etcd's JSON gateway: `POST /v3/kv/range` and so on, over HTTP/1.1 or HTTP/2, on the gRPC port.
+//! etcd's JSON gateway (`POST /v3/kv/range` and so on), over HTTP/1.1 or HTTP/2 on the gRPC port.
 //!
-//! Generic over all RPCs: a body becomes the message that its descriptor describes, goes through the same
-//! dispatch as a message from the socket (so the same checks, limits, deadlines and counters), and what comes
-//! out becomes JSON. It knows no RPC. Pages for people and probes (`/health`, `/version`, `/metrics`...) are
-//! those of the HTTP API, handed in.
+//! It has no RPC-specific code. A body is converted by its descriptor and goes through the same dispatch as a gRPC
+//! request, with the same checks, limits, deadlines and metrics; the response is converted back to JSON. Pages such as
+//! `/health`, `/version` and `/metrics` are served by a router from the HTTP API.
 
 mod body;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -24,13 +23,13 @@ use super::dispatch::Dispatch;
 use super::server::LOG_TARGET;
 use super::{Context, Deadline};
 use axum::Router;
-use body::{Space, Taken};
+use body::{BodyBudget, BufferedBody};
 use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
-use printing::{Printing, Unprintable};
+use printing::{JsonPrinter, PrintError};
 use prost_reflect::{DescriptorError, MessageDescriptor};
-use refusal::{Refusal, json_response};
+use refusal::{ErrorResponse, json_response};
 use replies::{Replies, frame};
 use routes::{Messages, Route, Routes};
 use std::sync::Arc;
@@ -38,21 +37,21 @@ use tonic::Code;
 use tonic::body::Body;
 use tower::Service;
 
-/// Pages that etcd serves on its client port too, and what they begin with when they have others below them.
+/// Pages that etcd also serves on its client port. Paths below them match too.
 const PAGES: [&str; 5] = ["/health", "/livez", "/readyz", "/version", "/metrics"];
 
-/// Bodies and replies up to this length are turned into messages, or JSON, on the runtime's own thread: it takes
-/// less than a millisecond. Longer ones would keep others waiting.
+/// Bodies and responses up to this size are converted on the runtime thread, in under a millisecond. Larger ones would
+/// block other tasks.
 const SHORT_BYTES_MAX: usize = 64 * 1024;
 
-/// Why the gateway cannot be put together: the program was compiled with other descriptors than it needs.
+/// The gateway cannot be built from the descriptors compiled into the binary.
 #[derive(Debug, thiserror::Error)]
 pub enum GatewayError {
-    /// They are damaged.
+    /// The descriptors are invalid.
     #[error("read the descriptors of the services")]
     Descriptors(#[from] DescriptorError),
-    /// No service has the method of a path.
-    #[error("the path {0} leads to no method")]
+    /// A route names a method that does not exist.
+    #[error("no method for path {0}")]
     Unserved(&'static str),
 }
 
@@ -61,52 +60,52 @@ pub enum GatewayError {
 pub(super) struct Gateway {
     context: Arc<Context>,
     routes: Arc<Routes>,
-    space: Space,
+    budget: BodyBudget,
     pages: Router,
 }
 
 impl Gateway {
     pub(super) fn new(context: Arc<Context>, pages: Router) -> Result<Gateway, GatewayError> {
         Ok(Gateway {
-            space: Space::new(context.limits()),
+            budget: BodyBudget::new(context.limits()),
             context,
             routes: Arc::new(Routes::new()?),
             pages,
         })
     }
 
-    /// Answers a request that is not gRPC; its RPC goes through `dispatch`.
-    pub(super) async fn answer(
+    /// Handles a non-gRPC request, calling its RPC through `dispatch`.
+    pub(super) async fn handle(
         mut self,
         dispatch: Dispatch,
         mut request: Request<Body>,
     ) -> Response<Body> {
         if is_page(request.uri().path()) {
             request.extensions_mut().insert(dispatch.client().clone());
-            let answered = self.pages.call(request).await;
-            return answered.map_or_else(|never| match never {}, |page| page.map(Body::new));
+            let result = self.pages.call(request).await;
+            return result.map_or_else(|never| match never {}, |page| page.map(Body::new));
         }
         let (method, uri) = (request.method(), request.uri());
         let visit = match self.context.origins().judge(method, uri, request.headers()) {
             Ok(visit) => visit,
-            Err(foreign) => return self.refuse(Refusal::foreign(&foreign)),
+            Err(foreign) => return self.reject(ErrorResponse::cross_origin(&foreign)),
         };
-        let mut answer = match visit.is_question() {
+        let mut response = match visit.is_question() {
             true => no_content(),
             false => {
-                let answered = self.call(dispatch, request).await;
-                answered.unwrap_or_else(|refusal| self.refuse(refusal))
+                let result = self.call(dispatch, request).await;
+                result.unwrap_or_else(|error| self.reject(error))
             }
         };
-        visit.sign(&mut answer);
-        answer
+        visit.sign(&mut response);
+        response
     }
 
-    /// Says no for the gateway itself. What a service refuses it counts itself.
-    fn refuse(&self, refusal: Refusal) -> Response<Body> {
-        let response = refusal.into_response();
+    /// Builds and counts an error of the gateway itself. Services count their own errors.
+    fn reject(&self, error: ErrorResponse) -> Response<Body> {
+        let response = error.into_response();
         let metrics = self.context.metrics();
-        metrics.refuse_by_gateway(response.status().as_u16());
+        metrics.count_gateway_rejection(response.status().as_u16());
         response
     }
 
@@ -114,33 +113,40 @@ impl Gateway {
         &self,
         dispatch: Dispatch,
         request: Request<Body>,
-    ) -> Result<Response<Body>, Refusal> {
+    ) -> Result<Response<Body>, ErrorResponse> {
         let (head, body) = request.into_parts();
         let Some(route) = self.routes.find(head.uri.path()) else {
             let text = format!("Not Found: no RPC has the path {}", head.uri.path());
-            return Err(Refusal::new(StatusCode::NOT_FOUND, Code::NotFound, text));
+            return Err(ErrorResponse::new(
+                StatusCode::NOT_FOUND,
+                Code::NotFound,
+                text,
+            ));
         };
         if head.method != Method::POST {
             let text = format!("Method Not Allowed: {} instead of POST", head.method);
             let status = StatusCode::METHOD_NOT_ALLOWED;
-            return Err(Refusal::new(status, Code::Unimplemented, text)
+            return Err(ErrorResponse::new(status, Code::Unimplemented, text)
                 .with_header(header::ALLOW, HeaderValue::from_static("POST")));
         }
         let headers = headers::metadata(&head.headers);
         let deadline = Deadline::of_headers(&headers, self.context.limits.request_timeout);
-        let taken = self.space.take(body, deadline, &self.context.cut).await?;
-        let mut call = Request::new(encoded(taken, &route.messages).await?);
+        let buffered = self
+            .budget
+            .take(body, deadline, &self.context.abort)
+            .await?;
+        let mut call = Request::new(encode_request(buffered, &route.messages).await?);
         *call.uri_mut() = route.rpc.clone().into();
         *call.method_mut() = Method::POST;
         *call.version_mut() = http::Version::HTTP_2;
         *call.headers_mut() = headers;
-        // Who the client is stays known.
+        // The extensions identify the client.
         *call.extensions_mut() = head.extensions;
         let replies = Replies::new(dispatch.rpc(call).await);
-        if route.messages.gives_stream {
+        if route.messages.is_server_streaming {
             Ok(stream::respond(replies, route.messages.output.clone()).await)
         } else {
-            one(replies, route).await
+            unary_response(replies, route).await
         }
     }
 }
@@ -158,60 +164,68 @@ fn is_page(path: &str) -> bool {
     })
 }
 
-/// The gRPC body of what a JSON body says.
-async fn encoded(taken: Taken, messages: &Messages) -> Result<Body, Refusal> {
-    let (input, takes_stream) = (messages.input.clone(), messages.takes_stream);
-    let length = taken.bytes.len();
+/// Converts a JSON body into a gRPC request body.
+async fn encode_request(
+    buffered: BufferedBody,
+    messages: &Messages,
+) -> Result<Body, ErrorResponse> {
+    let (input, is_client_streaming) = (messages.input.clone(), messages.is_client_streaming);
+    let length = buffered.bytes.len();
     let encode = move || {
         let mut framed = BytesMut::new();
-        if takes_stream {
-            for message in message::read_all(&taken.bytes, &input) {
+        if is_client_streaming {
+            for message in message::read_all(&buffered.bytes, &input) {
                 frame(&message?, &mut framed);
             }
         } else {
-            frame(&message::read_one(&taken.bytes, &input)?, &mut framed);
+            frame(&message::read_one(&buffered.bytes, &input)?, &mut framed);
         }
         Ok(framed.freeze())
     };
     let encoded: Result<Bytes, message::Malformed> = off_thread(length, encode).await;
-    let encoded = encoded.map_err(|malformed| Refusal::malformed(malformed.to_string()))?;
+    let encoded = encoded.map_err(|malformed| ErrorResponse::malformed(malformed.to_string()))?;
     Ok(Body::new(Full::new(encoded)))
 }
 
-/// The answer of an RPC that gives one message.
-async fn one(mut replies: Replies, route: &Route) -> Result<Response<Body>, Refusal> {
+/// Builds the response of an RPC that returns a single message.
+async fn unary_response(
+    mut replies: Replies,
+    route: &Route,
+) -> Result<Response<Body>, ErrorResponse> {
     let reply = match replies.only().await {
         Ok(Some(reply)) => reply,
         Ok(None) => {
-            log::error!(target: LOG_TARGET, "{} gave no message", route.rpc);
-            return Err(Refusal::broken());
+            log::error!(target: LOG_TARGET, "{} returned no message", route.rpc);
+            return Err(ErrorResponse::internal());
         }
-        Err(status) => return Ok(Refusal::from(status).into_response()),
+        Err(status) => return Ok(ErrorResponse::from(status).into_response()),
     };
     let output = route.messages.output.clone();
     if reply.len() > SHORT_BYTES_MAX {
-        return Ok(pieces::respond(Printing::new(reply, output)));
+        return Ok(pieces::respond(JsonPrinter::new(reply, output)));
     }
     Ok(json_response(printed(reply, output).await?.into()))
 }
 
-/// A message as JSON.
-async fn printed(reply: Bytes, output: MessageDescriptor) -> Result<Vec<u8>, Refusal> {
+/// Converts a message to JSON.
+async fn printed(reply: Bytes, output: MessageDescriptor) -> Result<Vec<u8>, ErrorResponse> {
     let length = reply.len();
     let print = move || {
         let mut json = Vec::with_capacity(2 * reply.len());
-        let printed = Printing::new(reply, output).fill(&mut json, usize::MAX);
+        let printed = JsonPrinter::new(reply, output).fill(&mut json, usize::MAX);
         printed.map(|()| json)
     };
     let printed = off_thread(length, print).await;
-    printed.inspect_err(note).map_err(|_| Refusal::broken())
+    printed
+        .inspect_err(log_print_error)
+        .map_err(|_| ErrorResponse::internal())
 }
 
-fn note(error: &Unprintable) {
+fn log_print_error(error: &PrintError) {
     log::error!(target: LOG_TARGET, "{error}: {:?}", std::error::Error::source(error));
 }
 
-/// Runs what takes long for `length` bytes where it keeps nobody waiting.
+/// Runs `work`, on a blocking thread if `length` is large.
 async fn off_thread<T: Send + 'static>(
     length: usize,
     work: impl FnOnce() -> T + Send + 'static,
@@ -223,7 +237,7 @@ async fn off_thread<T: Send + 'static>(
         Ok(done) => done,
         Err(error) => match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            // Nobody aborts it; a runtime that ends drops this future with it.
+            // The task is never aborted; a runtime that shuts down also drops this future.
             Err(_) => std::future::pending().await,
         },
     }

@@ -1,8 +1,8 @@
-//! A long answer: it is printed while it is sent, so that never more than a piece of it is there as JSON.
+//! Streams a large response, converting it as it is sent so that only one chunk of JSON is in memory.
 
-use super::printing::{Printing, Unprintable};
+use super::printing::{JsonPrinter, PrintError};
 use super::refusal::JSON;
-use super::{note, off_thread};
+use super::{log_print_error, off_thread};
 use bytes::Bytes;
 use futures::stream;
 use http::{Response, header};
@@ -10,22 +10,22 @@ use http_body_util::StreamBody;
 use hyper::body::Frame;
 use tonic::body::Body;
 
-/// Bytes of JSON made at a time: worth the way to another thread.
-const PIECE_BYTES: usize = 256 * 1024;
+/// JSON bytes per chunk: enough to justify a blocking task.
+const CHUNK_BYTES: usize = 256 * 1024;
 
-pub(super) fn respond(printing: Printing) -> Response<Body> {
-    let pieces = stream::try_unfold(printing, |printing| async move {
-        let printed = off_thread(PIECE_BYTES, move || next(printing)).await;
-        printed.inspect_err(note)
+pub(super) fn respond(printer: JsonPrinter) -> Response<Body> {
+    let chunks = stream::try_unfold(printer, |printer| async move {
+        let printed = off_thread(CHUNK_BYTES, move || next(printer)).await;
+        printed.inspect_err(log_print_error)
     });
-    let mut response = Response::new(Body::new(StreamBody::new(pieces)));
+    let mut response = Response::new(Body::new(StreamBody::new(chunks)));
     response.headers_mut().insert(header::CONTENT_TYPE, JSON);
     response
 }
 
-/// The next piece, and what is left behind it; `None` at the end.
-fn next(mut printing: Printing) -> Result<Option<(Frame<Bytes>, Printing)>, Unprintable> {
-    let mut piece = Vec::new();
-    printing.fill(&mut piece, PIECE_BYTES)?;
-    Ok((!piece.is_empty()).then(|| (Frame::data(piece.into()), printing)))
+/// Returns the next chunk and the remaining state; `None` at the end.
+fn next(mut printer: JsonPrinter) -> Result<Option<(Frame<Bytes>, JsonPrinter)>, PrintError> {
+    let mut chunk = Vec::new();
+    printer.fill(&mut chunk, CHUNK_BYTES)?;
+    Ok((!chunk.is_empty()).then(|| (Frame::data(chunk.into()), printer)))
 }

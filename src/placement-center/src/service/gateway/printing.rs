@@ -1,8 +1,8 @@
-//! From the messages of an RPC to JSON, as Go's gateway of etcd has it: names as in the .proto files, 64-bit numbers as
-//! text, bytes in base64, zeros left out.
+//! Converts protobuf to JSON like etcd's Go gateway: field names as in the .proto files, 64-bit integers as strings,
+//! bytes in base64, default values omitted.
 //!
-//! A range may be as long as `limits.range_bytes_max`, and takes many times that once it is decoded. So a long message
-//! is taken apart as it is encoded, and can be printed a piece at a time.
+//! A range can be as large as `limits.range_bytes_max`, and takes many times that when decoded. A large message is
+//! therefore split in its encoded form and printed incrementally.
 
 use super::SHORT_BYTES_MAX;
 use bytes::Bytes;
@@ -10,34 +10,34 @@ use prost::DecodeError;
 use prost::encoding::{DecodeContext, decode_key, decode_varint, skip_field};
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, SerializeOptions};
 
-/// Why a message of ours cannot be shown: a bug.
+/// A response of this server cannot be converted, which is a bug.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Unprintable {
+pub(super) enum PrintError {
     #[error("decode the reply")]
     Decode(#[from] DecodeError),
     #[error("print the reply")]
     Print(#[from] serde_json::Error),
 }
 
-/// What is left to print of a message, the nearest last. The message must be encoded as our services do it: the fields
-/// in the order of their numbers, none twice but those of lists.
-pub(super) struct Printing(Vec<Step>);
+/// An incremental printer: a stack of what remains to print. The message must be encoded as our services encode it, in
+/// field number order and with only repeated fields occurring twice.
+pub(super) struct JsonPrinter(Vec<Step>);
 
 enum Step {
     Message(MessageDescriptor, Bytes),
-    /// The fields left of a message, and what to write before the next.
+    /// The remaining fields of a message, and the byte to write before the next one.
     Fields(MessageDescriptor, Bytes, u8),
-    /// The messages left of a list, and what to write before the next.
+    /// The remaining elements of a list, and the byte to write before the next one.
     List(MessageDescriptor, Bytes, u8),
 }
 
-impl Printing {
-    pub(super) fn new(encoded: Bytes, message: MessageDescriptor) -> Printing {
-        Printing(vec![Step::Message(message, encoded)])
+impl JsonPrinter {
+    pub(super) fn new(encoded: Bytes, message: MessageDescriptor) -> JsonPrinter {
+        JsonPrinter(vec![Step::Message(message, encoded)])
     }
 
-    /// Prints until `json` has `length` bytes, or some more, or until nothing is left.
-    pub(super) fn fill(&mut self, json: &mut Vec<u8>, length: usize) -> Result<(), Unprintable> {
+    /// Prints until `json` has at least `length` bytes or the message is complete.
+    pub(super) fn fill(&mut self, json: &mut Vec<u8>, length: usize) -> Result<(), PrintError> {
         while json.len() < length
             && let Some(step) = self.0.pop()
         {
@@ -64,14 +64,14 @@ impl Printing {
         Ok(())
     }
 
-    /// Prints the first of `fields`, or begins to.
+    /// Prints the first field of `fields`, or pushes the steps to print it.
     fn field(
         &mut self,
         message: MessageDescriptor,
         mut fields: Bytes,
         before: u8,
         json: &mut Vec<u8>,
-    ) -> Result<(), Unprintable> {
+    ) -> Result<(), PrintError> {
         let (number, length) = first_fields(&fields)?;
         let encoded = fields.split_to(length);
         let field = message.get_field(number);
@@ -87,7 +87,7 @@ impl Printing {
             });
             return Ok(());
         }
-        // As a message that has no other field; its braces are not wanted here.
+        // Print it as a message with only this field, then strip the braces.
         let start = json.len();
         print(&message, encoded, json)?;
         json.pop();
@@ -107,7 +107,7 @@ fn print(
     message: &MessageDescriptor,
     encoded: Bytes,
     json: &mut Vec<u8>,
-) -> Result<(), Unprintable> {
+) -> Result<(), PrintError> {
     let decoded = DynamicMessage::decode(message.clone(), encoded)?;
     let options = SerializeOptions::new()
         .use_proto_field_name(true)
@@ -117,7 +117,7 @@ fn print(
     Ok(())
 }
 
-/// Number and length of the first field.
+/// Returns the number and encoded length of the first field.
 fn first_field(fields: &[u8]) -> Result<(u32, usize), DecodeError> {
     let mut rest = fields;
     let (number, wire_type) = decode_key(&mut rest)?;
@@ -125,7 +125,7 @@ fn first_field(fields: &[u8]) -> Result<(u32, usize), DecodeError> {
     Ok((number, fields.len() - rest.len()))
 }
 
-/// The same of the first field and all that follow with its number: the elements of a list.
+/// Like [`first_field`], but includes the following fields with the same number: the elements of a list.
 fn first_fields(fields: &[u8]) -> Result<(u32, usize), DecodeError> {
     let (number, mut length) = first_field(fields)?;
     while length < fields.len() {
@@ -138,7 +138,7 @@ fn first_fields(fields: &[u8]) -> Result<(u32, usize), DecodeError> {
     Ok((number, length))
 }
 
-/// The message in a field.
+/// Strips the tag and length from an embedded message.
 fn content(mut field: Bytes) -> Result<Bytes, DecodeError> {
     decode_key(&mut field)?;
     decode_varint(&mut field)?;

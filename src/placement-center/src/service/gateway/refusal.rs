@@ -1,6 +1,6 @@
-//! How the gateway says no. One body for every error, readable by clients of every version of etcd's gateway:
-//! those up to 3.5 look at `error`, later ones at `message`, all at `code`, the number of the gRPC code. The
-//! HTTP statuses are those of 3.4, because clients were written against them.
+//! Error responses of the gateway. One body format suits the clients of every etcd version: up to 3.5 they read
+//! `error`, later ones `message`, and all read `code`, the numeric gRPC code. HTTP statuses follow etcd 3.4, which
+//! clients were written against.
 
 use crate::origin::Foreign;
 use crate::service::errors::{LEADER_ADDRESS_METADATA, LEADER_METADATA, OUTCOME_METADATA};
@@ -11,7 +11,7 @@ use serde_json::json;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-/// What every answer of the gateway is.
+/// The content type of every gateway response.
 pub(super) const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// Metadata that HTTP clients get as headers, under the same names as on the HTTP API.
@@ -19,17 +19,17 @@ const HEADERS: [&str; 3] = [OUTCOME_METADATA, LEADER_METADATA, LEADER_ADDRESS_ME
 
 /// An error as a client of the gateway sees it.
 #[derive(Debug)]
-pub(super) struct Refusal {
+pub(super) struct ErrorResponse {
     status: StatusCode,
     code: Code,
     message: String,
     headers: Vec<(HeaderName, HeaderValue)>,
 }
 
-impl Refusal {
+impl ErrorResponse {
     /// An error of the gateway itself.
-    pub(super) fn new(status: StatusCode, code: Code, message: impl Into<String>) -> Refusal {
-        Refusal {
+    pub(super) fn new(status: StatusCode, code: Code, message: impl Into<String>) -> ErrorResponse {
+        ErrorResponse {
             status,
             code,
             message: message.into(),
@@ -37,30 +37,30 @@ impl Refusal {
         }
     }
 
-    /// The body is not what the RPC takes.
-    pub(super) fn malformed(message: impl Into<String>) -> Refusal {
-        Refusal::new(StatusCode::BAD_REQUEST, Code::InvalidArgument, message)
+    /// The body is not a valid request for the RPC.
+    pub(super) fn malformed(message: impl Into<String>) -> ErrorResponse {
+        ErrorResponse::new(StatusCode::BAD_REQUEST, Code::InvalidArgument, message)
     }
 
-    /// A page of another site asks.
-    pub(super) fn foreign(foreign: &Foreign) -> Refusal {
+    /// A cross-origin request that is not allowed.
+    pub(super) fn cross_origin(foreign: &Foreign) -> ErrorResponse {
         let message = format!("{foreign}: {}", foreign.hint());
-        Refusal::new(StatusCode::FORBIDDEN, Code::PermissionDenied, message)
+        ErrorResponse::new(StatusCode::FORBIDDEN, Code::PermissionDenied, message)
     }
 
-    /// A bug of ours. What exactly is in the log.
-    pub(super) fn broken() -> Refusal {
+    /// An internal error. The details are in the log.
+    pub(super) fn internal() -> ErrorResponse {
         let text = "etcdserver: internal error";
-        Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, Code::Internal, text)
+        ErrorResponse::new(StatusCode::INTERNAL_SERVER_ERROR, Code::Internal, text)
     }
 
-    /// Adds a header of the answer.
-    pub(super) fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Refusal {
+    /// Adds a response header.
+    pub(super) fn with_header(mut self, name: HeaderName, value: HeaderValue) -> ErrorResponse {
         self.headers.push((name, value));
         self
     }
 
-    /// The answer to a call that gave no message.
+    /// The response for a failed unary call.
     pub(super) fn into_response(self) -> Response<Body> {
         let body = json!({
             "error": self.message,
@@ -70,7 +70,7 @@ impl Refusal {
         self.respond(&body)
     }
 
-    /// The answer to a call of a stream that failed before its first message.
+    /// The response for a stream that failed before its first message.
     pub(super) fn into_stream_response(self) -> Response<Body> {
         let body = self.in_stream();
         self.respond(&body)
@@ -81,7 +81,7 @@ impl Refusal {
         format!("{}\n", self.in_stream()).into()
     }
 
-    /// In streams the error is an object, and etcd names its parts otherwise.
+    /// In streams, etcd sends the error as an object with different field names.
     fn in_stream(&self) -> serde_json::Value {
         json!({"error": {
             "grpc_code": self.code as i32,
@@ -100,15 +100,15 @@ impl Refusal {
     }
 }
 
-impl From<Status> for Refusal {
-    fn from(status: Status) -> Refusal {
+impl From<Status> for ErrorResponse {
+    fn from(status: Status) -> ErrorResponse {
         let mut headers = Vec::new();
         for name in HEADERS {
             if let Some(value) = status.metadata().as_ref().get(name) {
                 headers.push((HeaderName::from_static(name), value.clone()));
             }
         }
-        Refusal {
+        ErrorResponse {
             status: http_status(status.code()),
             code: status.code(),
             message: status.message().to_owned(),
@@ -117,7 +117,7 @@ impl From<Status> for Refusal {
     }
 }
 
-/// A JSON answer, 200.
+/// A 200 response with a JSON body.
 pub(super) fn json_response(body: Bytes) -> Response<Body> {
     let mut response = Response::new(Body::new(Full::new(body)));
     response.headers_mut().insert(header::CONTENT_TYPE, JSON);
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_statuses_are_those_that_clients_of_etcd_know() {
+    fn http_statuses_match_etcd() {
         let known = [
             (Code::FailedPrecondition, 412),
             (Code::NotFound, 404),
@@ -166,8 +166,8 @@ mod tests {
     }
 
     #[test]
-    fn an_error_in_a_stream_has_the_names_of_both_versions() {
-        let line = Refusal::from(Status::not_found("gone")).into_line();
+    fn stream_error_has_fields_of_both_etcd_versions() {
+        let line = ErrorResponse::from(Status::not_found("gone")).into_line();
         let line: serde_json::Value = serde_json::from_slice(&line).expect("JSON");
         assert_eq!(
             line,

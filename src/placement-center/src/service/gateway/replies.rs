@@ -1,4 +1,4 @@
-//! The gRPC side of a call in this process: frames what goes in, and takes apart what comes out.
+//! gRPC framing for the gateway's in-process calls.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http::{HeaderMap, Response};
@@ -6,18 +6,18 @@ use http_body_util::BodyExt;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-/// In front of every message: one byte that says whether it is compressed, four for its length.
+/// The prefix of each message: one byte for the compression flag and four for the length.
 const HEAD_BYTES: usize = 5;
 
 /// Appends a message to the body of a gRPC request.
 pub(super) fn frame(message: &[u8], framed: &mut BytesMut) {
     framed.put_u8(0);
     let length = u32::try_from(message.len());
-    framed.put_u32(length.expect("a message is made of a body of some megabytes"));
+    framed.put_u32(length.expect("the body size limit keeps messages below 4 GiB"));
     framed.put_slice(message);
 }
 
-/// What a service answers, message by message.
+/// Reads a service's response message by message.
 pub(super) struct Replies {
     body: Body,
     received: Bytes,
@@ -25,7 +25,7 @@ pub(super) struct Replies {
 }
 
 impl Replies {
-    /// Reads `response`. An error that is known already is in its headers.
+    /// Wraps `response`. An immediate error is in its headers.
     pub(super) fn new(response: Response<Body>) -> Replies {
         let (head, body) = response.into_parts();
         let mut replies = Replies {
@@ -34,15 +34,15 @@ impl Replies {
             status: None,
         };
         if head.status.is_success() {
-            replies.note(&head.headers);
+            replies.read_status(&head.headers);
         } else {
-            let text = format!("the service answered {}", head.status);
+            let text = format!("the service responded with {}", head.status);
             replies.status = Some(Status::internal(text));
         }
         replies
     }
 
-    fn note(&mut self, headers: &HeaderMap) {
+    fn read_status(&mut self, headers: &HeaderMap) {
         if let Some(status) = Status::from_header_map(headers) {
             self.status = Some(status);
         }
@@ -51,17 +51,17 @@ impl Replies {
     /// The next message; `None` after the last one.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
-            if let Some(message) = self.whole()? {
+            if let Some(message) = self.take_message()? {
                 return Ok(Some(message));
             }
             match self.body.frame().await {
                 Some(Ok(frame)) => match frame.into_data() {
-                    // Services send messages whole, and the long ones need not be copied.
+                    // Services send whole messages, so large ones need no copy.
                     Ok(data) if self.received.is_empty() => self.received = data,
                     Ok(data) => self.received = [&self.received[..], &data[..]].concat().into(),
                     Err(frame) => {
                         if let Ok(trailers) = frame.into_trailers() {
-                            self.note(&trailers);
+                            self.read_status(&trailers);
                         }
                     }
                 },
@@ -71,7 +71,7 @@ impl Replies {
         }
     }
 
-    /// The message of an RPC that gives one, once it is known to have succeeded.
+    /// Returns the message of a unary RPC, after its status has confirmed success.
     pub(super) async fn only(&mut self) -> Result<Option<Bytes>, Status> {
         let message = self.next().await?;
         if message.is_some() {
@@ -84,17 +84,17 @@ impl Replies {
         match self.status.take() {
             Some(status) if status.code() == Code::Ok => Ok(None),
             Some(status) => Err(status),
-            None => Err(Status::internal("the service did not say how it ended")),
+            None => Err(Status::internal("the service sent no status")),
         }
     }
 
-    /// Takes a message that has arrived whole.
-    fn whole(&mut self) -> Result<Option<Bytes>, Status> {
+    /// Takes the next message if it has arrived completely.
+    fn take_message(&mut self) -> Result<Option<Bytes>, Status> {
         let Some(head) = self.received.first_chunk::<HEAD_BYTES>() else {
             return Ok(None);
         };
         if head[0] != 0 {
-            return Err(Status::internal("the service answered compressed"));
+            return Err(Status::internal("the service sent a compressed message"));
         }
         let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]);
         let length = usize::try_from(length).unwrap_or(usize::MAX);
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn messages_are_put_together_from_any_pieces() {
+    async fn messages_are_reassembled_from_any_chunk_size() {
         let sent = sent(&["one", "", "three"]);
         for size in 1..=sent.len() {
             let mut replies = replies(sent.chunks(size).collect(), Some("0"));
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_end_that_is_no_success_is_an_error() {
+    async fn failed_or_missing_status_is_an_error() {
         let sent = sent(&["one"]);
         for (trailers, code) in [(Some("5"), Code::NotFound), (None, Code::Internal)] {
             let mut replies = replies(vec![&sent], trailers);

@@ -1,12 +1,12 @@
-//! Which path is which RPC. The paths are etcd's contract; what the messages hold comes from the descriptors
-//! compiled into the program, so that nothing here knows an RPC.
+//! Maps HTTP paths to RPCs. The paths are etcd's contract; the message types come from the descriptors compiled into
+//! the binary.
 
 use super::GatewayError;
 use http::uri::PathAndQuery;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 use std::collections::HashMap;
 
-/// Prefixes under which the paths are served. The second is how etcd 3.3 wrote them.
+/// Prefixes under which the paths are served. etcd 3.3 used the second.
 const PREFIXES: [&str; 2] = ["/v3/", "/v3beta/"];
 
 const KV: &str = "etcdserverpb.KV";
@@ -18,7 +18,7 @@ const AUTH: &str = "etcdserverpb.Auth";
 const LOCK: &str = "v3lockpb.Lock";
 const ELECTION: &str = "v3electionpb.Election";
 
-/// Path behind the prefix, service, method.
+/// Path after the prefix, service, method.
 const TABLE: [(&str, &str, &str); 52] = [
     ("kv/range", KV, "Range"),
     ("kv/put", KV, "Put"),
@@ -74,24 +74,24 @@ const TABLE: [(&str, &str, &str); 52] = [
     ("kv/lease/grant", LEASE, "LeaseGrant"),
 ];
 
-/// An RPC behind a path.
+/// The RPC that a path maps to.
 #[derive(Debug)]
 pub(super) struct Route {
-    /// The path of the same RPC in gRPC.
+    /// The RPC's gRPC path.
     pub(super) rpc: PathAndQuery,
     /// Its messages.
     pub(super) messages: Messages,
 }
 
-/// What an RPC takes and gives.
+/// The request and response types of an RPC.
 #[derive(Debug)]
 pub(super) struct Messages {
     pub(super) input: MessageDescriptor,
     pub(super) output: MessageDescriptor,
-    /// Whether it takes any number of messages.
-    pub(super) takes_stream: bool,
-    /// Whether it gives any number of messages.
-    pub(super) gives_stream: bool,
+    /// Whether the RPC is client-streaming.
+    pub(super) is_client_streaming: bool,
+    /// Whether the RPC is server-streaming.
+    pub(super) is_server_streaming: bool,
 }
 
 /// All paths.
@@ -99,7 +99,7 @@ pub(super) struct Messages {
 pub(super) struct Routes(HashMap<&'static str, Route>);
 
 impl Routes {
-    /// The table, with the messages of the descriptors that the program serves.
+    /// Resolves the table against the compiled-in descriptors.
     pub(super) fn new() -> Result<Routes, GatewayError> {
         let pool = DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET)?;
         let routes = TABLE.iter().map(|(path, service, method)| {
@@ -109,16 +109,16 @@ impl Routes {
         Ok(Routes(routes.collect::<Result<_, _>>()?))
     }
 
-    /// The RPC at some place of the table.
+    /// Returns the route at an index into the table, modulo its length.
     #[cfg(any(test, feature = "fuzzing"))]
-    pub(super) fn at(&self, place: usize) -> &Route {
-        &self.0[TABLE[place % TABLE.len()].0]
+    pub(super) fn at(&self, index: usize) -> &Route {
+        &self.0[TABLE[index % TABLE.len()].0]
     }
 
-    /// What `path` leads to.
+    /// Looks up the route of `path`.
     pub(super) fn find(&self, path: &str) -> Option<&Route> {
-        let behind = PREFIXES.iter().find_map(|prefix| path.strip_prefix(prefix));
-        self.0.get(behind?)
+        let suffix = PREFIXES.iter().find_map(|prefix| path.strip_prefix(prefix));
+        self.0.get(suffix?)
     }
 }
 
@@ -131,8 +131,8 @@ fn route(pool: &DescriptorPool, service: &str, method: &str) -> Option<Route> {
         messages: Messages {
             input: described.input(),
             output: described.output(),
-            takes_stream: described.is_client_streaming(),
-            gives_stream: described.is_server_streaming(),
+            is_client_streaming: described.is_client_streaming(),
+            is_server_streaming: described.is_server_streaming(),
         },
     })
 }
@@ -142,8 +142,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_path_is_there_once_and_every_method_served_has_one() {
-        let routes = Routes::new().expect("descriptors of this program");
+    fn paths_are_unique_and_cover_every_etcd_method() {
+        let routes = Routes::new().expect("valid descriptors");
         assert_eq!(routes.0.len(), TABLE.len(), "a path is there twice");
         let pool = DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET).expect("the same");
         let etcds = pool.services().filter(|service| {
@@ -151,7 +151,7 @@ mod tests {
             name.starts_with("etcdserverpb.") || name.starts_with("v3")
         });
         for method in etcds.flat_map(|service| service.methods().collect::<Vec<_>>()) {
-            // etcd gives this one no path either.
+            // etcd has no path for it either.
             if method.name() == "RangeStream" {
                 continue;
             }
@@ -164,12 +164,12 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_found_under_both_prefixes_and_exactly() {
-        let routes = Routes::new().expect("descriptors of this program");
+    fn paths_match_exactly_under_both_prefixes() {
+        let routes = Routes::new().expect("valid descriptors");
         for path in ["/v3/kv/range", "/v3beta/kv/range"] {
             let route = routes.find(path).expect(path);
             assert_eq!(route.rpc, "/etcdserverpb.KV/Range");
-            assert!(!route.messages.gives_stream && !route.messages.takes_stream);
+            assert!(!route.messages.is_server_streaming && !route.messages.is_client_streaming);
         }
         for path in [
             "/v3alpha/kv/range",
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_method_that_nobody_serves_has_no_route() {
+    fn unknown_method_has_no_route() {
         let pool = DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET).expect("descriptors");
         assert!(route(&pool, KV, "Range").is_some());
         assert!(route(&pool, KV, "C").is_none() && route(&pool, "a.B", "Range").is_none());

@@ -1,7 +1,7 @@
-//! The answer of an RPC that gives any number of messages: one JSON object a line, each sent when it is there.
+//! The response of a server-streaming RPC: one JSON object per line, each sent immediately.
 
 use super::printed;
-use super::refusal::{JSON, Refusal};
+use super::refusal::{ErrorResponse, JSON};
 use super::replies::Replies;
 use bytes::Bytes;
 use futures::stream;
@@ -12,8 +12,8 @@ use prost_reflect::MessageDescriptor;
 use std::convert::Infallible;
 use tonic::body::Body;
 
-/// What is left to send.
-struct Rest {
+/// The state of a stream between lines.
+struct LineStream {
     replies: Replies,
     output: MessageDescriptor,
     /// A message that has been received but not sent.
@@ -21,22 +21,21 @@ struct Rest {
     is_over: bool,
 }
 
-/// The response, once the first message, or the lack of one, is known: an error before it still has the status
-/// of HTTP that it deserves.
+/// Waits for the first message before responding, so that an early error still gets its proper HTTP status.
 pub(super) async fn respond(mut replies: Replies, output: MessageDescriptor) -> Response<Body> {
     let first = match replies.next().await {
         Ok(first) => first,
-        Err(status) => return Refusal::from(status).into_stream_response(),
+        Err(status) => return ErrorResponse::from(status).into_stream_response(),
     };
-    let rest = Rest {
+    let state = LineStream {
         is_over: first.is_none(),
         replies,
         output,
         first,
     };
-    let lines = stream::unfold(rest, |mut rest| async move {
-        let line = rest.line().await?;
-        Some((Ok::<_, Infallible>(Frame::data(line)), rest))
+    let lines = stream::unfold(state, |mut state| async move {
+        let line = state.line().await?;
+        Some((Ok::<_, Infallible>(Frame::data(line)), state))
     });
     let mut response = Response::new(Body::new(StreamBody::new(lines)));
     let headers = response.headers_mut();
@@ -46,7 +45,7 @@ pub(super) async fn respond(mut replies: Replies, output: MessageDescriptor) -> 
     response
 }
 
-impl Rest {
+impl LineStream {
     /// The next line; `None` when all has been sent.
     async fn line(&mut self) -> Option<Bytes> {
         if self.is_over {
@@ -61,14 +60,14 @@ impl Rest {
             Ok(Some(message)) => result(message, self.output.clone()).await,
             Err(status) => Err(status.into()),
         };
-        Some(line.unwrap_or_else(|refusal| {
+        Some(line.unwrap_or_else(|error| {
             self.is_over = true;
-            refusal.into_line()
+            error.into_line()
         }))
     }
 }
 
-async fn result(message: Bytes, output: MessageDescriptor) -> Result<Bytes, Refusal> {
+async fn result(message: Bytes, output: MessageDescriptor) -> Result<Bytes, ErrorResponse> {
     let mut json = printed(message, output).await?;
     json.splice(..0, *b"{\"result\":");
     json.extend_from_slice(b"}\n");
@@ -93,7 +92,7 @@ mod tests {
     }
 
     fn replies(items: Vec<Result<Frame<Bytes>, Status>>) -> Replies {
-        // Without an end: what is there must be sent before more comes.
+        // The stream never ends, so each message must be sent without waiting for the next.
         let frames = stream::iter(items).chain(stream::pending());
         Replies::new(Response::new(Body::new(StreamBody::new(frames))))
     }
@@ -111,9 +110,9 @@ mod tests {
     #[tokio::test]
     async fn each_message_is_a_line_and_an_error_is_the_last() {
         let failed = Err(Status::cancelled("etcdserver: watch canceled"));
-        let answer = respond(replies(vec![message(1), message(2), failed]), output()).await;
-        assert_eq!(answer.status().as_u16(), 200);
-        let mut body = answer.into_body();
+        let response = respond(replies(vec![message(1), message(2), failed]), output()).await;
+        assert_eq!(response.status().as_u16(), 200);
+        let mut body = response.into_body();
         let mut lines = Vec::new();
         while let Some(frame) = body.frame().await {
             let line = frame.expect("no error").into_data().expect("data");
@@ -132,7 +131,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_error_before_the_first_message_has_its_own_status() {
-        let answer = respond(replies(vec![Err(Status::not_found("no"))]), output()).await;
-        assert_eq!(answer.status().as_u16(), 404);
+        let response = respond(replies(vec![Err(Status::not_found("no"))]), output()).await;
+        assert_eq!(response.status().as_u16(), 404);
     }
 }

@@ -1,5 +1,5 @@
-//! Writes down how much is left of leases that nobody renews, and clears that again for those that somebody
-//! does. One task, so that of one lease what was decided later also stands later in the log.
+//! Checkpoints the remaining time of leases that are not being renewed, and clears the checkpoint on renewal. A single
+//! task does both, so the log order of a lease's entries matches the order of the decisions.
 
 use super::Leases;
 use crate::lease::Checkpoint;
@@ -11,12 +11,12 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// How often it looks for leases to write down. Renewals that wait for a clear wake it at once.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
-/// Checkpoints, and clears, of one entry: some 30 KiB, which take about a millisecond to apply.
+/// How often leases are checked for due checkpoints. A renewal that waits for a clear wakes the task immediately.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// Checkpoints and clears per log entry: about 30 KiB, which take about a millisecond to apply.
 const COUNT_MAX: usize = 1000;
-/// An entry that takes longer is proposed again.
-const PROPOSAL_TIME: Duration = Duration::from_secs(5);
+/// Time limit for a proposal, after which it is retried.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Writes checkpoints until stopped.
 pub async fn write_checkpoints(
@@ -27,17 +27,17 @@ pub async fn write_checkpoints(
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
             () = leases.published.clears() => {}
-            () = tokio::time::sleep(LOOK_INTERVAL) => {}
+            () = tokio::time::sleep(CHECK_INTERVAL) => {}
         }
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            () = leases.write_some() => {}
+            () = leases.write_batch() => {}
         }
     }
 }
 
 impl Leases {
-    async fn write_some(&self) {
+    async fn write_batch(&self) {
         let (term, checkpoints) = {
             let mut deadlines = self.published.deadlines();
             let Some(term) = deadlines.term() else {
@@ -59,7 +59,7 @@ impl Leases {
 
     async fn propose_checkpoints(&self, term: u64, checkpoints: &[Checkpoint]) -> bool {
         let command = machine::encode_lease_checkpoint(term, checkpoints);
-        match timeout(PROPOSAL_TIME, self.handle.propose(command)).await {
+        match timeout(PROPOSAL_TIMEOUT, self.handle.propose(command)).await {
             Ok(Ok(Reply::Decided(is_of_term))) => is_of_term,
             Ok(Ok(_)) => false,
             Ok(Err(error)) => {
@@ -67,7 +67,7 @@ impl Leases {
                 false
             }
             Err(_) => {
-                log::warn!("writing {} lease checkpoints takes long", checkpoints.len());
+                log::warn!("timed out writing {} lease checkpoints", checkpoints.len());
                 false
             }
         }

@@ -1,4 +1,4 @@
-//! Ends leases whose time is over, on the leader: one task, whatever the number of leases.
+//! Revokes expired leases. One task on the Raft leader handles all leases.
 
 use super::{Leases, millis};
 use crate::lease::LeaseRef;
@@ -11,59 +11,59 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// How often the deadlines are looked at: what a lease may live too long.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
-/// Leases that one entry ends. Applying it takes about a millisecond, which a write behind it waits.
+/// How often deadlines are checked. A lease may outlive its TTL by this much.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// Leases revoked per log entry. Applying it delays the next write by about a millisecond.
 const LEASES_MAX: usize = 128;
-/// Keys that one entry deletes, more or less: the lease that brings it there comes with all of its keys,
-/// because those go in one revision.
+/// Approximate limit on keys deleted per entry. The lease that reaches it is included whole, because its keys are
+/// deleted in one revision.
 const KEYS_MAX: u64 = 256;
-/// After an entry the task rests for this many times as long as the entry took, so that the writes of
-/// clients get the greater part when very many leases end at once.
-const REST_SHARE: u32 = 2;
-/// An entry that takes longer is proposed again: a lease that is gone is passed over.
-const PROPOSAL_TIME: Duration = Duration::from_secs(5);
-/// How long a new leader may take to learn what was committed before it led; then it tries again.
-const CATCH_UP_TIME: Duration = Duration::from_secs(5);
+/// After each entry, the task sleeps this many times as long as the entry took, so that client writes keep most of the
+/// capacity during a mass expiry.
+const PAUSE_FACTOR: u32 = 2;
+/// Time limit for a proposal. Retrying is safe: leases that are already gone are skipped.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit for a new leader to apply the entries of earlier terms. It then retries.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Ends leases until stopped.
+/// Revokes expired leases until `stop` is cancelled.
 pub async fn end_expired(leases: Arc<Leases>, stop: CancellationToken) -> Result<(), Infallible> {
-    let mut rest = Duration::ZERO;
+    let mut pause = Duration::ZERO;
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            () = tokio::time::sleep(rest) => {}
-            // Renewals wait for the new leader to take over.
+            () = tokio::time::sleep(pause) => {}
+            // Take over promptly after an election, because renewals wait for it.
             () = leases.handle.leader_changed() => {}
         }
-        let turn = async {
+        let pass = async {
             leases.follow_leadership().await;
-            leases.end_some().await
+            leases.expire_batch().await
         };
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            took = turn => rest = took.map_or(LOOK_INTERVAL, |took| took * REST_SHARE),
+            took = pass => pause = took.map_or(CHECK_INTERVAL, |took| took * PAUSE_FACTOR),
         }
     }
 }
 
 impl Leases {
-    /// Begins to reckon when this node has come to lead, and ends when it does no more.
+    /// Starts tracking lease time when this member becomes the Raft leader, and stops when it steps down.
     async fn follow_leadership(&self) {
         let status = self.handle.status();
-        let reckons_in = self.published.deadlines().term();
+        let tracked_term = self.published.deadlines().term();
         if status.role != Role::Leader {
-            if reckons_in.is_some() {
+            if tracked_term.is_some() {
                 self.published.deadlines().demote();
                 self.published.ring();
             }
             return;
         }
-        if reckons_in == Some(status.term) {
+        if tracked_term == Some(status.term) {
             return;
         }
-        // Until it has applied what others committed, it does not know every lease and every checkpoint.
-        let caught_up = timeout(CATCH_UP_TIME, self.handle.read_barrier()).await;
+        // Leases and checkpoints are complete only after the entries of earlier terms are applied.
+        let caught_up = timeout(CATCH_UP_TIMEOUT, self.handle.read_barrier()).await;
         if !matches!(caught_up, Ok(Ok(()))) || !self.leads_in(status.term) {
             return;
         }
@@ -73,14 +73,11 @@ impl Leases {
             deadlines.len()
         };
         self.published.ring();
-        log::info!(
-            "this node keeps the time of {count} leases, as leader of term {}",
-            status.term
-        );
+        log::info!("tracking {count} leases as leader of term {}", status.term);
     }
 
-    /// Ends some of the leases that are due. Returns how long that took, `None` when none is due.
-    async fn end_some(&self) -> Option<Duration> {
+    /// Revokes one batch of expired leases. Returns the time taken; `None` if none is due.
+    async fn expire_batch(&self) -> Option<Duration> {
         let (term, due) = {
             let mut deadlines = self.published.deadlines();
             let term = deadlines.term()?;
@@ -91,7 +88,7 @@ impl Leases {
             return None;
         }
         let started = Instant::now();
-        if self.propose_end(term, &due).await {
+        if self.propose_expiry(term, &due).await {
             self.count_delays(&due);
         } else {
             self.published.deadlines().give_back(&due);
@@ -99,25 +96,22 @@ impl Leases {
         Some(started.elapsed())
     }
 
-    /// Whether the leases are gone; false if that is unknown, too.
-    async fn propose_end(&self, term: u64, due: &[(LeaseRef, u64)]) -> bool {
+    /// Returns whether the leases are known to be revoked.
+    async fn propose_expiry(&self, term: u64, due: &[(LeaseRef, u64)]) -> bool {
         let ended = due.iter().map(|(lease, _)| *lease).collect();
         let command = machine::encode_lease_expire(term, ended);
-        match timeout(PROPOSAL_TIME, self.handle.propose(command)).await {
+        match timeout(PROPOSAL_TIMEOUT, self.handle.propose(command)).await {
             Ok(Ok(Reply::Decided(true))) => true,
             Ok(Ok(_)) => {
-                log::info!(
-                    "{} leases that are due are left to the next leader",
-                    due.len()
-                );
+                log::info!("{} expired leases are left to the next leader", due.len());
                 false
             }
             Ok(Err(error)) => {
-                log::debug!("end {} leases: {error}", due.len());
+                log::debug!("cannot revoke {} expired leases: {error}", due.len());
                 false
             }
             Err(_) => {
-                log::warn!("ending {} leases takes long", due.len());
+                log::warn!("timed out revoking {} expired leases", due.len());
                 false
             }
         }

@@ -1,4 +1,4 @@
-//! What a member asks the leader about leases: many at a time, in one request between members.
+//! Batched lease requests that a follower forwards to the Raft leader.
 
 use super::Leases;
 use crate::lease::Life;
@@ -9,27 +9,27 @@ use protocol::placement::internal::v1::{LeasesAsked, LeasesTold};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Leases that one request may name; what a member asks for more comes in parts.
+/// Maximum leases per request. The sender splits larger batches.
 pub(in crate::service) const IDS_MAX: usize = 1024;
-/// How long a member may wait for the answer; those who ask have deadlines of their own.
-const ANSWER_TIME: Duration = Duration::from_secs(10);
+/// Time limit for handling a request. Callers also have their own deadlines.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Encodes a question.
-pub(in crate::service) fn asked(ids: &[i64], renew: bool) -> Bytes {
-    let asked = LeasesAsked {
+/// Encodes a request.
+pub(in crate::service) fn encode_request(ids: &[i64], renew: bool) -> Bytes {
+    let request = LeasesAsked {
         ids: ids.to_vec(),
         renew,
     };
-    asked.encode_to_vec().into()
+    request.encode_to_vec().into()
 }
 
-/// Decodes the answer to a question about `count` leases; `None` when whoever was asked could not tell.
-pub(in crate::service) fn told(bytes: Bytes, count: usize) -> Option<Vec<Life>> {
-    let told = LeasesTold::decode(bytes).ok()?;
-    if told.lives.len() != count {
+/// Decodes the response to a request for `count` leases; `None` if the other member could not handle it.
+pub(in crate::service) fn decode_response(bytes: Bytes, count: usize) -> Option<Vec<Life>> {
+    let response = LeasesTold::decode(bytes).ok()?;
+    if response.lives.len() != count {
         return None;
     }
-    let lives = told.lives.iter().map(|life| match life.state() {
+    let lives = response.lives.iter().map(|life| match life.state() {
         State::Missing => Some(Life::Missing),
         State::Expiring => Some(Life::Expiring),
         State::Live => Some(Life::Live {
@@ -42,21 +42,21 @@ pub(in crate::service) fn told(bytes: Bytes, count: usize) -> Option<Vec<Life>> 
 }
 
 impl Leases {
-    /// Answers another member; with nothing when this node cannot tell.
-    pub async fn answer(&self, question: Bytes) -> Bytes {
-        let told = match LeasesAsked::decode(question) {
-            Ok(asked) if asked.ids.len() <= IDS_MAX => {
+    /// Handles an encoded request from another member. An empty response means failure.
+    pub async fn answer(&self, encoded: Bytes) -> Bytes {
+        let response = match LeasesAsked::decode(encoded) {
+            Ok(request) if request.ids.len() <= IDS_MAX => {
                 let lives = async {
-                    match asked.renew {
-                        true => self.renew(&asked.ids).await,
-                        false => self.lives(&asked.ids).await,
+                    match request.renew {
+                        true => self.renew(&request.ids).await,
+                        false => self.lives(&request.ids).await,
                     }
                 };
-                timeout(ANSWER_TIME, lives).await
+                timeout(RESPONSE_TIMEOUT, lives).await
             }
             _ => return Bytes::new(),
         };
-        let Ok(Ok(lives)) = told else {
+        let Ok(Ok(lives)) = response else {
             return Bytes::new();
         };
         let lives = lives.into_iter().map(wire).collect();
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_survive_the_way_back() {
+    fn responses_round_trip() {
         let lives = [
             Life::Missing,
             Life::Expiring,
@@ -91,13 +91,24 @@ mod tests {
                 remaining_ms: 59_999,
             },
         ];
-        let answer = |lives: Vec<Wire>| Bytes::from(LeasesTold { lives }.encode_to_vec());
+        let response = |lives: Vec<Wire>| Bytes::from(LeasesTold { lives }.encode_to_vec());
         let all: Vec<_> = lives.map(wire).to_vec();
-        assert_eq!(told(answer(all.clone()), 3), Some(lives.to_vec()));
-        assert_eq!(told(answer(all), 2), None, "an answer to another question");
-        assert_eq!(told(Bytes::new(), 1), None, "no answer");
+        assert_eq!(
+            decode_response(response(all.clone()), 3),
+            Some(lives.to_vec())
+        );
+        assert_eq!(
+            decode_response(response(all), 2),
+            None,
+            "wrong number of leases"
+        );
+        assert_eq!(decode_response(Bytes::new(), 1), None, "empty response");
         let unknown = Wire::default();
-        assert_eq!(told(answer(vec![unknown]), 1), None, "of a newer version");
-        assert_eq!(told(Bytes::from_static(b"\xff"), 1), None);
+        assert_eq!(
+            decode_response(response(vec![unknown]), 1),
+            None,
+            "state from a newer version"
+        );
+        assert_eq!(decode_response(Bytes::from_static(b"\xff"), 1), None);
     }
 }

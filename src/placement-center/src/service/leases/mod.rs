@@ -1,6 +1,5 @@
-//! The leader's side of leases at run time: proves leadership before it promises anything, ends leases whose
-//! time is over, writes checkpoints. What a lease is belongs to `lease`; how clients and other members ask for
-//! one to [`super::lease`].
+//! Lease timekeeping on the Raft leader: renews leases after confirming leadership, revokes expired ones and writes
+//! checkpoints. The lease model is in `crate::lease`, and the client operations are in [`super::lease`].
 
 mod checkpoints;
 mod expiry;
@@ -8,7 +7,7 @@ mod forwarded;
 
 pub use checkpoints::write_checkpoints;
 pub use expiry::end_expired;
-pub(super) use forwarded::{asked, told};
+pub(super) use forwarded::{decode_response, encode_request};
 
 use crate::lease::{Life, Published, Renewal};
 use crate::machine::Reply;
@@ -19,22 +18,21 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Looks at a lease that changes hands while it is renewed; more means that somebody grants and revokes it
-/// without end.
-const ROUNDS_MAX: usize = 4;
+/// Attempts to renew a lease that is concurrently revoked and granted again.
+const RENEW_ATTEMPTS_MAX: usize = 4;
 
-/// The leases of this node. One for the node, behind an `Arc`.
+/// Tracks lease time. One per member, behind an `Arc`.
 pub struct Leases {
     handle: Handle<Reply>,
     published: Arc<Published>,
-    /// What a lease gets beyond its time when this node begins to lead.
+    /// Extra time that every lease gets when this member becomes the leader.
     slack: Duration,
-    /// Where the clock of the deadlines begins.
+    /// Origin of the deadline clock.
     started: Instant,
 }
 
 impl Leases {
-    /// Leases of a group whose elections time out after `election`.
+    /// Creates the tracker; `election` is the Raft election timeout.
     pub fn new(handle: Handle<Reply>, published: Arc<Published>, election: Duration) -> Leases {
         Leases {
             handle,
@@ -53,18 +51,17 @@ impl Leases {
         millis(self.started.elapsed())
     }
 
-    /// Renews leases, if this node leads. When this returns, the leader of the term has been proven to lead
-    /// after the renewal, so whoever leads next begins to reckon later than the client does. Bound the wait.
-    /// Cancel-safe: a renewal may then have happened or not.
+    /// Renews leases as the leader. Leadership is confirmed after the renewal, so any later leader starts its countdown
+    /// after the client does. The caller must set a timeout. Cancel-safe: the leases may or may not be renewed.
     ///
     /// # Errors
-    /// When this node does not lead, or cannot prove it. Safe to repeat.
+    /// This member is not the leader, or cannot confirm it. Safe to retry.
     pub async fn renew(&self, ids: &[i64]) -> Result<Vec<Life>, ReadError> {
-        for _ in 0..ROUNDS_MAX {
-            let (term, renewals) = self.renew_here(ids)?;
-            self.prove(term).await?;
-            self.cleared(term, ids, &renewals).await?;
-            if let Some(lives) = self.confirmed(term, ids, &renewals)? {
+        for _ in 0..RENEW_ATTEMPTS_MAX {
+            let (term, renewals) = self.renew_locally(ids)?;
+            self.confirm_leadership(term).await?;
+            self.wait_for_clears(term, ids, &renewals).await?;
+            if let Some(lives) = self.renewal_results(term, ids, &renewals)? {
                 let live = lives
                     .iter()
                     .filter(|life| matches!(life, Life::Live { .. }));
@@ -76,13 +73,13 @@ impl Leases {
         Err(ReadError::LeaderChanged)
     }
 
-    /// How long leases still live, if this node leads. Bound the wait. Cancel-safe.
+    /// Returns the remaining time of leases, as the leader. The caller must set a timeout. Cancel-safe.
     ///
     /// # Errors
     /// As [`Leases::renew`].
     pub async fn lives(&self, ids: &[i64]) -> Result<Vec<Life>, ReadError> {
         let term = self.term()?;
-        self.prove(term).await?;
+        self.confirm_leadership(term).await?;
         let now = self.now_ms();
         let mut deadlines = self.published.deadlines();
         if deadlines.term() != Some(term) {
@@ -97,7 +94,7 @@ impl Leases {
         term.ok_or(ReadError::LeaderChanged)
     }
 
-    fn renew_here(&self, ids: &[i64]) -> Result<(u64, Vec<Renewal>), ReadError> {
+    fn renew_locally(&self, ids: &[i64]) -> Result<(u64, Vec<Renewal>), ReadError> {
         let now = self.now_ms();
         let mut deadlines = self.published.deadlines();
         let term = deadlines.term().ok_or(ReadError::LeaderChanged)?;
@@ -108,11 +105,11 @@ impl Leases {
         Ok((term, renewals))
     }
 
-    /// Returns once this node is known to have led in `term` at some time since the call, and to have applied
-    /// whatever was committed before it.
-    async fn prove(&self, term: u64) -> Result<(), ReadError> {
+    /// Confirms that this member was the leader of `term` at some time after the call began, and has applied everything
+    /// committed before it.
+    async fn confirm_leadership(&self, term: u64) -> Result<(), ReadError> {
         self.handle.read_barrier().await?;
-        // A barrier of a follower is the leader's: it passes, and proves nothing of this node.
+        // On a follower the barrier also succeeds, but it confirms the leader and not this member.
         if self.leads_in(term) {
             Ok(())
         } else {
@@ -125,8 +122,13 @@ impl Leases {
         status.role == Role::Leader && status.term == term
     }
 
-    /// Waits until no checkpoint stands in the way of the renewals.
-    async fn cleared(&self, term: u64, ids: &[i64], renewals: &[Renewal]) -> Result<(), ReadError> {
+    /// Waits until the checkpoints of the renewed leases are cleared.
+    async fn wait_for_clears(
+        &self,
+        term: u64,
+        ids: &[i64],
+        renewals: &[Renewal],
+    ) -> Result<(), ReadError> {
         for (id, renewal) in ids.iter().zip(renewals) {
             let Renewal::Renewed {
                 granted,
@@ -156,8 +158,8 @@ impl Leases {
         Ok(())
     }
 
-    /// What the renewals came to; `None` when one of them is to be looked at again.
-    fn confirmed(
+    /// Returns the results of the renewals; `None` if one must be repeated.
+    fn renewal_results(
         &self,
         term: u64,
         ids: &[i64],
@@ -178,7 +180,7 @@ impl Leases {
                 _ => false,
             };
             match life {
-                // Granted since, or not the one that was renewed.
+                // The lease was granted, or granted again, after the renewal.
                 Life::Live { .. } if !is_kept => return Ok(None),
                 life => lives.push(life),
             }

@@ -1,4 +1,4 @@
-//! The calls that are counted, by the names of the .proto files.
+//! The RPCs that have metrics, named as in the .proto files.
 
 /// The RPCs this server counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,27 +11,27 @@ pub enum Rpc {
     Put,
     /// etcd: delete a range.
     DeleteRange,
-    /// etcd: compare and operate.
+    /// etcd: run a transaction.
     Txn,
-    /// etcd: forget history.
+    /// etcd: compact history.
     Compact,
     /// etcd: add a member.
     MemberAdd,
     /// etcd: remove a member.
     MemberRemove,
-    /// etcd: change where a member is reached.
+    /// etcd: change a member's peer URL.
     MemberUpdate,
     /// etcd: make a learner a voter.
     MemberPromote,
     /// etcd: watch keys.
     Watch,
-    /// etcd: make a lease.
+    /// etcd: grant a lease.
     LeaseGrant,
-    /// etcd: end a lease.
+    /// etcd: revoke a lease.
     LeaseRevoke,
     /// etcd: renew leases.
     LeaseKeepAlive,
-    /// etcd: what is left of a lease.
+    /// etcd: remaining time of a lease.
     LeaseTimeToLive,
     /// etcd: list leases.
     LeaseLeases,
@@ -41,7 +41,7 @@ pub enum Rpc {
     Alarm,
     /// etcd: state of this member.
     Status,
-    /// etcd: give disk space back.
+    /// etcd: reclaim disk space.
     Defragment,
     /// etcd: hash of everything.
     Hash,
@@ -49,9 +49,9 @@ pub enum Rpc {
     HashKV,
     /// etcd: make a backup.
     Snapshot,
-    /// etcd: hand leadership over.
+    /// etcd: transfer Raft leadership.
     MoveLeader,
-    /// etcd: go back to an older version.
+    /// etcd: downgrade the cluster.
     Downgrade,
     /// etcd: take a lock.
     Lock,
@@ -59,19 +59,19 @@ pub enum Rpc {
     Unlock,
     /// etcd: become the leader.
     Campaign,
-    /// etcd: change what the leader says.
+    /// etcd: update the leader's value.
     Proclaim,
-    /// etcd: who leads.
+    /// etcd: get an election's leader.
     Leader,
     /// etcd: follow the leaders.
     Observe,
     /// etcd: give up leadership.
     Resign,
-    /// etcd: restrict access.
+    /// etcd: enable authentication.
     AuthEnable,
-    /// etcd: let everybody in.
+    /// etcd: disable authentication.
     AuthDisable,
-    /// etcd: whether access is restricted.
+    /// etcd: whether authentication is enabled.
     AuthStatus,
     /// etcd: log in.
     Authenticate,
@@ -113,23 +113,23 @@ pub enum Rpc {
     ListPrefix,
     /// Native: many operations on one stream.
     Pipeline,
-    /// Placement: make a cluster.
+    /// Placement: create a cluster.
     CreateCluster,
     /// Placement: list the clusters.
     ListClusters,
-    /// Placement: change what moves at once.
+    /// Placement: set the limits on concurrent moves.
     SetLimits,
-    /// Placement: a broker has started.
+    /// Placement: register a broker.
     RegisterNode,
-    /// Placement: a broker wants to stop.
+    /// Placement: request a controlled shutdown.
     RequestShutdown,
-    /// Placement: a broker is gone for good.
+    /// Placement: remove a broker.
     UnregisterNode,
     /// Placement: list brokers.
     ListNodes,
-    /// Placement: change what a broker carries.
+    /// Placement: update a broker.
     UpdateNode,
-    /// Placement: make a group of shards.
+    /// Placement: create a shard group.
     CreateGroup,
     /// Placement: read a group.
     GetGroup,
@@ -147,73 +147,73 @@ pub enum Rpc {
     LocateKey,
     /// Placement: a leader proposes an in-sync set.
     ReportIsr,
-    /// Placement: a copy has caught up.
+    /// Placement: report a replica's progress.
     ReportReplica,
-    /// Placement: hand a shard over.
+    /// Placement: transfer a shard's leadership.
     TransferLeader,
-    /// Placement: how far copies without leader go.
+    /// Placement: report the log ends of leaderless shards.
     ReportLogEnds,
-    /// Placement: go on with incomplete copies.
+    /// Placement: approve an unclean election.
     RecoverShard,
-    /// Placement: a leader has cut its log.
+    /// Placement: report a finished log recovery.
     ReportRecovered,
-    /// Placement: list changes of shards.
+    /// Placement: list operators.
     ListOperators,
-    /// Placement: end a change of a shard.
+    /// Placement: cancel an operator.
     CancelOperator,
-    /// Placement: what brokers are told.
+    /// Placement: read the broker configuration.
     GetConfig,
-    /// Placement: change what brokers are told.
+    /// Placement: change the broker configuration.
     SetConfig,
     /// Placement: heartbeats of a broker.
     Heartbeat,
     /// Placement: watch a cluster.
     WatchCluster,
-    /// Placement: change who evens out the load.
+    /// Placement: set the balance mode.
     SetBalance,
     /// Placement: delete a cluster.
     DeleteCluster,
     /// Placement: which unassigned replicas may be deleted.
     ReportStrayReplicas,
-    /// Placement: why a shard is where it is.
+    /// Placement: explain a shard's placement.
     ExplainShard,
-    /// Placement: what would happen if.
+    /// Placement: simulate a scenario.
     Simulate,
-    /// Placement: compute the fewest moves.
+    /// Placement: compute a move plan.
     MakePlan,
     /// Placement: list plans.
     ListPlans,
     /// Placement: read a plan.
     GetPlan,
-    /// Placement: have a plan carried out.
+    /// Placement: approve a plan.
     ApprovePlan,
-    /// Placement: end a plan.
+    /// Placement: cancel a plan.
     CancelPlan,
-    /// Placement: plan the way back.
+    /// Placement: plan the reverse of a plan.
     RevertPlan,
     /// Placement: from a key without a shard to its owners.
     LocateOwner,
-    /// Placement: move a copy of a shard.
+    /// Placement: move a replica.
     MoveReplica,
-    /// Coordination: take a name, a lock or a lead.
+    /// Coordination: acquire a name, a lock or leadership.
     Acquire,
-    /// Coordination: give it back.
+    /// Coordination: release a name, a lock or leadership.
     Release,
     /// Coordination: add an instance to a service.
     RegisterInstance,
-    /// Coordination: take an instance out.
+    /// Coordination: remove an instance.
     UnregisterInstance,
-    /// Coordination: say how the health of a service is found out.
+    /// Coordination: configure a service's health check.
     SetService,
     /// Coordination: add to a counter.
     AddCounter,
-    /// Coordination: tell all brokers something.
+    /// Coordination: broadcast to all brokers.
     Publish,
-    /// Coordination: answer a broadcast.
+    /// Coordination: acknowledge a broadcast.
     Acknowledge,
-    /// Coordination: restart brokers one after the other.
+    /// Coordination: start a rolling restart.
     StartRestart,
-    /// Coordination: end a restart.
+    /// Coordination: stop a rolling restart.
     StopRestart,
     /// Coordination: list a registry.
     ListRegistry,
@@ -221,7 +221,7 @@ pub enum Rpc {
     WatchRegistry,
 }
 
-/// How many there are.
+/// The number of RPCs.
 pub(super) const RPC_COUNT: usize = 108;
 
 impl Rpc {
@@ -337,8 +337,8 @@ impl Rpc {
         Rpc::WatchRegistry,
     ];
 
-    /// The one with this path.
-    pub(in crate::service) fn at(path: &str) -> Option<Rpc> {
+    /// Looks up an RPC by its gRPC path.
+    pub(in crate::service) fn from_path(path: &str) -> Option<Rpc> {
         let (service, method) = path.strip_prefix('/')?.split_once('/')?;
         let mut all = Rpc::ALL.into_iter();
         all.find(|rpc| rpc.service() == service && rpc.method() == method)
@@ -408,7 +408,7 @@ impl Rpc {
             | Rpc::StopRestart
             | Rpc::ListRegistry
             | Rpc::WatchRegistry => "placement.v1.CoordinationService",
-            // All others belong to cluster control.
+            // All others are placement RPCs.
             _ => "placement.v1.PlacementService",
         }
     }

@@ -1,4 +1,4 @@
-//! The unary RPCs of `placement.v1.KvService`, and the door to its pipeline.
+//! The RPCs of `placement.v1.KvService`. The `Pipeline` stream is in [`super::pipeline`].
 
 use super::pipeline::Pipeline;
 use super::translate;
@@ -45,7 +45,7 @@ impl KvService {
         let reading = move |view: &View| kv::page(view, &page);
         let page = self.context.read(claim, true, deadline, reading).await?;
         Ok(ListPrefixResponse {
-            // What later pages are pinned to, so the revision read and not the newest one.
+            // Later pages are pinned to this, so report the revision read and not the latest.
             revision: page.read_at,
             items: page.kvs.into_iter().map(translate::item).collect(),
             more: page.more,
@@ -106,7 +106,7 @@ impl KvService {
         ))
     }
 
-    async fn existed(
+    async fn key_exists(
         &self,
         request: ExistsRequest,
         deadline: Deadline,
@@ -163,8 +163,8 @@ impl Service for KvService {
         request: Request<ExistsRequest>,
     ) -> Result<Response<ExistsResponse>, Status> {
         let (call, request) = Call::native(&self.context, Rpc::Exists, request)?;
-        let existed = self.existed(request, call.deadline()).await;
-        call.finish_native(existed)
+        let exists = self.key_exists(request, call.deadline()).await;
+        call.finish_native(exists)
     }
 
     async fn list_prefix(

@@ -1,4 +1,4 @@
-//! `placement.v1.KvService`: the same store and revisions with plain names, and a pipelined stream.
+//! `placement.v1.KvService`: a simpler API to the same store and revisions, with a pipelined stream.
 
 pub mod kv;
 mod pipeline;

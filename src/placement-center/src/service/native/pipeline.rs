@@ -1,9 +1,9 @@
-//! `KvService.Pipeline`: many operations in flight on one stream, answered in their order.
+//! `KvService.Pipeline`: many operations in flight on one stream, with results in request order.
 //!
-//! The stream is a state machine that the connection polls; it has no task of its own and none for an
-//! operation. Writes are proposed as they arrive. A read waits until everything before it is answered, so
-//! it sees the stream's earlier writes; a write waits for an earlier read of the same key, so the read does
-//! not see it. Back-pressure is the window: a full one stops reading the stream.
+//! The stream is a state machine polled by the connection; neither it nor its operations have a task. Writes are
+//! proposed as they arrive. A read waits for all earlier operations, so it sees the stream's earlier writes; a write
+//! waits for an earlier read of the same key, so that read does not see it. A full window stops reading from the
+//! stream, which provides back-pressure.
 
 mod queue;
 mod reads;
@@ -28,34 +28,33 @@ use tonic::{Code, Status, Streaming};
 
 use super::translate;
 
-/// Operations admitted before the stream looks at its results again, so that one stream does not keep a
-/// runtime worker for long.
-const ADMITTED_AT_ONCE: usize = 256;
+/// Operations admitted per poll, so that one stream does not hold a runtime worker for long.
+const ADMITTED_PER_POLL: usize = 256;
 
-/// A stream of answers.
+/// The response stream of `Pipeline`.
 pub struct Pipeline {
     context: Arc<Context>,
     call: Call,
-    /// `None` once the client has said everything, or may say no more.
+    /// `None` once the client has closed its side, or on shutdown.
     requests: Option<Streaming<PipelineRequest>>,
-    /// What the stream ends with when all is answered.
-    ending: Result<(), Status>,
-    /// Of the message being taken apart.
+    /// The final status, sent after all results.
+    final_status: Result<(), Status>,
+    /// The remaining operations of the current message.
     operations: std::vec::IntoIter<Operation>,
-    /// Until when the operations of that message are to be answered.
+    /// The deadline of those operations.
     deadline: Instant,
     waiting: Option<Waiting>,
     queue: Queue,
     reads: Reads,
     timer: Timer,
     draining: Pin<Box<WaitForCancellationFutureOwned>>,
-    cut: Pin<Box<WaitForCancellationFutureOwned>>,
+    abort: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
-/// The next operation, when it cannot be admitted yet. Nothing behind it is, either.
+/// An operation that cannot be admitted yet, and blocks all later ones.
 enum Waiting {
-    /// Consensus has no room for the command.
-    Room(Bytes, WriteKind),
+    /// The proposal queue is full.
+    QueueFull(Bytes, WriteKind),
     /// An earlier operation reads the key that this one writes.
     Read(Kind),
 }
@@ -67,30 +66,30 @@ impl Pipeline {
         requests: Streaming<PipelineRequest>,
     ) -> Pipeline {
         let draining = Box::pin(context.draining.clone().cancelled_owned());
-        let cut = Box::pin(context.cut.clone().cancelled_owned());
+        let abort = Box::pin(context.abort.clone().cancelled_owned());
         Pipeline {
             deadline: call.deadline().at(),
             context,
             call,
             requests: Some(requests),
-            ending: Ok(()),
+            final_status: Ok(()),
             operations: Vec::new().into_iter(),
             waiting: None,
             queue: Queue::default(),
             reads: Reads::default(),
             timer: Timer::default(),
             draining,
-            cut,
+            abort,
         }
     }
 
-    /// Ends the intake when the listener drains, and answers everything when the node cuts.
-    fn heed_shutdown(&mut self, task: &mut TaskContext<'_>) {
+    /// Stops reading requests when the listener drains, and fails all pending operations on abort.
+    fn poll_shutdown(&mut self, task: &mut TaskContext<'_>) {
         if self.requests.is_some() && self.draining.as_mut().poll(task).is_ready() {
             self.requests = None;
-            self.ending = Err(Failure::Stopping(Outcome::NotApplied).into_native_status());
+            self.final_status = Err(Failure::Stopping(Outcome::NotApplied).into_native_status());
         }
-        if self.cut.as_mut().poll(task).is_ready() {
+        if self.abort.as_mut().poll(task).is_ready() {
             self.requests = None;
             self.queue.stop();
             let left = usize::from(self.waiting.take().is_some()) + self.operations.len();
@@ -101,13 +100,13 @@ impl Pipeline {
                     Slot::Done(failed(Failure::Stopping(Outcome::NotApplied))),
                 );
             }
-            self.ending = Err(Failure::Stopping(Outcome::NotApplied).into_native_status());
+            self.final_status = Err(Failure::Stopping(Outcome::NotApplied).into_native_status());
         }
     }
 
     /// Takes operations from the client while the window has room.
     fn admit_all(&mut self, task: &mut TaskContext<'_>) {
-        let mut budget = ADMITTED_AT_ONCE;
+        let mut budget = ADMITTED_PER_POLL;
         self.admit_waiting();
         while self.waiting.is_none() && self.queue.len() < self.context.limits.pipeline_window {
             if budget == 0 {
@@ -120,7 +119,7 @@ impl Pipeline {
                     operation: Some(kind),
                 }) => self.admit(kind),
                 Some(Operation { operation: None }) => {
-                    self.refuse(Failure::Invalid("operation says nothing"))
+                    self.reject(Failure::Invalid("operation is empty"))
                 }
                 None if self.poll_message(task).is_pending() => return,
                 None if self.requests.is_none() => return,
@@ -129,7 +128,7 @@ impl Pipeline {
         }
     }
 
-    /// Reads the next message; ready too when there will be none.
+    /// Polls for the next message. Also ready at the end of the requests.
     fn poll_message(&mut self, task: &mut TaskContext<'_>) -> Poll<()> {
         let Some(requests) = &mut self.requests else {
             return Poll::Ready(());
@@ -141,7 +140,7 @@ impl Pipeline {
             }
             Some(Err(status)) => {
                 self.requests = None;
-                self.ending = Err(status);
+                self.final_status = Err(status);
             }
             None => self.requests = None,
         }
@@ -150,10 +149,10 @@ impl Pipeline {
 
     fn admit(&mut self, kind: Kind) {
         match kind {
-            Kind::Set(set) if self.reads.concern(&set.key) => {
+            Kind::Set(set) if self.reads.has_pending(&set.key) => {
                 self.waiting = Some(Waiting::Read(Kind::Set(set)))
             }
-            Kind::Delete(delete) if self.reads.concern(&delete.key) => {
+            Kind::Delete(delete) if self.reads.has_pending(&delete.key) => {
                 self.waiting = Some(Waiting::Read(Kind::Delete(delete)))
             }
             Kind::Set(set) => {
@@ -171,14 +170,14 @@ impl Pipeline {
                     let read = self.reads.admit_get(range);
                     self.queue.push(self.deadline, Slot::Read(read));
                 }
-                Err(failure) => self.refuse(failure),
+                Err(failure) => self.reject(failure),
             },
             Kind::Exists(exists) => match translate::exists_range(exists) {
                 Ok(range) => {
                     let read = self.reads.admit_exists(range);
                     self.queue.push(self.deadline, Slot::Read(read));
                 }
-                Err(failure) => self.refuse(failure),
+                Err(failure) => self.reject(failure),
             },
         }
     }
@@ -188,18 +187,18 @@ impl Pipeline {
             command.and_then(|command| self.context.check_size(&command).map(|()| command));
         match checked {
             Ok(command) => self.submit(command, kind),
-            Err(failure) => self.refuse(failure),
+            Err(failure) => self.reject(failure),
         }
     }
 
-    /// Proposes a command. A full consensus queue is no failure of the operation: it waits for room.
+    /// Proposes a command. If the proposal queue is full, the operation waits instead of failing.
     fn submit(&mut self, command: Bytes, kind: WriteKind) {
         match self.context.submit(command.clone()) {
             Ok(pending) => self.queue.push(self.deadline, Slot::Write(pending, kind)),
             Err(consensus::ProposeError::Overloaded) => {
-                self.waiting = Some(Waiting::Room(command, kind))
+                self.waiting = Some(Waiting::QueueFull(command, kind))
             }
-            Err(error) => self.refuse(error.into()),
+            Err(error) => self.reject(error.into()),
         }
     }
 
@@ -207,18 +206,18 @@ impl Pipeline {
         match self.waiting.take() {
             None => {}
             Some(Waiting::Read(kind)) => self.admit(kind),
-            Some(Waiting::Room(..)) if self.timer.has_passed(self.deadline) => {
-                self.refuse(consensus::ProposeError::Overloaded.into())
+            Some(Waiting::QueueFull(..)) if self.timer.has_passed(self.deadline) => {
+                self.reject(consensus::ProposeError::Overloaded.into())
             }
-            Some(Waiting::Room(command, kind)) => self.submit(command, kind),
+            Some(Waiting::QueueFull(command, kind)) => self.submit(command, kind),
         }
     }
 
-    fn refuse(&mut self, failure: Failure) {
+    fn reject(&mut self, failure: Failure) {
         self.queue.push(self.deadline, Slot::Done(failed(failure)));
     }
 
-    fn is_answered(&self) -> bool {
+    fn is_finished(&self) -> bool {
         self.requests.is_none()
             && self.operations.len() == 0
             && self.waiting.is_none()
@@ -239,9 +238,10 @@ impl Pipeline {
         PipelineResponse { results }
     }
 
-    /// When the stream must look again although nothing woke it.
-    fn look_again_at(&self) -> Option<Instant> {
-        let retry = matches!(self.waiting, Some(Waiting::Room(..))) || self.reads.want_retry();
+    /// When the stream must be polled again without a wake-up, for a retry or a deadline.
+    fn next_wakeup(&self) -> Option<Instant> {
+        let retry =
+            matches!(self.waiting, Some(Waiting::QueueFull(..))) || self.reads.needs_retry();
         let retry = retry.then(timer::retry_at);
         [retry, self.queue.front_deadline()]
             .into_iter()
@@ -256,7 +256,7 @@ impl Stream for Pipeline {
     fn poll_next(self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
         loop {
-            this.heed_shutdown(task);
+            this.poll_shutdown(task);
             this.admit_all(task);
             this.reads
                 .poll_barrier(&this.context.handle, &mut this.queue, task);
@@ -266,22 +266,22 @@ impl Stream for Pipeline {
             if !results.is_empty() {
                 return Poll::Ready(Some(Ok(this.respond(results))));
             }
-            if this.is_answered() {
+            if this.is_finished() {
                 return Poll::Ready(this.end());
             }
-            let look_again_at = this.look_again_at();
-            // Ready: time has passed, so some of the above may have become possible.
-            ready!(this.timer.poll(look_again_at, task));
+            let next_wakeup = this.next_wakeup();
+            // The timer fired: a retry or a deadline may be due.
+            ready!(this.timer.poll(next_wakeup, task));
         }
     }
 }
 
 impl Pipeline {
-    /// Ends the stream; the second time there is nothing left to say.
+    /// Ends the stream. Returns the final error once, then `None`.
     fn end(&mut self) -> Option<Result<PipelineResponse, Status>> {
-        let ending = std::mem::replace(&mut self.ending, Ok(()));
+        let final_status = std::mem::replace(&mut self.final_status, Ok(()));
         self.call
-            .end(ending.as_ref().err().map_or(Code::Ok, Status::code));
-        ending.err().map(Err)
+            .end(final_status.as_ref().err().map_or(Code::Ok, Status::code));
+        final_status.err().map(Err)
     }
 }

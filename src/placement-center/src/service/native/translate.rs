@@ -1,4 +1,4 @@
-//! Native requests in the terms of the store, and its replies in native terms. No waiting, no I/O.
+//! Converts native requests to the store's and its replies to native responses. No waiting, no I/O.
 
 use crate::kv::{self, PageRequest};
 use crate::machine::{self, Reply};
@@ -18,12 +18,12 @@ use protocol::placement::v1::{
     GetResponse, Item, ListPrefixRequest, SetRequest, SetResponse,
 };
 
-/// Keys of a page when the request names no number.
+/// Default keys per page.
 const PAGE_KEYS_DEFAULT: u32 = 1000;
-/// Keys of a page at most.
+/// Maximum keys per page.
 const PAGE_KEYS_MAX: u32 = 10_000;
-/// A page ends with the key that brings it to this many bytes, so that it stays within the 4 MiB that
-/// clients accept in one message even when its last value is as large as a value can be.
+/// A page ends with the key that brings it to this size. Even with a maximum-size last value, it stays within the 4 MiB
+/// that clients accept.
 const PAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// Checks a write and encodes it as a command.
@@ -31,7 +31,7 @@ pub(super) fn encode_set(request: SetRequest) -> Result<Bytes, Failure> {
     encode_leased_set(request, 0)
 }
 
-/// The same for a key that is attached to a lease; 0 is none.
+/// Like [`encode_set`], and attaches the key to `lease` unless that is 0.
 pub(super) fn encode_leased_set(request: SetRequest, lease: i64) -> Result<Bytes, Failure> {
     let put = PutRequest {
         key: request.key,
@@ -88,7 +88,7 @@ fn compare_and(key: Bytes, expected: i64, operation: Request) -> Result<TxnReque
     })
 }
 
-/// The reply to what [`encode_set`] encoded.
+/// Converts the reply to an [`encode_set`] command.
 pub(super) fn set_response(reply: Reply) -> Result<SetResponse, Failure> {
     match reply {
         Reply::Put(put) => Ok(SetResponse {
@@ -105,7 +105,7 @@ pub(super) fn set_response(reply: Reply) -> Result<SetResponse, Failure> {
     }
 }
 
-/// The reply to what [`encode_delete`] encoded.
+/// Converts the reply to an [`encode_delete`] command.
 pub(super) fn delete_response(reply: Reply) -> Result<DeleteResponse, Failure> {
     match reply {
         Reply::DeleteRange(delete) => {
@@ -134,7 +134,7 @@ fn deleted_any(txn: &TxnResponse) -> bool {
     matches!(first, Some(Response::ResponseDeleteRange(delete)) if delete.deleted > 0)
 }
 
-/// The range that answers a get.
+/// Builds the range request for a `Get`.
 pub(super) fn get_range(request: GetRequest) -> Result<RangeRequest, Failure> {
     let range = RangeRequest {
         serializable: is_serializable(request.consistency)?,
@@ -146,7 +146,7 @@ pub(super) fn get_range(request: GetRequest) -> Result<RangeRequest, Failure> {
     Ok(range)
 }
 
-/// The range that answers an exists.
+/// Builds the range request for an `Exists`.
 pub(super) fn exists_range(request: ExistsRequest) -> Result<RangeRequest, Failure> {
     let serializable = is_serializable(request.consistency)?;
     let range = RangeRequest {
@@ -159,7 +159,7 @@ pub(super) fn exists_range(request: ExistsRequest) -> Result<RangeRequest, Failu
     Ok(range)
 }
 
-/// The answer to a get.
+/// Builds the response to a `Get`.
 pub(super) fn get_response(mut range: RangeResponse) -> GetResponse {
     GetResponse {
         revision: revision(range.header),
@@ -167,7 +167,7 @@ pub(super) fn get_response(mut range: RangeResponse) -> GetResponse {
     }
 }
 
-/// The answer to an exists.
+/// Builds the response to an `Exists`.
 pub(super) fn exists_response(range: RangeResponse) -> ExistsResponse {
     ExistsResponse {
         revision: revision(range.header),
@@ -175,7 +175,7 @@ pub(super) fn exists_response(range: RangeResponse) -> ExistsResponse {
     }
 }
 
-/// The page that answers a listing, and whether old data will do.
+/// Builds the page request for a `ListPrefix`. Also returns whether the read is serializable.
 pub(super) fn list_page(request: ListPrefixRequest) -> Result<(PageRequest, bool), Failure> {
     let serializable = is_serializable(request.consistency)?;
     let limit = match request.limit {
@@ -189,7 +189,7 @@ pub(super) fn list_page(request: ListPrefixRequest) -> Result<(PageRequest, bool
     let key = match (request.after_key.is_empty(), request.prefix.is_empty()) {
         (false, _) => successor(&request.after_key),
         (true, false) => request.prefix.clone(),
-        // The first of all keys; the store takes no empty one.
+        // The smallest key; the store rejects an empty one.
         (true, true) => Bytes::from_static(b"\0"),
     };
     let page = PageRequest {
@@ -203,7 +203,7 @@ pub(super) fn list_page(request: ListPrefixRequest) -> Result<(PageRequest, bool
     Ok((page, serializable))
 }
 
-/// The first key behind all keys that start with `prefix`, as the store has it: one zero byte when there is none.
+/// The exclusive end of the range of `prefix`; a single zero byte if it is unbounded.
 pub(crate) fn prefix_end(prefix: &[u8]) -> Bytes {
     let Some(last) = prefix.iter().rposition(|byte| *byte != u8::MAX) else {
         return Bytes::from_static(b"\0");
@@ -257,7 +257,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_prefix_is_behind_all_its_keys() {
+    fn prefix_end_follows_all_keys_of_the_prefix() {
         let cases: [(&[u8], &[u8]); 5] = [
             (b"a", b"b"),
             (b"a\xff", b"b"),
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listing_goes_on_behind_the_last_key_and_no_further_than_its_prefix() {
+    fn listing_resumes_after_the_last_key_within_its_prefix() {
         let list = |prefix: &'static str, after_key: &'static str, limit| ListPrefixRequest {
             prefix: prefix.into(),
             after_key: after_key.into(),
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_that_mean_nothing_are_refused() {
+    fn invalid_fields_are_rejected() {
         let get = |key: &'static str, consistency, revision| {
             get_range(GetRequest {
                 key: key.into(),

@@ -1,4 +1,4 @@
-//! Clusters, their limits, and what their brokers are told.
+//! RPCs for clusters, their limits and their broker configuration.
 
 use super::heartbeats::Contacts;
 use super::names::{any_node, named};
@@ -61,7 +61,7 @@ impl Context {
         let has_nodes = self
             .placement()
             .read(|it| it.nodes(cluster).next().is_some());
-        // With brokers the model refuses, and names them.
+        // If there are brokers, the state machine rejects the command and names them.
         if !force && !has_nodes && self.coordination().read(|it| it.size(cluster)) > 0 {
             let content = "names, locks, services or other registry entries".to_owned();
             return Err(Refusal::ClusterNotEmpty(content).into());
@@ -97,7 +97,7 @@ impl Context {
     ) -> Result<SetLimitsResponse, Failure> {
         let limits = request
             .limits
-            .ok_or(Failure::Invalid("no limits are given"))?;
+            .ok_or(Failure::Invalid("limits are required"))?;
         let command = Command::SetLimits {
             cluster: self.cluster(request.cluster, deadline).await?,
             limits: translate::limits_from(&limits),
@@ -154,7 +154,7 @@ impl Context {
             cluster: self.cluster(request.cluster, deadline).await?,
             node: any_node(request.node),
         };
-        // In the order of the names, as the log wants the same bytes for the same request.
+        // Sorted by name, so that equal requests produce equal log entries.
         let set: BTreeMap<_, _> = request.set.into_iter().collect();
         if request.remove.iter().any(|name| set.contains_key(name)) {
             return Err(Failure::Invalid("a setting is both set and removed"));
@@ -167,29 +167,29 @@ impl Context {
             values: set.chain(removed).collect(),
         });
         let placed = self.place(&command, deadline).await?;
-        self.caught_up_with(placed.revision, deadline).await?;
+        self.wait_for_placement(placed.revision, deadline).await?;
         let version = |state: &State| state.config(scope).map_or(0, |config| config.version);
         Ok(SetConfigResponse {
-            // Somebody else may have changed it since, which this client has not seen.
+            // A later change by another client must not be reported as this one's version.
             version: self.placement().read(version).min(placed.revision),
             revision: placed.revision,
         })
     }
 }
 
-/// The live brokers of a scope that have put a version into force, and those that have not.
+/// Splits the serving brokers of a scope into those that have applied `version` and those that have not.
 fn rollout(
     state: &State,
     scope: ConfigScope,
     version: u64,
     contacts: &Contacts,
 ) -> (Vec<u32>, Vec<u32>) {
-    let concerned = state.nodes(scope.cluster).filter(|node| {
+    let in_scope = state.nodes(scope.cluster).filter(|node| {
         node.liveness == entity::Liveness::Serving
             && scope.node.is_none_or(|named| named == node.id)
     });
     let (mut in_force, mut pending) = (Vec::new(), Vec::new());
-    for node in concerned {
+    for node in in_scope {
         let key = NodeKey {
             cluster: scope.cluster,
             node: node.id,
@@ -205,13 +205,16 @@ fn rollout(
 /// The clusters, without the counts that depend on leases.
 fn clusters(state: &State) -> Vec<Cluster> {
     let mut groups: BTreeMap<ClusterId, u32> = BTreeMap::new();
-    let mut homes: BTreeMap<GroupId, ClusterId> = BTreeMap::new();
+    let mut group_clusters: BTreeMap<GroupId, ClusterId> = BTreeMap::new();
     for group in state.groups() {
         *groups.entry(group.cluster).or_default() += 1;
-        homes.insert(group.id, group.cluster);
+        group_clusters.insert(group.id, group.cluster);
     }
     let mut ailing: BTreeMap<ClusterId, u32> = BTreeMap::new();
-    for cluster in state.ailing().filter_map(|id| homes.get(&id.group)) {
+    for cluster in state
+        .ailing()
+        .filter_map(|id| group_clusters.get(&id.group))
+    {
         *ailing.entry(*cluster).or_default() += 1;
     }
     let clusters = state.clusters().map(|cluster| {

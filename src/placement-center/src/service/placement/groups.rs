@@ -1,4 +1,4 @@
-//! Groups: made with their shards placed, changed, removed.
+//! RPCs that create, read, update and delete shard groups.
 
 use super::names::find_group;
 use super::translate;
@@ -7,16 +7,16 @@ use protocol::placement::v1::*;
 use scheduler::entity::{GroupId, NodeId};
 use scheduler::{Command, GroupChange, NewGroup, Reply};
 
-/// Groups of a page if nothing is said of it, and at most.
+/// Default page size.
 const PAGE: usize = 1_000;
 const PAGE_MAX: usize = 10_000;
 
-/// How much is asked for of a list.
+/// Validates a requested page size; 0 selects the default.
 pub(super) fn page(limit: u32) -> Result<usize, Failure> {
     match usize::try_from(limit) {
         Ok(0) => Ok(PAGE),
         Ok(limit) if limit <= PAGE_MAX => Ok(limit),
-        _ => Err(Failure::Invalid("a page has at most 10000 entries")),
+        _ => Err(Failure::Invalid("limit must be at most 10000")),
     }
 }
 
@@ -79,8 +79,8 @@ impl Context {
         let limit = page(request.limit)?;
         let cluster = self.cluster(request.cluster, deadline).await?;
         self.consult(deadline, |state| {
-            let behind = state.groups_by_name(cluster, &request.after);
-            let mut groups: Vec<_> = behind
+            let following = state.groups_by_name(cluster, &request.after);
+            let mut groups: Vec<_> = following
                 .take(limit + 1)
                 .map(|group| translate::group(state, group))
                 .collect();
@@ -126,7 +126,7 @@ impl Context {
             }),
         };
         let revision = self.place(&command, deadline).await?.revision;
-        self.caught_up_with(revision, deadline).await?;
+        self.wait_for_placement(revision, deadline).await?;
         let group = self.placement().read(|state| {
             let group = state.group(id)?;
             Some(translate::group(state, group))

@@ -1,10 +1,13 @@
-//! Heartbeats of brokers, on whichever member they arrive, and what the leader of the center knows from them.
+//! The `Heartbeat` RPC: the first step of broker liveness.
+//!
+//! Any member accepts a broker's heartbeat stream. Each heartbeat goes to the Raft leader, which renews the broker's
+//! lease; [`crate::service::brokers`] describes what happens when heartbeats stop.
 
 use crate::auth;
 use crate::placement::{Beat, Contact, Pulse};
-use crate::service::brokers::{Question, Told};
+use crate::service::brokers::{BrokerRequest, BrokerResponse};
 use crate::service::call::Call;
-use crate::service::deadline::Cut;
+use crate::service::deadline::Interrupted;
 use crate::service::{Context, Deadline, Failure, Outcome};
 use futures::{Stream, StreamExt, stream};
 use protocol::placement::v1::{HeartbeatRequest, HeartbeatResponse};
@@ -17,59 +20,59 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tonic::{Code, Status, Streaming};
 
-/// Pause before the leader of the center is asked again when nobody led, if nothing is heard of a new one.
+/// Retry interval while there is no leader. A leader change ends it early.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// Answers of one broker's stream.
+/// The response stream of `Heartbeat`.
 pub type Heartbeats = Pin<Box<dyn Stream<Item = Result<HeartbeatResponse, Status>> + Send>>;
 
-/// What brokers said last, by registration.
+/// The last heartbeat of each broker, by broker and epoch.
 pub(crate) type Contacts = BTreeMap<(NodeKey, NodeEpoch), Contact>;
 
-/// A stream of heartbeats. It has no task of its own: the connection drives it when it can take an answer.
-struct Beating {
+/// One broker's heartbeat stream. It has no task of its own: the connection polls it when it can send.
+struct HeartbeatStream {
     context: Arc<Context>,
     call: Call,
     requests: Streaming<HeartbeatRequest>,
-    /// Who speaks, once that was said.
+    /// The broker's session, once a heartbeat has named it.
     session: Option<Session>,
 }
 
-/// Answers the heartbeats of a stream.
-pub(super) fn answer(
+/// Returns a stream with one response for each heartbeat in `requests`.
+pub(super) fn serve(
     context: Arc<Context>,
     call: Call,
     requests: Streaming<HeartbeatRequest>,
 ) -> Heartbeats {
-    let beating = Beating {
+    let heartbeats = HeartbeatStream {
         context,
         call,
         requests,
         session: None,
     };
-    Box::pin(stream::unfold(Some(beating), next))
+    Box::pin(stream::unfold(Some(heartbeats), next))
 }
 
 async fn next(
-    beating: Option<Beating>,
-) -> Option<(Result<HeartbeatResponse, Status>, Option<Beating>)> {
-    let mut beating = beating?;
-    match beating.answer().await {
-        Ok(Some(answer)) => Some((Ok(answer), Some(beating))),
+    heartbeats: Option<HeartbeatStream>,
+) -> Option<(Result<HeartbeatResponse, Status>, Option<HeartbeatStream>)> {
+    let mut heartbeats = heartbeats?;
+    match heartbeats.next_response().await {
+        Ok(Some(response)) => Some((Ok(response), Some(heartbeats))),
         Ok(None) => {
-            beating.call.end(Code::Ok);
+            heartbeats.call.end(Code::Ok);
             None
         }
         Err(status) => {
-            beating.call.end(status.code());
+            heartbeats.call.end(status.code());
             Some((Err(status), None))
         }
     }
 }
 
-impl Beating {
-    /// The next answer; `None` when the broker has said everything.
-    async fn answer(&mut self) -> Result<Option<HeartbeatResponse>, Status> {
+impl HeartbeatStream {
+    /// Waits for the next heartbeat and handles it; `None` once the broker has closed the stream.
+    async fn next_response(&mut self) -> Result<Option<HeartbeatResponse>, Status> {
         let request = tokio::select! {
             () = self.context.draining.cancelled() => {
                 return Err(Failure::Stopping(Outcome::NotApplied).into_native_status());
@@ -79,13 +82,16 @@ impl Beating {
         let Some(request) = request.transpose()? else {
             return Ok(None);
         };
-        let answer = self.beat(request).await;
-        answer.map(Some).map_err(Failure::into_native_status)
+        let response = self.handle_heartbeat(request).await;
+        response.map(Some).map_err(Failure::into_native_status)
     }
 
-    async fn beat(&mut self, request: HeartbeatRequest) -> Result<HeartbeatResponse, Failure> {
+    async fn handle_heartbeat(
+        &mut self,
+        request: HeartbeatRequest,
+    ) -> Result<HeartbeatResponse, Failure> {
         match self.context.readmit() {
-            // While a snapshot takes the place of the state, brokers must live on.
+            // Users and roles are unavailable while a snapshot is installed. Brokers must keep their leases meanwhile.
             Ok(()) | Err(auth::Refusal::Loading) => {}
             Err(refusal) => return Err(refusal.into()),
         }
@@ -94,44 +100,45 @@ impl Beating {
             self.session = Some(self.context.session(request.session, deadline).await?);
         }
         let session = self.session.ok_or(Failure::Invalid(
-            "the first heartbeat of a stream names the session",
+            "the first heartbeat of a stream must name the session",
         ))?;
-        let pulse = Pulse {
+        let heartbeat = Pulse {
             session,
             applied_revision: request.applied_revision,
             config_version: request.config_version,
             load: super::translate::load_from(request.load),
         };
-        let beat = self.context.beat(pulse, deadline).await?;
+        let ack = self.context.renew_lease(heartbeat, deadline).await?;
         Ok(HeartbeatResponse {
             sequence: request.sequence,
-            lease_ms: u32::try_from(beat.lease_ms).unwrap_or(u32::MAX),
-            state: super::translate::node_state(beat.state).into(),
-            leaders: beat.leaders,
-            config_version: beat.config_version,
+            lease_ms: u32::try_from(ack.lease_ms).unwrap_or(u32::MAX),
+            state: super::translate::node_state(ack.state).into(),
+            leaders: ack.leaders,
+            config_version: ack.config_version,
             drift_ms: self.context.brokers.drift_ms,
         })
     }
 }
 
 impl Context {
-    /// Renews the lease of a broker, here or on the member that leads.
+    /// Renews a broker's lease on the Raft leader, which may be this member.
     ///
     /// # Errors
-    /// [`Refusal::StaleNodeEpoch`] or that it is unknown: the registration is over. Else as for reads.
-    async fn beat(&self, pulse: Pulse, deadline: Deadline) -> Result<Beat, Failure> {
-        let question = Question::Hear(vec![pulse]);
-        let Told::Beats(beats) = self.ask_leader_of_brokers(&question, deadline).await? else {
+    /// [`Refusal::StaleNodeEpoch`] or [`Failure::NotFound`] if the session has ended; otherwise as for reads.
+    async fn renew_lease(&self, heartbeat: Pulse, deadline: Deadline) -> Result<Beat, Failure> {
+        let broker_query = BrokerRequest::Heartbeats(vec![heartbeat]);
+        let BrokerResponse::Heartbeats(acks) = self.broker_request(&broker_query, deadline).await?
+        else {
             return Err(Failure::Broken);
         };
-        let told = beats.first().ok_or(Failure::Broken)?;
-        told.ok_or_else(|| {
-            let Session { node: key, .. } = pulse.session;
+        let ack = acks.first().ok_or(Failure::Broken)?;
+        ack.ok_or_else(|| {
+            let Session { node: key, .. } = heartbeat.session;
             let known = self
                 .placement()
                 .read(|state| state.node(key).map(|node| node.epoch));
             match known {
-                // This member may not know yet what the leader does.
+                // The local state may lag the leader's; it only selects the error.
                 Some(current) => Refusal::StaleNodeEpoch {
                     node: key.node,
                     current,
@@ -142,14 +149,15 @@ impl Context {
         })
     }
 
-    /// What the brokers of a cluster said last, as the leader of the center has it.
+    /// Gets the last heartbeat of each broker in a cluster from the Raft leader.
     pub(crate) async fn contacts(
         &self,
         cluster: ClusterId,
         deadline: Deadline,
     ) -> Result<Contacts, Failure> {
-        let question = Question::Contacts(cluster);
-        let Told::Contacts(contacts) = self.ask_leader_of_brokers(&question, deadline).await?
+        let broker_query = BrokerRequest::Contacts(cluster);
+        let BrokerResponse::Contacts(contacts) =
+            self.broker_request(&broker_query, deadline).await?
         else {
             return Err(Failure::Broken);
         };
@@ -160,52 +168,58 @@ impl Context {
         Ok(contacts.collect())
     }
 
-    /// One attempt; `None` if there is no leader or it gives no answer.
-    pub(super) async fn ask_leader_once(&self, question: &Question) -> Option<Told> {
+    /// Sends a request to the Raft leader once; `None` if there is no leader or it fails.
+    pub(super) async fn try_broker_request(
+        &self,
+        broker_query: &BrokerRequest,
+    ) -> Option<BrokerResponse> {
         let leader = self.handle.status().leader?;
         if leader == self.identity.node_id {
-            return self.brokers.tell(question).await;
+            return self.brokers.handle_request(broker_query).await;
         }
-        let answer = self.forward.ask_brokers(leader, question.encode()).await;
-        Told::decode(&answer.ok()?.ok()?)
+        let response = self
+            .forward
+            .ask_brokers(leader, broker_query.encode())
+            .await;
+        BrokerResponse::decode(&response.ok()?.ok()?)
     }
 
-    /// Asks whoever leads, and whoever leads next if nobody does.
-    pub(super) async fn ask_leader_of_brokers(
+    /// Sends a request to the Raft leader, retrying across leader changes.
+    pub(super) async fn broker_request(
         &self,
-        question: &Question,
+        broker_query: &BrokerRequest,
         deadline: Deadline,
-    ) -> Result<Told, Failure> {
+    ) -> Result<BrokerResponse, Failure> {
         let leader_deadline = deadline.no_later_than(self.leader_wait);
         loop {
             match deadline
-                .within(&self.cut, self.ask_leader_once(question))
+                .within(&self.abort, self.try_broker_request(broker_query))
                 .await
             {
-                Ok(Some(told)) => return Ok(told),
+                Ok(Some(ack)) => return Ok(ack),
                 Ok(None) => {}
-                Err(Cut::TimedOut) => return Err(Failure::TimedOut(Outcome::NotApplied)),
-                Err(Cut::Stopping) => return Err(Failure::Stopping(Outcome::NotApplied)),
+                Err(Interrupted::TimedOut) => return Err(Failure::TimedOut(Outcome::NotApplied)),
+                Err(Interrupted::Stopping) => return Err(Failure::Stopping(Outcome::NotApplied)),
             }
             let next_leader = timeout(RETRY_PAUSE, self.handle.leader_changed());
-            let waited = leader_deadline.within(&self.cut, next_leader).await;
+            let waited = leader_deadline.within(&self.abort, next_leader).await;
             if waited.is_err() {
                 return Err(Failure::NoLeader);
             }
         }
     }
 
-    /// Returns once this member has applied a change that is committed, to tell what came of it.
-    pub(super) async fn caught_up_with(
+    /// Waits until this member has applied a committed placement revision, so that its result can be read.
+    pub(super) async fn wait_for_placement(
         &self,
         revision: u64,
         deadline: Deadline,
     ) -> Result<(), Failure> {
         let reached = self.placement().reached(revision);
-        match deadline.within(&self.cut, reached).await {
+        match deadline.within(&self.abort, reached).await {
             Ok(()) => Ok(()),
-            Err(Cut::TimedOut) => Err(Failure::TimedOut(Outcome::Unknown)),
-            Err(Cut::Stopping) => Err(Failure::Stopping(Outcome::Unknown)),
+            Err(Interrupted::TimedOut) => Err(Failure::TimedOut(Outcome::Unknown)),
+            Err(Interrupted::Stopping) => Err(Failure::Stopping(Outcome::Unknown)),
         }
     }
 }

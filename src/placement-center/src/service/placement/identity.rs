@@ -10,9 +10,9 @@ use scheduler::{Command, Refusal, State, StrayVerdict};
 use std::time::Duration;
 
 /// How long a request waits for the members' versions before it continues without a cluster UUID.
-const VERSIONS_TIME: Duration = Duration::from_millis(400);
+const VERSIONS_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// What a broker presents; `None` if it has neither a directory nor a login.
+/// Builds a broker's identity claim; `None` if it has neither a data directory nor a login.
 pub(super) fn claim(directory: Option<DataDirectory>, user: String) -> Option<IdentityClaim> {
     if directory.is_none() && user.is_empty() {
         return None;
@@ -38,7 +38,7 @@ impl Context {
         }
     }
 
-    /// The UUID of a cluster, which gets one now if every member supports that; otherwise empty.
+    /// Returns a cluster's UUID, assigning one if every member supports that; otherwise empty.
     pub(super) async fn ensure_uuid(
         &self,
         cluster: ClusterId,
@@ -50,14 +50,14 @@ impl Context {
         };
         let supported = self.require_identities(deadline);
         let supported = deadline
-            .no_later_than(VERSIONS_TIME)
-            .within(&self.cut, supported);
+            .no_later_than(VERSIONS_TIMEOUT)
+            .within(&self.abort, supported);
         if known().is_empty() && matches!(supported.await, Ok(Ok(()))) {
             let random = replica::peer::random().map_err(|_| Failure::Broken)?;
             let uuid = format!("{:032x}", u128::from_be_bytes(random));
             let command = Command::IdentifyCluster { cluster, uuid };
             let placed = self.place(&command, deadline).await?;
-            self.caught_up_with(placed.revision, deadline).await?;
+            self.wait_for_placement(placed.revision, deadline).await?;
         }
         Ok(known())
     }
@@ -89,7 +89,7 @@ impl Context {
         }
         let session = self.session(request.node, deadline).await?;
         let (mut removed, mut shards) = (Vec::new(), Vec::new());
-        let judge = |state: &State| {
+        let classify = |state: &State| {
             let (presented, known) = (
                 &request.cluster_uuid,
                 state.cluster_uuid(session.node.cluster),
@@ -97,7 +97,7 @@ impl Context {
             // A broker that registered before its cluster had a UUID is known by its epoch.
             let is_registered = state.node(session.node).map(|it| it.epoch) == Some(session.epoch);
             if !is_registered {
-                return Err(Failure::NotFound("this registration is over".to_owned()));
+                return Err(Failure::NotFound("this registration has ended".to_owned()));
             }
             if !presented.is_empty() && presented != known {
                 let text = format!("the broker belongs to cluster {presented:?}, not to {known:?}");
@@ -113,7 +113,7 @@ impl Context {
             }
             Ok(())
         };
-        self.consult(deadline, judge).await??;
+        self.consult(deadline, classify).await??;
         if !shards.is_empty() {
             // Only a cluster with an identity has unverified shards.
             let command = Command::ClaimReplicas { session, shards };

@@ -1,7 +1,7 @@
-//! Which brokers hold no valid lease. Only the leader of the center knows before they are fenced.
+//! Brokers whose lease has expired but that are not fenced yet. Only the Raft leader knows them.
 
 use crate::placement::Lapse;
-use crate::service::brokers::{Question, Told};
+use crate::service::brokers::{BrokerRequest, BrokerResponse};
 use crate::service::{Context, Deadline, Failure};
 use scheduler::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId};
 use scheduler::{DownNodes, State};
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 pub(crate) struct Lapses {
     cluster: ClusterId,
-    /// Whether fencing is frozen, by registration.
+    /// Per expired session, whether the fence rate limit is holding back its fencing.
     expired: BTreeMap<(NodeId, NodeEpoch), bool>,
 }
 
@@ -28,7 +28,7 @@ impl Lapses {
         node.liveness == Liveness::Serving && self.expired.contains_key(&(node.id, node.epoch))
     }
 
-    /// Whether `fence_percent` is why it is not.
+    /// Whether the broker's lease has expired but `fence_percent` keeps it from being fenced.
     pub(crate) fn is_frozen(&self, node: &Node) -> bool {
         self.is_expired(node) && self.expired.get(&(node.id, node.epoch)) == Some(&true)
     }
@@ -39,32 +39,32 @@ impl Lapses {
 }
 
 impl Context {
-    /// The expired leases of a cluster, from the leader of the center.
+    /// Gets the expired leases of a cluster from the Raft leader.
     pub(crate) async fn lapses(
         &self,
         cluster: ClusterId,
         deadline: Deadline,
     ) -> Result<Lapses, Failure> {
-        let question = Question::Lapses(cluster);
-        let ask = async || match deadline
-            .within(&self.cut, self.ask_leader_once(&question))
+        let broker_query = BrokerRequest::Lapses(cluster);
+        let query = async || match deadline
+            .within(&self.abort, self.try_broker_request(&broker_query))
             .await
         {
-            Ok(Some(Told::Lapses(lapses))) => Some(Lapses::new(cluster, lapses)),
+            Ok(Some(BrokerResponse::Lapses(lapses))) => Some(Lapses::new(cluster, lapses)),
             _ => None,
         };
-        if let Some(lapses) = ask().await {
+        if let Some(lapses) = query().await {
             return Ok(lapses);
         }
-        // This waits for a leader. One that then still gives no answer runs version 0.1.0.
+        // This waits for a leader. If the retry below still fails, the leader runs version 0.1.0: estimate instead.
         let contacts = self.contacts(cluster, deadline).await?;
         let lease = u64::from(self.heartbeat_times().0);
-        let silent = contacts.values().filter(|it| it.silent_ms >= lease);
-        let silent = silent.map(|contact| Lapse {
+        let overdue = contacts.values().filter(|it| it.silent_ms >= lease);
+        let overdue = overdue.map(|contact| Lapse {
             session: contact.pulse.session,
             frozen: false,
         });
-        let estimate = Lapses::new(cluster, silent);
-        Ok(ask().await.unwrap_or(estimate))
+        let estimate = Lapses::new(cluster, overdue);
+        Ok(query().await.unwrap_or(estimate))
     }
 }

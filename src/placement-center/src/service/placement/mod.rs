@@ -1,4 +1,4 @@
-//! `placement.v1.PlacementService`: cluster control for brokers and those who look after them.
+//! `placement.v1.PlacementService`: shard placement, for brokers and their administrators.
 
 mod clusters;
 mod groups;
@@ -32,7 +32,7 @@ use protocol::placement::v1::placement_service_server::PlacementService as Servi
 use protocol::placement::v1::*;
 use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
-use watch::Wish;
+use watch::WatchOptions;
 pub(crate) use words::accepted_loss;
 
 /// The service.
@@ -42,13 +42,13 @@ pub struct PlacementService {
 }
 
 impl PlacementService {
-    /// Serves `context`'s model.
+    /// Serves the placement state of `context`.
     pub fn new(context: Arc<Context>) -> PlacementService {
         PlacementService { context }
     }
 
-    /// One RPC from begin to end.
-    async fn answer<Q, A, F>(
+    /// Runs a unary RPC.
+    async fn handle<Q, A, F>(
         &self,
         rpc: Rpc,
         request: Request<Q>,
@@ -58,12 +58,12 @@ impl PlacementService {
         F: Future<Output = Result<A, Failure>>,
     {
         let (call, request) = Call::native(&self.context, rpc, request)?;
-        let worked = work(request, call.deadline()).await;
-        call.finish_native(worked)
+        let result = work(request, call.deadline()).await;
+        call.finish_native(result)
     }
 
-    /// The same for a change that the audit log tells of.
-    async fn noted<Q, A, F>(
+    /// Runs a unary RPC and records it in the audit log as `what`.
+    async fn audited<Q, A, F>(
         &self,
         rpc: Rpc,
         (request, what): (Request<Q>, String),
@@ -72,8 +72,8 @@ impl PlacementService {
     where
         F: Future<Output = Result<A, Failure>>,
     {
-        let telling = async |request, deadline| noted(&what, work(request, deadline)).await;
-        self.answer(rpc, request, telling).await
+        let audit = async |request, deadline| noted(&what, work(request, deadline)).await;
+        self.handle(rpc, request, audit).await
     }
 }
 
@@ -88,7 +88,7 @@ impl Service for PlacementService {
     ) -> Result<Response<Heartbeats>, Status> {
         let (call, requests) = Call::native(&self.context, Rpc::Heartbeat, request)?;
         let context = Arc::clone(&self.context);
-        Ok(Response::new(heartbeats::answer(context, call, requests)))
+        Ok(Response::new(heartbeats::serve(context, call, requests)))
     }
 
     async fn watch_cluster(
@@ -98,16 +98,16 @@ impl Service for PlacementService {
         let (call, request) = Call::native(&self.context, Rpc::WatchCluster, request)?;
         let context = Arc::clone(&self.context);
         let found = context.cluster(request.cluster, call.deadline()).await;
-        // A revision that this member does not have yet is one that it will have after the barrier.
+        // After the barrier, this member has every revision that the client can have seen.
         let known = context.read_barrier(call.deadline()).await;
         match known.and(found) {
             Ok(cluster) => {
-                let wish = Wish {
+                let options = WatchOptions {
                     cluster,
                     after: request.after_revision,
                     only: names::any_node(request.only_node),
                 };
-                Ok(Response::new(watch::watch(context, call, wish)))
+                Ok(Response::new(watch::watch(context, call, options)))
             }
             Err(failure) => call.finish_native(Err(failure)),
         }
@@ -120,7 +120,8 @@ impl Service for PlacementService {
         let what = format!("create cluster {:?}", cluster(&request.get_ref().cluster));
         let context = &self.context;
         let work = |request, deadline| context.create_cluster(request, deadline);
-        self.noted(Rpc::CreateCluster, (request, what), work).await
+        self.audited(Rpc::CreateCluster, (request, what), work)
+            .await
     }
 
     async fn delete_cluster(
@@ -129,7 +130,8 @@ impl Service for PlacementService {
     ) -> Result<Response<DeleteClusterResponse>, Status> {
         let what = format!("delete cluster {:?}", cluster(&request.get_ref().cluster));
         let work = |request, deadline| self.context.delete_named_cluster(request, deadline);
-        self.noted(Rpc::DeleteCluster, (request, what), work).await
+        self.audited(Rpc::DeleteCluster, (request, what), work)
+            .await
     }
 
     async fn list_clusters(
@@ -138,7 +140,7 @@ impl Service for PlacementService {
     ) -> Result<Response<ListClustersResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.list_clusters(request, deadline);
-        self.answer(Rpc::ListClusters, request, work).await
+        self.handle(Rpc::ListClusters, request, work).await
     }
 
     async fn set_limits(
@@ -148,7 +150,7 @@ impl Service for PlacementService {
         let what = words::limits(request.get_ref());
         let context = &self.context;
         let work = |request, deadline| context.set_limits(request, deadline);
-        self.noted(Rpc::SetLimits, (request, what), work).await
+        self.audited(Rpc::SetLimits, (request, what), work).await
     }
 
     async fn register_node(
@@ -157,7 +159,7 @@ impl Service for PlacementService {
     ) -> Result<Response<RegisterNodeResponse>, Status> {
         let user = self.context.presented_user(request.metadata());
         let work = |request, deadline| self.context.register_node(request, user, deadline);
-        self.answer(Rpc::RegisterNode, request, work).await
+        self.handle(Rpc::RegisterNode, request, work).await
     }
 
     async fn request_shutdown(
@@ -166,7 +168,7 @@ impl Service for PlacementService {
     ) -> Result<Response<RequestShutdownResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.request_shutdown(request, deadline);
-        self.answer(Rpc::RequestShutdown, request, work).await
+        self.handle(Rpc::RequestShutdown, request, work).await
     }
 
     async fn unregister_node(
@@ -179,7 +181,8 @@ impl Service for PlacementService {
         let what = format!("remove node {node} of cluster {:?}", cluster(of));
         let context = &self.context;
         let work = |request, deadline| context.unregister_node(request, deadline);
-        self.noted(Rpc::UnregisterNode, (request, what), work).await
+        self.audited(Rpc::UnregisterNode, (request, what), work)
+            .await
     }
 
     async fn list_nodes(
@@ -188,7 +191,7 @@ impl Service for PlacementService {
     ) -> Result<Response<ListNodesResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.list_nodes(request, deadline);
-        self.answer(Rpc::ListNodes, request, work).await
+        self.handle(Rpc::ListNodes, request, work).await
     }
 
     async fn update_node(
@@ -198,7 +201,7 @@ impl Service for PlacementService {
         let what = words::node(request.get_ref());
         let context = &self.context;
         let work = |request, deadline| context.update_node(request, deadline);
-        self.noted(Rpc::UpdateNode, (request, what), work).await
+        self.audited(Rpc::UpdateNode, (request, what), work).await
     }
 
     async fn create_group(
@@ -210,7 +213,7 @@ impl Service for PlacementService {
         let what = format!("create group {:?} of cluster {of:?}", group.name);
         let context = &self.context;
         let work = |request, deadline| context.create_group(request, deadline);
-        self.noted(Rpc::CreateGroup, (request, what), work).await
+        self.audited(Rpc::CreateGroup, (request, what), work).await
     }
 
     async fn get_group(
@@ -219,7 +222,7 @@ impl Service for PlacementService {
     ) -> Result<Response<GetGroupResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.get_group(request, deadline);
-        self.answer(Rpc::GetGroup, request, work).await
+        self.handle(Rpc::GetGroup, request, work).await
     }
 
     async fn list_groups(
@@ -228,7 +231,7 @@ impl Service for PlacementService {
     ) -> Result<Response<ListGroupsResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.list_groups(request, deadline);
-        self.answer(Rpc::ListGroups, request, work).await
+        self.handle(Rpc::ListGroups, request, work).await
     }
 
     async fn update_group(
@@ -240,7 +243,7 @@ impl Service for PlacementService {
         let what = format!("change group {:?} of cluster {of:?}", group.name);
         let context = &self.context;
         let work = |request, deadline| context.update_group(request, deadline);
-        self.noted(Rpc::UpdateGroup, (request, what), work).await
+        self.audited(Rpc::UpdateGroup, (request, what), work).await
     }
 
     async fn delete_group(
@@ -252,7 +255,7 @@ impl Service for PlacementService {
         let what = format!("delete group {:?} of cluster {of:?}", group.name);
         let context = &self.context;
         let work = |request, deadline| context.delete_group(request, deadline);
-        self.noted(Rpc::DeleteGroup, (request, what), work).await
+        self.audited(Rpc::DeleteGroup, (request, what), work).await
     }
 
     async fn get_shard(
@@ -261,7 +264,7 @@ impl Service for PlacementService {
     ) -> Result<Response<GetShardResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.get_shard(request, deadline);
-        self.answer(Rpc::GetShard, request, work).await
+        self.handle(Rpc::GetShard, request, work).await
     }
 
     async fn list_shards(
@@ -270,7 +273,7 @@ impl Service for PlacementService {
     ) -> Result<Response<ListShardsResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.list_shards(request, deadline);
-        self.answer(Rpc::ListShards, request, work).await
+        self.handle(Rpc::ListShards, request, work).await
     }
 
     async fn locate_key(
@@ -279,7 +282,7 @@ impl Service for PlacementService {
     ) -> Result<Response<LocateKeyResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.locate_key(request, deadline);
-        self.answer(Rpc::LocateKey, request, work).await
+        self.handle(Rpc::LocateKey, request, work).await
     }
 
     async fn locate_owner(
@@ -288,7 +291,7 @@ impl Service for PlacementService {
     ) -> Result<Response<LocateOwnerResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.locate_owner(request, deadline);
-        self.answer(Rpc::LocateOwner, request, work).await
+        self.handle(Rpc::LocateOwner, request, work).await
     }
 
     async fn report_isr(
@@ -297,7 +300,7 @@ impl Service for PlacementService {
     ) -> Result<Response<ReportIsrResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.report_isr(request, deadline);
-        self.answer(Rpc::ReportIsr, request, work).await
+        self.handle(Rpc::ReportIsr, request, work).await
     }
 
     async fn report_replica(
@@ -306,7 +309,7 @@ impl Service for PlacementService {
     ) -> Result<Response<ReportReplicaResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.report_replica(request, deadline);
-        self.answer(Rpc::ReportReplica, request, work).await
+        self.handle(Rpc::ReportReplica, request, work).await
     }
 
     async fn transfer_leader(
@@ -316,7 +319,8 @@ impl Service for PlacementService {
         let what = words::transfer(request.get_ref());
         let context = &self.context;
         let work = |request, deadline| context.transfer_leader(request, deadline);
-        self.noted(Rpc::TransferLeader, (request, what), work).await
+        self.audited(Rpc::TransferLeader, (request, what), work)
+            .await
     }
 
     async fn report_log_ends(
@@ -325,7 +329,7 @@ impl Service for PlacementService {
     ) -> Result<Response<ReportLogEndsResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.report_log_ends(request, deadline);
-        self.answer(Rpc::ReportLogEnds, request, work).await
+        self.handle(Rpc::ReportLogEnds, request, work).await
     }
 
     async fn report_stray_replicas(
@@ -333,7 +337,7 @@ impl Service for PlacementService {
         request: Request<ReportStrayReplicasRequest>,
     ) -> Result<Response<ReportStrayReplicasResponse>, Status> {
         let work = |request, deadline| self.context.report_strays(request, deadline);
-        self.answer(Rpc::ReportStrayReplicas, request, work).await
+        self.handle(Rpc::ReportStrayReplicas, request, work).await
     }
 
     async fn recover_shard(
@@ -343,7 +347,7 @@ impl Service for PlacementService {
         let what = words::recovery(request.get_ref());
         let context = &self.context;
         let work = |request, deadline| context.recover_shard(request, deadline);
-        self.noted(Rpc::RecoverShard, (request, what), work).await
+        self.audited(Rpc::RecoverShard, (request, what), work).await
     }
 
     async fn report_recovered(
@@ -352,17 +356,17 @@ impl Service for PlacementService {
     ) -> Result<Response<ReportRecoveredResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.report_recovered(request, deadline);
-        self.answer(Rpc::ReportRecovered, request, work).await
+        self.handle(Rpc::ReportRecovered, request, work).await
     }
 
     async fn move_replica(
         &self,
         request: Request<MoveReplicaRequest>,
     ) -> Result<Response<MoveReplicaResponse>, Status> {
-        let what = moves::described(request.get_ref());
+        let what = moves::audit_text(request.get_ref());
         let context = &self.context;
         let work = |request, deadline| context.move_replica(request, deadline);
-        self.noted(Rpc::MoveReplica, (request, what), work).await
+        self.audited(Rpc::MoveReplica, (request, what), work).await
     }
 
     async fn list_operators(
@@ -371,7 +375,7 @@ impl Service for PlacementService {
     ) -> Result<Response<ListOperatorsResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.list_operators(request, deadline);
-        self.answer(Rpc::ListOperators, request, work).await
+        self.handle(Rpc::ListOperators, request, work).await
     }
 
     async fn cancel_operator(
@@ -381,7 +385,8 @@ impl Service for PlacementService {
         let what = format!("cancel operator {}", request.get_ref().id);
         let context = &self.context;
         let work = |request, deadline| context.cancel_operator(request, deadline);
-        self.noted(Rpc::CancelOperator, (request, what), work).await
+        self.audited(Rpc::CancelOperator, (request, what), work)
+            .await
     }
 
     async fn set_balance(
@@ -391,7 +396,7 @@ impl Service for PlacementService {
         let what = words::balance(request.get_ref());
         let context = &self.context;
         let work = |request, deadline| context.set_balance(request, deadline);
-        self.noted(Rpc::SetBalance, (request, what), work).await
+        self.audited(Rpc::SetBalance, (request, what), work).await
     }
 
     async fn explain_shard(
@@ -400,7 +405,7 @@ impl Service for PlacementService {
     ) -> Result<Response<ExplainShardResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.explain_shard(request, deadline);
-        self.answer(Rpc::ExplainShard, request, work).await
+        self.handle(Rpc::ExplainShard, request, work).await
     }
 
     async fn simulate(
@@ -409,7 +414,7 @@ impl Service for PlacementService {
     ) -> Result<Response<SimulateResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.simulate(request, deadline);
-        self.answer(Rpc::Simulate, request, work).await
+        self.handle(Rpc::Simulate, request, work).await
     }
 
     async fn make_plan(
@@ -419,7 +424,7 @@ impl Service for PlacementService {
         let what = format!("plan for cluster {:?}", cluster(&request.get_ref().cluster));
         let context = &self.context;
         let work = |request, deadline| context.make_plan(request, deadline);
-        self.noted(Rpc::MakePlan, (request, what), work).await
+        self.audited(Rpc::MakePlan, (request, what), work).await
     }
 
     async fn list_plans(
@@ -428,7 +433,7 @@ impl Service for PlacementService {
     ) -> Result<Response<ListPlansResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.list_plans(request, deadline);
-        self.answer(Rpc::ListPlans, request, work).await
+        self.handle(Rpc::ListPlans, request, work).await
     }
 
     async fn get_plan(
@@ -437,7 +442,7 @@ impl Service for PlacementService {
     ) -> Result<Response<GetPlanResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.get_plan(request, deadline);
-        self.answer(Rpc::GetPlan, request, work).await
+        self.handle(Rpc::GetPlan, request, work).await
     }
 
     async fn approve_plan(
@@ -448,7 +453,7 @@ impl Service for PlacementService {
         let what = format!("approve plan {id} of cluster {of:?}");
         let context = &self.context;
         let work = |request, deadline| context.approve_plan(request, deadline);
-        self.noted(Rpc::ApprovePlan, (request, what), work).await
+        self.audited(Rpc::ApprovePlan, (request, what), work).await
     }
 
     async fn cancel_plan(
@@ -459,7 +464,7 @@ impl Service for PlacementService {
         let what = format!("cancel plan {id} of cluster {of:?}");
         let context = &self.context;
         let work = |request, deadline| context.cancel_plan(request, deadline);
-        self.noted(Rpc::CancelPlan, (request, what), work).await
+        self.audited(Rpc::CancelPlan, (request, what), work).await
     }
 
     async fn revert_plan(
@@ -470,7 +475,7 @@ impl Service for PlacementService {
         let what = format!("plan the way back from plan {id} of cluster {of:?}");
         let context = &self.context;
         let work = |request, deadline| context.revert(request, deadline);
-        self.noted(Rpc::RevertPlan, (request, what), work).await
+        self.audited(Rpc::RevertPlan, (request, what), work).await
     }
 
     async fn get_config(
@@ -479,7 +484,7 @@ impl Service for PlacementService {
     ) -> Result<Response<GetConfigResponse>, Status> {
         let context = &self.context;
         let work = |request, deadline| context.get_config(request, deadline);
-        self.answer(Rpc::GetConfig, request, work).await
+        self.handle(Rpc::GetConfig, request, work).await
     }
 
     async fn set_config(
@@ -489,6 +494,6 @@ impl Service for PlacementService {
         let what = words::settings(request.get_ref());
         let context = &self.context;
         let work = |request, deadline| context.set_config(request, deadline);
-        self.noted(Rpc::SetConfig, (request, what), work).await
+        self.audited(Rpc::SetConfig, (request, what), work).await
     }
 }

@@ -1,4 +1,4 @@
-//! Copies that are moved because an administrator wants them elsewhere.
+//! Manual replica moves.
 
 use super::names::{cluster, node_id};
 use crate::service::{Context, Deadline, Failure};
@@ -6,8 +6,8 @@ use protocol::placement::v1::{MoveReplicaRequest, MoveReplicaResponse};
 use scheduler::entity::{Kind, NodeId, OperatorId, ShardId};
 use scheduler::{Command, Missing, MoveRequest, Refusal, Reply, State};
 
-/// What a request asks for, for the audit log.
-pub(super) fn described(request: &MoveReplicaRequest) -> String {
+/// Describes the request for the audit log.
+pub(super) fn audit_text(request: &MoveReplicaRequest) -> String {
     let (group, number) = (&request.group, request.number);
     let (of, from, to) = (cluster(&request.cluster), request.from, request.to);
     format!("move shard {group}/{number} of cluster {of:?} from node {from} to node {to}")
@@ -23,19 +23,18 @@ impl Context {
         let cluster = self.cluster(request.cluster, deadline).await?;
         let shard = self.shard_named(cluster, &request.group, request.number, deadline);
         let expected = request.expected_shard_epoch;
-        let begun = self.move_copy(shard.await?, nodes, expected, deadline);
-        let (operator, revision) = begun.await?;
+        let started = self.move_copy(shard.await?, nodes, expected, deadline);
+        let (operator, revision) = started.await?;
         Ok(MoveReplicaResponse {
             operator: operator.0,
             revision,
         })
     }
 
-    /// Begins to move the copy of a shard from one node to another, if the shard is still at the epoch that is
-    /// expected. The operator that was started does the rest.
+    /// Starts an operator that moves a shard's replica between brokers, if the shard is still at the `expected` epoch.
     ///
     /// # Errors
-    /// Names what speaks against the move; else as for [`Context::place`].
+    /// The reason why the move is not possible; otherwise as for [`Context::place`].
     pub(crate) async fn move_copy(
         &self,
         shard: ShardId,
@@ -45,7 +44,7 @@ impl Context {
     ) -> Result<(OperatorId, u64), Failure> {
         let current = |state: &State| state.shard(shard).map(|shard| shard.shard_epoch);
         let expected = expected.or_else(|| self.placement().read(current));
-        let wish = MoveRequest {
+        let request = MoveRequest {
             shard,
             expected: expected.ok_or(Refusal::Unknown(Missing::Shard(shard)))?,
             kind: Kind::Manual,
@@ -53,7 +52,7 @@ impl Context {
             to: Some(to),
             plan: None,
         };
-        let placed = self.place(&Command::StartMove(wish), deadline).await?;
+        let placed = self.place(&Command::StartMove(request), deadline).await?;
         match placed.reply {
             Reply::Operator(operator) => Ok((operator, placed.revision)),
             _ => Err(Failure::Broken),

@@ -1,25 +1,25 @@
-//! From the names that clients use to the ids of the model.
+//! Resolves the names in requests to ids.
 
 use crate::service::{Context, Deadline, Failure};
 use protocol::placement::v1::{ClusterName, Session as WireSession};
 use scheduler::entity::{ClusterId, Group, NodeId, NodeKey};
 use scheduler::{Session, State};
 
-/// Longest kind of a cluster, in bytes.
+/// Maximum length of a cluster kind, in bytes.
 const KIND_BYTES_MAX: usize = 64;
 
-/// A cluster that was named, and is named well.
+/// Validates a required cluster name.
 pub(in crate::service) fn named(cluster: Option<ClusterName>) -> Result<ClusterName, Failure> {
-    let cluster = cluster.ok_or(Failure::Invalid("no cluster is named"))?;
+    let cluster = cluster.ok_or(Failure::Invalid("cluster is required"))?;
     let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     let length = cluster.kind.len();
     if !(1..=KIND_BYTES_MAX).contains(&length) || !cluster.kind.bytes().all(plain) {
         return Err(Failure::Invalid(
-            "the kind of a cluster has 1 to 64 characters of a-z, 0-9 and -",
+            "cluster kind must be 1 to 64 characters of a-z, 0-9 and -",
         ));
     }
     if cluster.name.is_empty() {
-        return Err(Failure::Invalid("a cluster has a name"));
+        return Err(Failure::Invalid("cluster name is required"));
     }
     Ok(cluster)
 }
@@ -29,20 +29,20 @@ pub(in crate::service) fn cluster(name: &Option<ClusterName>) -> &str {
     name.as_ref().map_or("", |name| &name.name)
 }
 
-/// The id of a broker that was named.
+/// Validates a required broker id.
 pub(in crate::service) fn node_id(node: u32) -> Result<NodeId, Failure> {
     match node {
-        0 => Err(Failure::Invalid("the numbers of nodes begin with 1")),
+        0 => Err(Failure::Invalid("node ids start at 1")),
         node => Ok(NodeId(node)),
     }
 }
 
-/// The id of a broker where none may be named.
+/// Converts an optional broker id; 0 is `None`.
 pub(in crate::service) fn any_node(node: u32) -> Option<NodeId> {
     (node != 0).then_some(NodeId(node))
 }
 
-/// The group of a name.
+/// Looks up a group by name.
 pub(in crate::service) fn find_group<'a>(
     state: &'a State,
     cluster: ClusterId,
@@ -53,11 +53,11 @@ pub(in crate::service) fn find_group<'a>(
 }
 
 impl Context {
-    /// The id of a cluster by its kind and name. Ids are never reused, so a member that lags is asked for others' word
-    /// only when it does not know the cluster.
+    /// Looks up a cluster id by kind and name. Ids are never reused, so a read barrier is needed only if this member
+    /// does not know the cluster.
     ///
     /// # Errors
-    /// When there is none, or when that cannot be found out in time.
+    /// The cluster does not exist, or the read barrier does not complete in time.
     pub async fn cluster_id(
         &self,
         kind: &str,
@@ -86,7 +86,7 @@ impl Context {
         session: Option<WireSession>,
         deadline: Deadline,
     ) -> Result<Session, Failure> {
-        let session = session.ok_or(Failure::Invalid("no session is named"))?;
+        let session = session.ok_or(Failure::Invalid("session is required"))?;
         let node = node_id(session.node)?;
         let cluster = self.cluster(session.cluster, deadline).await?;
         Ok(Session {

@@ -1,4 +1,4 @@
-//! Brokers: how they come, what they are spared, how they go.
+//! RPCs that register, list, update, shut down and remove brokers.
 
 use super::names::{named, node_id};
 use super::{identity, translate};
@@ -8,12 +8,12 @@ use scheduler::entity::{ClusterId, Liveness, NodeKey, Run};
 use scheduler::{Command, Description, Refusal, Registration, Reply, Session, State};
 use std::time::Duration;
 
-/// Weight of a broker that says nothing of it.
+/// Default broker weight.
 const WEIGHT: u32 = 100;
-/// How long a broker that has given everything away waits until the others know. It asks again if that was too short.
-const HEARSAY_TIME: Duration = Duration::from_secs(2);
-/// How often the others are looked at meanwhile.
-const HEARSAY_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a shutdown request waits for the other brokers to apply the handover. The broker retries after that.
+const PROPAGATION_WAIT: Duration = Duration::from_secs(2);
+/// How often their progress is polled.
+const PROPAGATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Context {
     pub(super) async fn register_node(
@@ -25,13 +25,13 @@ impl Context {
         let node = node_id(request.node)?;
         let incarnation: [u8; 16] = request.incarnation[..]
             .try_into()
-            .map_err(|_| Failure::Invalid("an incarnation has 16 bytes"))?;
+            .map_err(|_| Failure::Invalid("incarnation must be 16 bytes"))?;
         let name = named(request.cluster)?;
         let claim = identity::claim(request.directory, user.unwrap_or_default());
         if let Some(claim) = &claim {
             self.check_claim((&name, node), claim, deadline).await?;
         }
-        let (cluster, is_new) = self.cluster_for_all(name, deadline).await?;
+        let (cluster, is_new) = self.find_or_create_cluster(name, deadline).await?;
         let cluster_uuid = match is_new || claim.is_some() {
             true => self.ensure_uuid(cluster, deadline).await?,
             false => self
@@ -78,8 +78,8 @@ impl Context {
         })
     }
 
-    /// The cluster of a broker, and whether it was created for it.
-    async fn cluster_for_all(
+    /// Returns a broker's cluster, creating it if necessary, and whether it was created.
+    async fn find_or_create_cluster(
         &self,
         ClusterName { kind, name }: ClusterName,
         deadline: Deadline,
@@ -97,7 +97,7 @@ impl Context {
                 Reply::Cluster(id) => Ok((id, true)),
                 _ => Err(Failure::Broken),
             },
-            // Another broker was faster.
+            // Another broker created it first.
             Err(Failure::Placement(Refusal::NameTaken(_))) => {
                 Ok((self.cluster_id(&kind, &name, deadline).await?, false))
             }
@@ -117,10 +117,10 @@ impl Context {
             return Err(Failure::Broken);
         };
         let is_free = leaders == 0 && in_sync == 0;
-        // What was asked for is done. If nobody can say now what the others know, the broker asks again.
-        let known = self.others_know(session, placed.revision, deadline);
+        // The command is applied. If the others' progress cannot be read now, the broker retries.
+        let known = self.others_have_applied(session, placed.revision, deadline);
         let may_stop = is_free && known.await.unwrap_or(false);
-        self.caught_up_with(placed.revision, deadline).await?;
+        self.wait_for_placement(placed.revision, deadline).await?;
         Ok(RequestShutdownResponse {
             may_stop,
             offline_shards: self.placement().read(|it| offline_shards(it, session.node)),
@@ -129,19 +129,19 @@ impl Context {
         })
     }
 
-    /// Whether all other brokers that serve have acted on a revision, after giving them a moment for it.
-    async fn others_know(
+    /// Whether all other serving brokers have applied `revision`. Waits briefly for them.
+    async fn others_have_applied(
         &self,
         session: Session,
         revision: u64,
         deadline: Deadline,
     ) -> Result<bool, Failure> {
         let cluster = session.node.cluster;
-        let patience = deadline.no_later_than(HEARSAY_TIME);
+        let wait_deadline = deadline.no_later_than(PROPAGATION_WAIT);
         loop {
             let contacts = self.contacts(cluster, deadline).await?;
             let lapses = self.lapses(cluster, deadline).await?;
-            let all_know = self.placement().read(|state| {
+            let all_applied = self.placement().read(|state| {
                 let mut others = state.nodes(cluster).filter(|node| {
                     let serves = node.liveness == Liveness::Serving && !lapses.is_expired(node);
                     node.id != session.node.node && serves
@@ -155,11 +155,11 @@ impl Context {
                     contact.is_some_and(|contact| contact.pulse.applied_revision >= revision)
                 })
             });
-            if all_know {
+            if all_applied {
                 return Ok(true);
             }
-            let pause = tokio::time::sleep(HEARSAY_INTERVAL);
-            if patience.within(&self.cut, pause).await.is_err() {
+            let pause = tokio::time::sleep(PROPAGATION_POLL_INTERVAL);
+            if wait_deadline.within(&self.abort, pause).await.is_err() {
                 return Ok(false);
             }
         }
@@ -196,18 +196,18 @@ impl Context {
                     cluster,
                     node: node.id,
                 };
-                let tally = state.tally(key);
-                let mut told = Node {
-                    replicas: tally.replicas,
-                    leaders: tally.leaders,
+                let load = state.tally(key);
+                let mut entry = Node {
+                    replicas: load.replicas,
+                    leaders: load.leaders,
                     lease_expired: lapses.is_expired(node),
                     fencing_frozen: lapses.is_frozen(node),
                     ..translate::node(node)
                 };
                 if let Some(contact) = contacts.get(&(key, node.epoch)) {
-                    translate::add_contact(&mut told, contact);
+                    translate::add_contact(&mut entry, contact);
                 }
-                told
+                entry
             });
             ListNodesResponse {
                 nodes: nodes.collect(),
@@ -227,7 +227,9 @@ impl Context {
             request.weight.is_some() || request.labels.is_some() || request.caps.is_some();
         let is_marked = request.cordoned.is_some() || request.draining.is_some();
         if request.maintenance_ms.is_some() && (is_described || is_marked) {
-            return Err(Failure::Invalid("maintenance is asked for by itself"));
+            return Err(Failure::Invalid(
+                "maintenance cannot be combined with other changes",
+            ));
         }
         let cluster = self.cluster(request.cluster, deadline).await?;
         let node = NodeKey { cluster, node };
@@ -245,18 +247,18 @@ impl Context {
         });
         let cordoned = request.cordoned.map(|on| Command::Cordon { node, on });
         let drained = request.draining.map(|on| Command::Drain { node, on });
-        // What can be refused comes first: nothing was changed then.
+        // Commands that can be rejected come first, so that a rejection changes nothing.
         let commands = [described, maintained, cordoned, drained];
         let mut revision = None;
         for command in commands.into_iter().flatten() {
             let placed = self.place(&command, deadline).await;
             let placed = placed.map_err(|failure| match revision {
-                Some(_) => in_part(failure),
+                Some(_) => after_partial_update(failure),
                 None => failure,
             });
             revision = Some(placed?.revision);
         }
-        let revision = revision.ok_or(Failure::Invalid("nothing is to be changed"))?;
+        let revision = revision.ok_or(Failure::Invalid("the request changes nothing"))?;
         Ok(UpdateNodeResponse { revision })
     }
 }
@@ -275,8 +277,8 @@ fn offline_shards(state: &State, key: NodeKey) -> u32 {
     u32::try_from(offline.count()).unwrap_or(u32::MAX)
 }
 
-/// What is told of a failure after a part of what was asked for is done: nobody may believe that nothing was changed.
-fn in_part(failure: Failure) -> Failure {
+/// Converts an error after a partial update, which must not be reported as "not applied".
+fn after_partial_update(failure: Failure) -> Failure {
     match failure.row().outcome {
         Outcome::NotApplied => Failure::TimedOut(Outcome::Unknown),
         Outcome::Unknown | Outcome::Applied => failure,
@@ -288,10 +290,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_done_in_part_is_not_told_as_undone() {
+    fn partial_update_reports_an_unknown_outcome() {
         let missing = Failure::NotFound("there is no node 1".to_owned());
         for failure in [Failure::NoLeader, missing, Failure::Broken] {
-            assert_eq!(in_part(failure).row().outcome, Outcome::Unknown);
+            assert_eq!(
+                after_partial_update(failure).row().outcome,
+                Outcome::Unknown
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Changes of single shards that are under way.
+//! RPCs that list and cancel operators, the multi-step changes of single shards.
 
 use super::groups::page;
 use super::translate;

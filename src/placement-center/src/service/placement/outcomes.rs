@@ -1,4 +1,4 @@
-//! What the planner found, and the plans that are kept, in the words of `placement.v1`.
+//! Converts planner results and stored plans to `placement.v1` messages.
 
 use super::translate::shard_id;
 use protocol::placement::v1 as wire;
@@ -6,7 +6,7 @@ use scheduler::Outline;
 use scheduler::entity::{Move, Plan, PlanState};
 use scheduler::planner::{self, Score};
 
-/// What a plan would come to. `outline` is what it was made from.
+/// Converts the expected outcome of a plan that was computed from `outline`.
 pub(super) fn outcome(outline: &Outline, plan: &planner::Plan) -> wire::PlanOutcome {
     let obstacles = plan.blocked.iter().map(|blocked| {
         let example = usize::try_from(blocked.example).ok();
@@ -38,7 +38,7 @@ fn score(score: &Score) -> wire::ClusterScore {
     }
 }
 
-/// A plan that is kept, with its moves or without.
+/// Converts a stored plan, optionally with its moves.
 pub(super) fn plan(plan: &Plan, with_moves: bool) -> wire::Plan {
     let state = match plan.state {
         PlanState::Proposed => "proposed",

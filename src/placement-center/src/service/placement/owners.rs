@@ -1,4 +1,5 @@
-//! Who owns keys that have no shards. Judged anew for each request and remembered by nobody: a look, and no lease.
+//! Maps keys without shards to their owning brokers. The result is computed per request and never stored: it is not a
+//! lease.
 
 use super::translate;
 use crate::service::{Context, Deadline, Failure};
@@ -7,12 +8,12 @@ use protocol::placement::v1::{KeyOwners, LocateOwnerRequest, LocateOwnerResponse
 use scheduler::entity::{ClusterId, NodeId, NodeKey};
 use scheduler::planner::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of, shard_of};
 
-/// Keys of one request, and bytes of a key. Each key is held against every node.
+/// Limits on the keys of a request. Each key is scored against every broker.
 const KEYS_MAX: usize = 100;
 const KEY_BYTES_MAX: usize = 4096;
 
-/// Partitions that are given away before others get a turn: with a thousand nodes some milliseconds' worth.
-const PARTS_AT_ONCE: usize = 256;
+/// Partitions assigned between yields: a few milliseconds of work with a thousand brokers.
+const PARTITIONS_PER_YIELD: usize = 256;
 
 impl Context {
     pub(super) async fn locate_owner(
@@ -24,10 +25,10 @@ impl Context {
         self.owners(cluster, &request, deadline).await
     }
 
-    /// The owners of the keys of a request, among the nodes of this cluster.
+    /// Returns the owners of the request's keys among the brokers of `cluster`.
     ///
     /// # Errors
-    /// When more is asked for than one request may, or the state cannot be read in time.
+    /// The request exceeds a limit, or the state cannot be read in time.
     pub(crate) async fn owners(
         &self,
         cluster: ClusterId,
@@ -36,10 +37,10 @@ impl Context {
     ) -> Result<LocateOwnerResponse, Failure> {
         check(request)?;
         let known = self.consult(deadline, |state| (state.owners(cluster), state.revision()));
-        let (able, revision) = known.await?;
+        let (candidates, revision) = known.await?;
         let owners = match request.partitions {
-            0 => of_keys(&able, request).await,
-            _ => of_partitions(&able, request).await,
+            0 => key_owners(&candidates, request).await,
+            _ => partition_owners(&candidates, request).await,
         };
         let mut named: Vec<u32> = owners.iter().flat_map(|it| &it.nodes).copied().collect();
         named.sort_unstable();
@@ -62,7 +63,7 @@ impl Context {
 fn check(request: &LocateOwnerRequest) -> Result<(), Failure> {
     let is_long = |key: &Bytes| key.len() > KEY_BYTES_MAX;
     let reason = if !(1..=KEYS_MAX).contains(&request.keys.len()) {
-        "1 to 100 keys are looked up at once"
+        "a request must have 1 to 100 keys"
     } else if request.keys.iter().any(is_long) {
         "a key has at most 4096 bytes"
     } else if request.owners > OWNERS_MAX {
@@ -77,40 +78,40 @@ fn check(request: &LocateOwnerRequest) -> Result<(), Failure> {
     Err(Failure::Invalid(reason))
 }
 
-async fn of_keys(able: &[Owner], request: &LocateOwnerRequest) -> Vec<KeyOwners> {
+async fn key_owners(candidates: &[Owner], request: &LocateOwnerRequest) -> Vec<KeyOwners> {
     let count = usize::try_from(request.owners.max(1)).unwrap_or(usize::MAX);
     let mut owners = Vec::with_capacity(request.keys.len());
     for key in &request.keys {
-        let best = owners_of(key, able, count).into_iter();
+        let best = owners_of(key, candidates, count).into_iter();
         owners.push(KeyOwners {
-            nodes: best.map(|at| able[at].id).collect(),
+            nodes: best.map(|at| candidates[at].id).collect(),
             partition: 0,
         });
-        // Others get a turn, and a client that has gone away ends this.
+        // Lets other tasks run, and cancels the work if the client is gone.
         tokio::task::yield_now().await;
     }
     owners
 }
 
-/// Who gets a partition depends on who got those before it, and on none behind it.
-async fn of_partitions(able: &[Owner], request: &LocateOwnerRequest) -> Vec<KeyOwners> {
+/// A partition's owner depends only on the partitions before it, so later ones are not computed.
+async fn partition_owners(candidates: &[Owner], request: &LocateOwnerRequest) -> Vec<KeyOwners> {
     let partition = |key: &Bytes| shard_of(key, request.partitions).unwrap_or_default();
     let wanted: Vec<u32> = request.keys.iter().map(partition).collect();
     let needed = wanted.iter().max().map_or(0, |last| *last as usize + 1);
-    let mut parts = Parts::new(request.partitions, able).take(needed);
-    let mut given = Vec::with_capacity(needed);
+    let mut parts = Parts::new(request.partitions, candidates).take(needed);
+    let mut assigned = Vec::with_capacity(needed);
     loop {
-        let before = given.len();
-        given.extend(parts.by_ref().take(PARTS_AT_ONCE));
-        if given.len() == before {
+        let before = assigned.len();
+        assigned.extend(parts.by_ref().take(PARTITIONS_PER_YIELD));
+        if assigned.len() == before {
             break;
         }
         tokio::task::yield_now().await;
     }
     let owners = wanted.into_iter().map(|partition| {
-        let owner = given.get(partition as usize);
+        let owner = assigned.get(partition as usize);
         KeyOwners {
-            nodes: owner.into_iter().map(|at| able[*at].id).collect(),
+            nodes: owner.into_iter().map(|at| candidates[*at].id).collect(),
             partition,
         }
     });

@@ -1,5 +1,5 @@
-//! Plans and what-ifs for every API. The planner takes seconds for a million shards, so it works on a drawing of the
-//! cluster, on a thread of its own, for one request at a time.
+//! Planning and simulation for all APIs. The planner takes seconds for a million shards, so it runs on a snapshot of
+//! the cluster, on a blocking thread, for one request at a time.
 
 use crate::service::execute::not_applied;
 use crate::service::{Context, Deadline, Failure};
@@ -8,33 +8,33 @@ use scheduler::planner::{self, Forecast, Plan};
 use scheduler::{Command, Missing, NewPlan, Outline, Refusal, Reply, State, WhatIf};
 use std::sync::Arc;
 
-/// Times that a plan is computed anew because something moved meanwhile: on a busy cluster that is usual.
-const REDRAWN_MAX: usize = 4;
+/// Retries of a plan that became stale while it was computed, which is common on a busy cluster.
+const REPLANS_MAX: usize = 4;
 
-/// A plan that was made, and what it was made from.
-pub(crate) struct Planned {
-    /// Names the nodes and shards of the plan.
+/// A computed plan and its input.
+pub(crate) struct PlanResult {
+    /// Maps the plan's indices to brokers and shards.
     pub(crate) outline: Outline,
-    /// What the planner found.
+    /// The planner's result.
     pub(crate) plan: Plan,
-    /// The stored plan; none: nothing has to be moved.
+    /// The stored plan; `None` if nothing needs to move.
     pub(crate) id: Option<PlanId>,
-    /// Moves of the stored plan.
+    /// The number of moves in the stored plan.
     pub(crate) moves: usize,
-    /// Of the model, once the plan was stored.
+    /// The placement revision after the plan was stored.
     pub(crate) revision: u64,
 }
 
-/// What would happen.
-pub(crate) struct Foreseen {
-    /// Names the nodes and shards; those that were added come behind the nodes.
+/// The result of a simulation.
+pub(crate) struct Simulation {
+    /// Maps indices to brokers and shards. Added brokers follow the existing ones.
     pub(crate) outline: Outline,
-    /// How it would end.
+    /// The predicted outcome.
     pub(crate) forecast: Forecast,
 }
 
 impl Context {
-    /// Has the fewest moves computed that put a cluster right, and kept for approval.
+    /// Computes the fewest moves that repair and balance a cluster, and stores the plan for approval.
     ///
     /// # Errors
     /// As for [`Context::place`].
@@ -43,8 +43,8 @@ impl Context {
         cluster: ClusterId,
         spread: Domain,
         deadline: Deadline,
-    ) -> Result<Planned, Failure> {
-        for _ in 0..REDRAWN_MAX {
+    ) -> Result<PlanResult, Failure> {
+        for _ in 0..REPLANS_MAX {
             match self.plan_once(cluster, spread, deadline).await {
                 Err(Failure::Placement(Refusal::StalePlan { .. })) => {}
                 planned => return planned,
@@ -58,8 +58,8 @@ impl Context {
         cluster: ClusterId,
         spread: Domain,
         deadline: Deadline,
-    ) -> Result<Planned, Failure> {
-        let planning = self.draw(cluster, spread, deadline, |outline| {
+    ) -> Result<PlanResult, Failure> {
+        let planning = self.run_planner(cluster, spread, deadline, |outline| {
             let plan = planner::plan(&outline.problem)
                 .map_err(|invalid| Refusal::Invalid(invalid.to_string()))?;
             let proposal = outline.proposal(&plan);
@@ -74,7 +74,7 @@ impl Context {
             }
             None => (None, self.placement().revision()),
         };
-        Ok(Planned {
+        Ok(PlanResult {
             outline,
             plan,
             id,
@@ -83,21 +83,21 @@ impl Context {
         })
     }
 
-    /// Has the moves of an ended plan planned back, and kept for approval.
+    /// Computes the reverse of a finished plan, and stores it for approval.
     ///
     /// # Errors
-    /// Also when nothing can be brought back, or would not stay.
+    /// As for [`Context::place`], and if no move can be reversed or would stay reversed.
     pub(crate) async fn revert_plan(
         &self,
         cluster: ClusterId,
         plan: PlanId,
         deadline: Deadline,
     ) -> Result<(PlanId, u64), Failure> {
-        let back = self.consult(deadline, |state| {
+        let reverse = self.consult(deadline, |state| {
             check_plan(state, cluster, plan)?;
             state.revert(plan)
         });
-        self.store_plan(back.await??, deadline).await
+        self.store_plan(reverse.await??, deadline).await
     }
 
     async fn store_plan(
@@ -112,26 +112,26 @@ impl Context {
         }
     }
 
-    /// Has computed what events would lead to. Changes nothing.
+    /// Simulates `events` on a cluster. Changes nothing.
     ///
     /// # Errors
-    /// When an event names what does not exist, or the time is over.
+    /// An event names something that does not exist, or the deadline passes.
     pub(crate) async fn foresee(
         &self,
         cluster: ClusterId,
         spread: Domain,
         events: Vec<WhatIf>,
         deadline: Deadline,
-    ) -> Result<Foreseen, Failure> {
-        self.draw(cluster, spread, deadline, move |outline| {
+    ) -> Result<Simulation, Failure> {
+        self.run_planner(cluster, spread, deadline, move |outline| {
             let forecast = outline.simulate(&events)?;
-            Ok(Foreseen { outline, forecast })
+            Ok(Simulation { outline, forecast })
         })
         .await
     }
 
-    /// Draws a cluster as it stands, and has `work` done with that.
-    async fn draw<T: Send + 'static>(
+    /// Takes a snapshot of a cluster and runs `work` on it, on a blocking thread.
+    async fn run_planner<T: Send + 'static>(
         &self,
         cluster: ClusterId,
         spread: Domain,
@@ -140,14 +140,14 @@ impl Context {
     ) -> Result<T, Failure> {
         self.read_barrier(deadline).await?;
         let now = self.handle.time_ms();
-        let (placement, line) = (
+        let (placement, planner_slot) = (
             Arc::clone(&self.published.placement),
             Arc::clone(&self.planning),
         );
         let working = async {
-            let permit = line.acquire_owned().await;
+            let permit = planner_slot.acquire_owned().await;
             let working = tokio::task::spawn_blocking(move || {
-                // Held until the work is over, also when nobody waits for it any more.
+                // Held until the work ends, even if the request was abandoned.
                 let _permit = permit;
                 let outline = placement.read(|state| Outline::new(state, cluster, spread, now));
                 let unknown = || Refusal::Unknown(Missing::Cluster(cluster));
@@ -155,14 +155,14 @@ impl Context {
             });
             working.await
         };
-        let worked = deadline.within(&self.cut, working).await;
-        // A panic is in the log.
-        let worked = worked.map_err(not_applied)?.map_err(|_| Failure::Broken)?;
-        Ok(worked?)
+        let result = deadline.within(&self.abort, working).await;
+        // A panic has already been logged.
+        let result = result.map_err(not_applied)?.map_err(|_| Failure::Broken)?;
+        Ok(result?)
     }
 }
 
-/// A plan belongs to the cluster that it is asked for in, or does not exist there.
+/// Checks that a plan exists and belongs to `cluster`.
 pub(super) fn check_plan(state: &State, cluster: ClusterId, id: PlanId) -> Result<(), Refusal> {
     let plan = state.plan(id).filter(|plan| plan.cluster == cluster);
     match plan {

@@ -1,4 +1,4 @@
-//! Plans, what-ifs and explanations by gRPC.
+//! RPCs for plans, simulations and shard explanations.
 
 use super::outcomes::{outcome, plan};
 use super::planning::check_plan;
@@ -9,9 +9,9 @@ use scheduler::entity::{ClusterId, PlanId};
 use scheduler::planner::Strain;
 use scheduler::{Command, Missing, Refusal, WhatIf as Event};
 
-/// Most events of one question.
+/// Maximum events per simulation.
 const EVENTS_MAX: usize = 1_000;
-/// Weight of a node that is added without one.
+/// Default weight of a simulated new broker.
 const WEIGHT: u32 = 100;
 
 impl Context {
@@ -25,7 +25,7 @@ impl Context {
         let made = self.plan(cluster, spread, deadline).await?;
         let stored = match made.id {
             Some(id) => {
-                self.caught_up_with(made.revision, deadline).await?;
+                self.wait_for_placement(made.revision, deadline).await?;
                 let stored = self
                     .placement()
                     .read(|state| Some(plan(state.plan(id)?, false)));
@@ -74,7 +74,7 @@ impl Context {
         .await?
     }
 
-    /// Decides on a plan of a cluster.
+    /// Approves or cancels a plan; `decision` builds the command.
     pub(crate) async fn decide(
         &self,
         cluster: ClusterId,
@@ -121,7 +121,7 @@ impl Context {
         let cluster = self.cluster(request.cluster, deadline).await?;
         let reverting = self.revert_plan(cluster, PlanId(request.id), deadline);
         let (id, revision) = reverting.await?;
-        self.caught_up_with(revision, deadline).await?;
+        self.wait_for_placement(revision, deadline).await?;
         let stored = self
             .placement()
             .read(|state| Some(plan(state.plan(id)?, false)));
@@ -138,14 +138,14 @@ impl Context {
     ) -> Result<SimulateResponse, Failure> {
         let spread = domain_from(request.spread)?;
         if request.events.len() > EVENTS_MAX {
-            return Err(Failure::Invalid("at most 1000 events are foreseen at once"));
+            return Err(Failure::Invalid("a simulation has at most 1000 events"));
         }
         let events = request.events.into_iter().map(event);
         let events = events.collect::<Result<_, _>>()?;
         let cluster = self.cluster(request.cluster, deadline).await?;
-        let foreseen = self.foresee(cluster, spread, events, deadline).await?;
-        let forecast = &foreseen.forecast;
-        let known = foreseen.outline.nodes.iter().map(|node| node.0);
+        let simulation = self.foresee(cluster, spread, events, deadline).await?;
+        let forecast = &simulation.forecast;
+        let known = simulation.outline.nodes.iter().map(|node| node.0);
         let loads = forecast.loads.iter();
         let nodes = loads.zip(known.chain(std::iter::repeat(0)));
         let Strain {
@@ -163,7 +163,7 @@ impl Context {
                     leaders: load.leaders,
                 })
                 .collect(),
-            outcome: Some(outcome(&foreseen.outline, &forecast.plan)),
+            outcome: Some(outcome(&simulation.outline, &forecast.plan)),
             lost,
             survivor,
             survivor_leaders: leaders,
@@ -183,22 +183,22 @@ impl Context {
         let id = id.await?;
         self.consult(deadline, |state| {
             let known = state.explain(id).zip(state.shard(id));
-            let (told, found) = known.ok_or(Refusal::Unknown(Missing::Shard(id)))?;
-            let nodes = told.nodes.into_iter().map(|reason| NodeReason {
+            let (explanation, found) = known.ok_or(Refusal::Unknown(Missing::Shard(id)))?;
+            let nodes = explanation.nodes.into_iter().map(|reason| NodeReason {
                 node: reason.node.0,
                 has_copy: reason.copy.is_some(),
                 reason: reason.words,
                 replicas: reason.replicas,
                 leaders: reason.leaders,
             });
-            let (operator, waits_for) = told.operator.unzip();
+            let (operator, waits_for) = explanation.operator.unzip();
             let waits_for = waits_for.flatten().map(|refusal| refusal.to_string());
             Ok(ExplainShardResponse {
                 shard: Some(shard(id, found)),
                 nodes: nodes.collect(),
                 operator: operator.map_or(0, |operator| operator.0),
                 waits_for: waits_for.unwrap_or_default(),
-                limit: told.limit.unwrap_or_default(),
+                limit: explanation.limit.unwrap_or_default(),
                 revision: state.revision(),
             })
         })

@@ -1,15 +1,15 @@
-//! Shards whose complete copies are gone: how far the others go, and which of them is to lead.
+//! Recovery of shards that have lost all in-sync replicas: log end reports and unclean elections.
 
 use super::names::node_id;
 use super::translate;
 use crate::placement::LogEnd;
-use crate::service::brokers::{Question, Told};
+use crate::service::brokers::{BrokerRequest, BrokerResponse};
 use crate::service::{Context, Deadline, Failure};
 use protocol::placement::v1::*;
 use scheduler::entity::ShardId;
 use scheduler::{Command, LogReport, Recovery, Refusal};
 
-/// Logs that one request may tell of.
+/// Maximum logs per report.
 pub(super) const LOGS_MAX: usize = 1_000;
 
 impl Context {
@@ -19,7 +19,7 @@ impl Context {
         deadline: Deadline,
     ) -> Result<ReportLogEndsResponse, Failure> {
         if request.logs.len() > LOGS_MAX {
-            return Err(Failure::Invalid("a report tells of 1000 logs at most"));
+            return Err(Failure::Invalid("a report has at most 1000 logs"));
         }
         let logs = request.logs.into_iter().map(|log| {
             Ok(LogEnd {
@@ -31,40 +31,40 @@ impl Context {
         });
         let logs = logs.collect::<Result<_, Failure>>()?;
         let session = self.session(request.node, deadline).await?;
-        let question = Question::HearOfLogs(session, logs);
-        match self.ask_leader_of_brokers(&question, deadline).await? {
-            Told::Heard => Ok(ReportLogEndsResponse {}),
+        let broker_query = BrokerRequest::ReportLogEnds(session, logs);
+        match self.broker_request(&broker_query, deadline).await? {
+            BrokerResponse::Reported => Ok(ReportLogEndsResponse {}),
             _ => Err(Failure::Broken),
         }
     }
 
-    /// How far the copies of a shard without leader go, as far as the leader of the center has heard.
+    /// Gets the log ends reported for a leaderless shard from the Raft leader.
     pub(crate) async fn log_ends(
         &self,
         shard: ShardId,
         deadline: Deadline,
     ) -> Result<Vec<LogReport>, Failure> {
-        let question = Question::LogEnds(shard);
-        match self.ask_leader_of_brokers(&question, deadline).await? {
-            Told::LogEnds(ends) => Ok(ends),
+        let broker_query = BrokerRequest::LogEnds(shard);
+        match self.broker_request(&broker_query, deadline).await? {
+            BrokerResponse::LogEnds(ends) => Ok(ends),
             _ => Err(Failure::Broken),
         }
     }
 
-    /// The same, to choose among them.
+    /// Like [`Context::log_ends`], but requires a report from every live replica.
     ///
     /// # Errors
-    /// [`Refusal::ReportMissing`] as long as a live copy has not answered: it may be the one that goes furthest.
+    /// [`Refusal::ReportMissing`] while a live replica has not reported: it may have the longest log.
     pub(crate) async fn all_log_ends(
         &self,
         shard: ShardId,
         deadline: Deadline,
     ) -> Result<Vec<LogReport>, Failure> {
         let ends = self.log_ends(shard, deadline).await?;
-        let silent = self
+        let missing = self
             .placement()
             .read(|state| state.silent_copy(shard, &ends));
-        match silent {
+        match missing {
             Some(node) => Err(Refusal::ReportMissing(node).into()),
             None => Ok(ends),
         }
@@ -75,10 +75,10 @@ impl Context {
         request: RecoverShardRequest,
         deadline: Deadline,
     ) -> Result<RecoverShardResponse, Failure> {
-        let said = request.ends.iter().map(|end| {
+        let provided = request.ends.iter().map(|end| {
             let node = end
                 .node
-                .ok_or(Failure::Invalid("the end of a log names no node"))?;
+                .ok_or(Failure::Invalid("a log end must name its node"))?;
             Ok(LogReport {
                 node: node_id(node.node)?,
                 node_epoch: node.epoch,
@@ -86,14 +86,14 @@ impl Context {
                 end: end.end,
             })
         });
-        let said = said.collect::<Result<Vec<_>, Failure>>()?;
+        let provided = provided.collect::<Result<Vec<_>, Failure>>()?;
         let cluster = self.cluster(request.cluster, deadline).await?;
         let shard = self
             .shard_named(cluster, &request.group, request.number, deadline)
             .await?;
-        let reports = match said.is_empty() {
+        let reports = match provided.is_empty() {
             true => self.all_log_ends(shard, deadline).await?,
-            false => said,
+            false => provided,
         };
         let command = Command::ApproveUnclean(Recovery {
             shard,
@@ -102,7 +102,7 @@ impl Context {
             waited: request.waited,
             approved: request.approved,
         });
-        let (shard, revision) = self.led_anew(shard, &command, deadline).await?;
+        let (shard, revision) = self.change_shard_leader(shard, &command, deadline).await?;
         Ok(RecoverShardResponse { shard, revision })
     }
 

@@ -1,4 +1,4 @@
-//! Shards: where they are, what their leaders report of them, and who is to lead.
+//! RPCs that locate shards, accept their leaders' reports and transfer their leadership.
 
 use super::groups::page;
 use super::names::{any_node, find_group, node_id};
@@ -47,7 +47,8 @@ impl Context {
             .transpose()?;
         let mut scan = Scan::new(cluster, group, after);
         let mut shards = Vec::new();
-        // What changes behind it may be in the answer, and is told again to whoever goes on from there.
+        // Report the revision of the first step. Later changes may be included; a watch from that revision repeats
+        // them.
         let mut revision = None;
         loop {
             let wanted = limit + 1 - shards.len();
@@ -65,7 +66,7 @@ impl Context {
             if !more || shards.len() > limit {
                 break;
             }
-            // Others get a turn, and a client that has gone away ends this.
+            // Lets other tasks run, and cancels the scan if the client is gone.
             tokio::task::yield_now().await;
         }
         let more = shards.len() > limit;
@@ -129,7 +130,7 @@ impl Context {
     ) -> Result<ReportReplicaResponse, Failure> {
         let replica = request
             .replica
-            .ok_or(Failure::Invalid("no replica is named"))?;
+            .ok_or(Failure::Invalid("replica is required"))?;
         let command = Command::ReportReplica(ReplicaReport {
             leader: self.session(request.leader, deadline).await?,
             shard: translate::shard_id_from(request.shard)?,
@@ -144,7 +145,7 @@ impl Context {
         })
     }
 
-    /// Shard epoch and revision after a command that is answered with the shard's epochs.
+    /// Proposes a shard report. Returns the new shard epoch and the revision.
     pub(super) async fn report(
         &self,
         command: &Command,
@@ -171,7 +172,7 @@ impl Context {
             to: any_node(request.to),
             expected: request.expected_shard_epoch,
         };
-        let (shard, revision) = self.led_anew(shard, &command, deadline).await?;
+        let (shard, revision) = self.change_shard_leader(shard, &command, deadline).await?;
         Ok(TransferLeaderResponse { shard, revision })
     }
 
@@ -188,15 +189,15 @@ impl Context {
         .await?
     }
 
-    /// A shard after a command that is about it, and the revision of that.
-    pub(super) async fn led_anew(
+    /// Proposes a change of a shard's leader. Returns the resulting shard and the revision.
+    pub(super) async fn change_shard_leader(
         &self,
         id: entity::ShardId,
         command: &Command,
         deadline: Deadline,
     ) -> Result<(Option<Shard>, u64), Failure> {
         let revision = self.place_leader(id, command, deadline).await?.revision;
-        self.caught_up_with(revision, deadline).await?;
+        self.wait_for_placement(revision, deadline).await?;
         let shard = self
             .placement()
             .read(|state| Some(translate::shard(id, state.shard(id)?)));

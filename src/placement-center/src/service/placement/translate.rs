@@ -1,4 +1,4 @@
-//! The model in the words of `placement.v1`, and back.
+//! Conversions between placement types and `placement.v1` messages.
 
 use crate::placement::{Contact, Load};
 use crate::service::Failure;
@@ -72,7 +72,7 @@ pub(super) fn liveness(liveness: Liveness) -> wire::NodeState {
     }
 }
 
-/// A node as the model has it; what it carries and what it says are added where they are known.
+/// Converts a broker. The caller adds its load and last heartbeat.
 pub(super) fn node(node: &Node) -> wire::Node {
     let Labels {
         rack,
@@ -101,7 +101,7 @@ pub(super) fn node(node: &Node) -> wire::Node {
         draining: node.draining,
         stopping: node.stopping,
         maintenance_until_ms: node.maintenance.unwrap_or_default(),
-        incarnation: run(node.incarnation),
+        incarnation: incarnation_digest(node.incarnation),
         process_id: node.run.process_id,
         started_ms: node.run.started,
         hidden: node.run.hidden,
@@ -109,13 +109,14 @@ pub(super) fn node(node: &Node) -> wire::Node {
     }
 }
 
-/// Tells one run of a broker from all others. Not by what it registered with: whoever knows that passes for the run.
-fn run(incarnation: Incarnation) -> Bytes {
+/// A public id for a broker's incarnation. It is hashed because the incarnation itself would let a client impersonate
+/// the process.
+fn incarnation_digest(incarnation: Incarnation) -> Bytes {
     let digest = Sha256::digest(incarnation.to_be_bytes());
     Bytes::copy_from_slice(&digest[..size_of::<Incarnation>()])
 }
 
-/// Adds what a node said of itself.
+/// Adds the broker's last heartbeat.
 pub(super) fn add_contact(node: &mut wire::Node, contact: &Contact) {
     node.last_contact_ms = Some(u32::try_from(contact.silent_ms).unwrap_or(u32::MAX));
     node.applied_revision = contact.pulse.applied_revision;
@@ -173,7 +174,7 @@ pub(super) fn domain_from(domain: i32) -> Result<Domain, Failure> {
         Ok(wire::Domain::Rack) => Ok(Domain::Rack),
         Ok(wire::Domain::Host) => Ok(Domain::Host),
         Ok(wire::Domain::Zone) => Ok(Domain::Zone),
-        Err(_) => Err(Failure::Invalid("copies are spread over an unknown domain")),
+        Err(_) => Err(Failure::Invalid("unknown failure domain")),
     }
 }
 
@@ -188,15 +189,16 @@ pub(super) fn balance_from(balance: i32) -> Result<Balance, Failure> {
     match wire::Balance::try_from(balance) {
         Ok(wire::Balance::Automatic) => Ok(Balance::Automatic),
         Ok(wire::Balance::Manual) => Ok(Balance::Manual),
-        Err(_) => Err(Failure::Invalid("the balance is automatic or manual")),
+        Err(_) => Err(Failure::Invalid("balance must be automatic or manual")),
     }
 }
 
-/// The policy that is asked for; what is 0 becomes what the .proto file says.
+/// Converts a policy, replacing zeros with the defaults documented in the .proto file.
 pub(super) fn policy_from(policy: Option<&wire::Policy>) -> Result<Policy, Failure> {
     let policy = policy.copied().unwrap_or_default();
     let byte = |number: u32| {
-        u8::try_from(number).map_err(|_| Failure::Invalid("copies and priorities are at most 255"))
+        u8::try_from(number)
+            .map_err(|_| Failure::Invalid("replicas, min_isr and priority must be at most 255"))
     };
     let replicas = match policy.replicas {
         0 => Policy::default().replicas,
@@ -218,9 +220,7 @@ pub(super) fn policy_from(policy: Option<&wire::Policy>) -> Result<Policy, Failu
             Ok(WireUnclean::Never) => Unclean::Never,
             Ok(WireUnclean::Allow) => Unclean::Allow,
             Err(_) => {
-                return Err(Failure::Invalid(
-                    "the choice for incomplete copies is unknown",
-                ));
+                return Err(Failure::Invalid("unknown unclean election policy"));
             }
         },
         priority: byte(policy.priority)?,
@@ -244,7 +244,7 @@ pub(super) fn shard_id(id: ShardId) -> wire::ShardId {
 }
 
 pub(super) fn shard_id_from(id: Option<wire::ShardId>) -> Result<ShardId, Failure> {
-    let id = id.ok_or(Failure::Invalid("no shard is named"))?;
+    let id = id.ok_or(Failure::Invalid("shard is required"))?;
     Ok(ShardId {
         group: GroupId(id.group),
         number: id.number,

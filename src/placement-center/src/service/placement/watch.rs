@@ -1,8 +1,8 @@
-//! `WatchCluster`: the state of a cluster, then its changes, for as many brokers as there are.
+//! `WatchCluster`: a snapshot of a cluster, then its changes, for any number of brokers.
 //!
-//! Nothing is kept for a watcher but a revision, and what is left to tell of one that changed very much: it takes what
-//! changed since whenever its connection can send more. So a slow one delays nobody, and is told once of what changed
-//! many times. One that is too slow begins anew.
+//! A watcher holds only its revision and the unsent rest of a very large change set. It pulls changes whenever its
+//! connection can send, so a slow watcher delays no others and gets repeated changes coalesced. One that falls too far
+//! behind gets a new snapshot.
 
 mod parcel;
 
@@ -11,7 +11,7 @@ use crate::placement::{Delta, Interest, Scan, Subject};
 use crate::service::Context;
 use crate::service::call::Call;
 use crate::service::feed::{Feed, Source, feed};
-use parcel::Parcel;
+use parcel::ResponseBuilder;
 use protocol::Encoded;
 use protocol::placement::v1::change::Change;
 use scheduler::State;
@@ -21,98 +21,97 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Things that one message tells, more or less: what one command changed stays together if it is not very much.
+/// Approximate number of changes per message. The changes of one command stay together unless there are very many.
 const CHANGES_MAX: usize = 1_000;
-/// Things that a message tells at most. That of a shard has some hundred bytes, and many clients take 4 MiB.
-const TOGETHER_MAX: usize = 2 * CHANGES_MAX;
-/// After news that do not concern it, a watcher waits this long before it is told how far it has seen: by then there
-/// may be more such news, and one message does for all.
+/// Maximum changes per message. A shard takes a few hundred bytes, and many clients accept only 4 MiB.
+const MESSAGE_CHANGES_MAX: usize = 2 * CHANGES_MAX;
+/// Delay before a progress message after changes that do not concern the watcher, so that one message covers many.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(20);
-/// After news it is told no more for so long, and for twice as long each time that there is more by then: what a stream
-/// of elections brings is a message now and then, not one for each of them.
-const NEWS_PAUSE: Duration = Duration::from_millis(5);
-/// The pause of a broker is so much longer than that of the one before it, and after so many brokers it is short again:
-/// told all at the same moment, a hundred of them would have everybody else wait.
-const NEWS_PAUSE_STEP: Duration = Duration::from_micros(100);
-const NEWS_PAUSE_STEPS: u32 = 50;
-/// How many times as long the pause becomes.
-const NEWS_PAUSE_GROWTH: u32 = 16;
+/// Initial pause after sending changes. It doubles while more keep arriving, so that a run of elections produces few
+/// messages.
+const CHANGE_PAUSE: Duration = Duration::from_millis(5);
+/// Staggers the pause by broker id, in this step and modulo `CHANGE_PAUSE_STEPS`. A hundred brokers served at the same
+/// moment would delay all other requests.
+const CHANGE_PAUSE_STEP: Duration = Duration::from_micros(100);
+const CHANGE_PAUSE_STEPS: u32 = 50;
+/// The maximum pause, as a multiple of the initial one.
+const CHANGE_PAUSE_GROWTH: u32 = 16;
 
-/// What a watcher wants.
+/// What to watch.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wish {
+pub(super) struct WatchOptions {
     pub(super) cluster: ClusterId,
-    /// 0: begin with the whole state.
+    /// The revision to resume after; 0 starts with a snapshot.
     pub(super) after: u64,
-    /// Only shards with a copy there.
+    /// Only shards with a replica on this broker.
     pub(super) only: Option<NodeId>,
 }
 
 struct Watcher {
     context: Arc<Context>,
     revisions: watch::Receiver<u64>,
-    wish: Wish,
+    options: WatchOptions,
     stage: Stage,
-    /// How long it is told nothing now, because it was told of changes a moment ago.
+    /// The pause before the next message.
     pause: Duration,
-    /// The first such pause.
+    /// The initial pause.
     pause_min: Duration,
-    /// What changed and is not told yet.
-    owed: Delta,
+    /// Changes not yet sent.
+    unsent: Delta,
 }
 
 enum Stage {
-    /// The state is on its way; the changes since its revision follow.
-    Telling {
+    /// Sending the snapshot; the changes after its revision follow.
+    Snapshot {
         revision: u64,
         is_first: bool,
         nodes: VecDeque<NodeId>,
         groups: VecDeque<GroupId>,
         scan: Option<Scan>,
     },
-    /// Everything up to `wish.after` is told.
+    /// Everything up to `options.after` has been sent.
     Following,
 }
 
-/// Tells a watcher what it wants to know.
-pub(super) fn watch(context: Arc<Context>, call: Call, wish: Wish) -> Feed<Encoded> {
+/// Opens a watch stream.
+pub(super) fn watch(context: Arc<Context>, call: Call, options: WatchOptions) -> Feed<Encoded> {
     let revisions = context.placement().subscribe();
     let mut watcher = Watcher {
         context: Arc::clone(&context),
         revisions,
-        wish,
+        options,
         stage: Stage::Following,
         pause: Duration::ZERO,
-        pause_min: pause_of(wish),
-        owed: Delta::default(),
+        pause_min: initial_pause(options),
+        unsent: Delta::default(),
     };
-    if wish.after == 0 {
-        watcher.begin();
+    if options.after == 0 {
+        watcher.start_snapshot();
     }
     feed(context, call, watcher)
 }
 
-/// The first pause of a watcher.
-fn pause_of(wish: Wish) -> Duration {
-    let node = wish.only.map_or(0, |node| node.0);
-    NEWS_PAUSE + NEWS_PAUSE_STEP * (node % NEWS_PAUSE_STEPS)
+/// The staggered initial pause of a watcher.
+fn initial_pause(options: WatchOptions) -> Duration {
+    let node = options.only.map_or(0, |node| node.0);
+    CHANGE_PAUSE + CHANGE_PAUSE_STEP * (node % CHANGE_PAUSE_STEPS)
 }
 
 impl Source for Watcher {
     type Message = Encoded;
 
     async fn message(&mut self) -> Option<Encoded> {
-        self.parcel().await.map(Parcel::seal)
+        self.next_message().await.map(ResponseBuilder::finish)
     }
 }
 
 impl Watcher {
-    /// Waits until there is something to tell; `None` when the node stops or the cluster was deleted.
-    async fn parcel(&mut self) -> Option<Parcel> {
+    /// Waits for the next message; `None` on shutdown or when the cluster was deleted.
+    async fn next_message(&mut self) -> Option<ResponseBuilder> {
         loop {
-            if matches!(self.stage, Stage::Telling { .. }) {
-                if let Some(parcel) = self.part() {
-                    return Some(parcel);
+            if matches!(self.stage, Stage::Snapshot { .. }) {
+                if let Some(response) = self.snapshot_part() {
+                    return Some(response);
                 }
                 tokio::task::yield_now().await;
                 continue;
@@ -122,36 +121,37 @@ impl Watcher {
                 tokio::time::sleep(pause).await;
             }
             self.revisions.mark_unchanged();
-            let before = self.wish.after;
-            match self.news() {
-                Some(parcel) if parcel.completes.is_none() => return Some(parcel),
-                Some(parcel) if !parcel.is_empty() => {
+            let before = self.options.after;
+            match self.changes() {
+                Some(response) if response.completes.is_none() => return Some(response),
+                Some(response) if !response.is_empty() => {
                     self.pause =
-                        (pause * 2).clamp(self.pause_min, self.pause_min * NEWS_PAUSE_GROWTH);
-                    return Some(parcel);
+                        (pause * 2).clamp(self.pause_min, self.pause_min * CHANGE_PAUSE_GROWTH);
+                    return Some(response);
                 }
-                Some(parcel) if self.wish.after > before => {
+                Some(response) if self.options.after > before => {
                     tokio::time::sleep(PROGRESS_PAUSE).await;
-                    return Some(self.news().unwrap_or(parcel));
+                    return Some(self.changes().unwrap_or(response));
                 }
                 // The watcher has been sent the removals. It reconnects, and gets NOT_FOUND.
                 Some(_) if self.is_deleted() => return None,
                 Some(_) => self.revisions.changed().await.ok()?,
-                None => self.begin(),
+                None => self.start_snapshot(),
             }
         }
     }
 
     fn is_deleted(&self) -> bool {
         let placement = self.context.placement();
-        placement
-            .read(|it| it.revision() == self.wish.after && it.cluster(self.wish.cluster).is_none())
+        placement.read(|it| {
+            it.revision() == self.options.after && it.cluster(self.options.cluster).is_none()
+        })
     }
 
-    /// Begins with the whole state.
-    fn begin(&mut self) {
-        let cluster = self.wish.cluster;
-        self.stage = self.context.placement().read(|state| Stage::Telling {
+    /// Starts sending a snapshot.
+    fn start_snapshot(&mut self) {
+        let cluster = self.options.cluster;
+        self.stage = self.context.placement().read(|state| Stage::Snapshot {
             revision: state.revision(),
             is_first: true,
             nodes: state.nodes(cluster).map(|node| node.id).collect(),
@@ -164,9 +164,9 @@ impl Watcher {
         });
     }
 
-    /// The next part of the state. `None`: none of the shards that were looked at concerns the watcher.
-    fn part(&mut self) -> Option<Parcel> {
-        let Stage::Telling {
+    /// Returns the next part of the snapshot; `None` if no shard scanned in this step concerns the watcher.
+    fn snapshot_part(&mut self) -> Option<ResponseBuilder> {
+        let Stage::Snapshot {
             revision,
             is_first,
             nodes,
@@ -176,31 +176,35 @@ impl Watcher {
         else {
             return None;
         };
-        let (wish, cluster) = (self.wish, self.wish.cluster);
+        let (options, cluster) = (self.options, self.options.cluster);
         let settings = |node| Subject::Config(ConfigScope { cluster, node });
-        let mut parcel = Parcel::with_room(CHANGES_MAX);
-        parcel.reset = std::mem::take(is_first);
+        let mut response = ResponseBuilder::with_room(CHANGES_MAX);
+        response.reset = std::mem::take(is_first);
         self.context.placement().read(|state| {
-            if parcel.reset {
-                wish.tell(state, settings(None), &mut parcel);
+            if response.reset {
+                options.add_subject(state, settings(None), &mut response);
             }
-            while parcel.room() > 0
+            while response.room() > 0
                 && let Some(node) = nodes.pop_front()
             {
-                wish.tell(state, Subject::Node(NodeKey { cluster, node }), &mut parcel);
-                wish.tell(state, settings(Some(node)), &mut parcel);
+                options.add_subject(
+                    state,
+                    Subject::Node(NodeKey { cluster, node }),
+                    &mut response,
+                );
+                options.add_subject(state, settings(Some(node)), &mut response);
             }
-            while parcel.room() > 0
+            while response.room() > 0
                 && let Some(group) = groups.pop_front()
             {
-                wish.tell(state, Subject::Group(group), &mut parcel);
+                options.add_subject(state, Subject::Group(group), &mut response);
             }
-            let room = parcel.room();
+            let room = response.room();
             if let Some(mut walk) = scan.take_if(|_| room > 0) {
                 let more = walk.step(state, room, |id, shard| {
-                    let covers = wish.covers(shard);
+                    let covers = options.covers(shard);
                     if covers {
-                        parcel.add_shard(id, shard);
+                        response.add_shard(id, shard);
                     }
                     covers
                 });
@@ -208,49 +212,49 @@ impl Watcher {
             }
         });
         if scan.is_none() {
-            parcel.completes = Some(*revision);
-            self.wish.after = *revision;
+            response.completes = Some(*revision);
+            self.options.after = *revision;
             self.stage = Stage::Following;
         }
-        (parcel.reset || parcel.completes.is_some() || !parcel.is_empty()).then_some(parcel)
+        (response.reset || response.completes.is_some() || !response.is_empty()).then_some(response)
     }
 
-    /// What changed since the watcher was last told, or as much of it as goes into one message. `None`: it is not known
-    /// any more.
-    fn news(&mut self) -> Option<Parcel> {
+    /// Returns the changes since the last message, as many as fit. `None` if their history is no longer available.
+    fn changes(&mut self) -> Option<ResponseBuilder> {
         let placement = self.context.placement();
-        if self.owed.subjects.is_empty() {
-            let Wish {
+        if self.unsent.subjects.is_empty() {
+            let WatchOptions {
                 cluster,
                 after,
                 only,
-            } = self.wish;
-            self.owed = placement.since(after, Interest { cluster, only }, CHANGES_MAX)?;
+            } = self.options;
+            self.unsent = placement.since(after, Interest { cluster, only }, CHANGES_MAX)?;
         }
-        let mut parcel = Parcel::with_room(TOGETHER_MAX);
+        let mut response = ResponseBuilder::with_room(MESSAGE_CHANGES_MAX);
         placement.read(|state| {
-            while parcel.room() > 0
-                && let Some(subject) = self.owed.subjects.pop_front()
+            while response.room() > 0
+                && let Some(subject) = self.unsent.subjects.pop_front()
             {
-                self.wish.tell(state, subject, &mut parcel);
+                self.options.add_subject(state, subject, &mut response);
             }
         });
-        // Who resumes after a part of it gets all of it again.
-        if self.owed.subjects.is_empty() {
-            parcel.completes = Some(self.owed.revision);
-            self.wish.after = self.owed.revision;
+        // The revision advances only with the last part, so a client that resumes earlier gets all parts again.
+        if self.unsent.subjects.is_empty() {
+            response.completes = Some(self.unsent.revision);
+            self.options.after = self.unsent.revision;
         }
-        Some(parcel)
+        Some(response)
     }
 }
 
-impl Wish {
+impl WatchOptions {
     fn covers(&self, shard: &Shard) -> bool {
         self.only.is_none_or(|node| shard.slot(node).is_some())
     }
 
-    /// Adds a thing as it is now, if it concerns the watcher. A shard must be one that does or did.
-    fn tell(&self, state: &State, subject: Subject, parcel: &mut Parcel) {
+    /// Adds the current state of `subject`, if it concerns the watcher. A shard must be one that concerns it or used
+    /// to.
+    fn add_subject(&self, state: &State, subject: Subject, response: &mut ResponseBuilder) {
         match subject {
             Subject::Config(scope) => {
                 let is_of_other = self
@@ -258,22 +262,22 @@ impl Wish {
                     .zip(scope.node)
                     .is_some_and(|(own, its)| own != its);
                 if let Some(config) = state.config(scope).filter(|_| !is_of_other) {
-                    parcel.add(Change::Config(translate::config(scope, config)));
+                    response.add(Change::Config(translate::config(scope, config)));
                 }
             }
-            Subject::Node(key) => parcel.add(match state.node(key) {
+            Subject::Node(key) => response.add(match state.node(key) {
                 Some(node) => Change::Node(translate::node(node)),
                 None => Change::RemovedNode(key.node.0),
             }),
-            Subject::Group(id) => parcel.add(match state.group(id) {
+            Subject::Group(id) => response.add(match state.group(id) {
                 Some(group) => Change::Group(translate::group(state, group)),
                 None => Change::RemovedGroup(id.0),
             }),
             Subject::Shard(id) => match state.shard(id) {
-                Some(shard) if self.covers(shard) => parcel.add_shard(id, shard),
-                // Also where its whole group is gone by now: that may be told in a later message, and who says that it
-                // has acted on this one is taken to have given up what it lost.
-                _ => parcel.add(Change::RemovedShard(translate::shard_id(id))),
+                Some(shard) if self.covers(shard) => response.add_shard(id, shard),
+                // Send this even if the whole group is gone. That removal may come in a later message, and a broker
+                // that acknowledges this one is assumed to have released the shard.
+                _ => response.add(Change::RemovedShard(translate::shard_id(id))),
             },
         }
     }

@@ -1,4 +1,4 @@
-//! What the audit log says of what administrators ask for. The same is said where it is asked for over HTTP.
+//! Audit log descriptions of placement requests. The HTTP API logs the same texts.
 
 use super::names::cluster;
 use super::translate::{caps_from, labels_from, limits_from};
@@ -40,37 +40,37 @@ pub(super) fn node(request: &UpdateNodeRequest) -> String {
     format!("change node {node} of cluster {of:?}: {changes}")
 }
 
-/// Values may be secrets of the brokers: names are enough.
+/// Lists only the names, because values may be secrets.
 pub(super) fn settings(request: &SetConfigRequest) -> String {
     let mut names: Vec<&String> = request.set.keys().chain(&request.remove).collect();
     names.sort_unstable();
-    let whom = match request.node {
+    let scope = match request.node {
         0 => "all nodes".to_owned(),
         node => format!("node {node}"),
     };
     let of = cluster(&request.cluster);
     let names = wording::value(&names);
-    format!("change settings {names} for {whom} of cluster {of:?}")
+    format!("change settings {names} for {scope} of cluster {of:?}")
 }
 
 pub(super) fn transfer(request: &TransferLeaderRequest) -> String {
-    let heir = match request.to {
+    let target = match request.to {
         0 => "its preferred node".to_owned(),
         node => format!("node {node}"),
     };
     let (group, number) = (&request.group, request.number);
     let of = cluster(&request.cluster);
-    format!("have {heir} lead shard {group}/{number} of cluster {of:?}")
+    format!("have {target} lead shard {group}/{number} of cluster {of:?}")
 }
 
 pub(super) fn recovery(request: &RecoverShardRequest) -> String {
     let logs = request.ends.iter();
     let nodes: Vec<u32> = logs.filter_map(|log| Some(log.node?.node)).collect();
-    let place = (cluster(&request.cluster), &*request.group, request.number);
-    accepted_loss(place, &nodes)
+    let shard = (cluster(&request.cluster), &*request.group, request.number);
+    accepted_loss(shard, &nodes)
 }
 
-/// That somebody gives records up, and which copies they chose from; of none, from all.
+/// Describes an unclean election among the replicas on `nodes`; among all if empty.
 pub(crate) fn accepted_loss((of, group, number): (&str, &str, u32), nodes: &[u32]) -> String {
     let copy = match nodes.is_empty() {
         true => "the copy that goes furthest".to_owned(),

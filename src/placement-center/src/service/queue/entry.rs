@@ -1,5 +1,5 @@
-//! A place in a queue as transactions have it. Names and order are etcd's, so that clients that keep such queues
-//! themselves stand in the same line.
+//! The transactions on a queue entry. Keys and ordering are etcd's, so clients that run etcd's lock recipe themselves
+//! share the same queue.
 
 use super::Bid;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -11,32 +11,32 @@ use protocol::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
 };
 
-/// A place in a queue.
+/// One client's entry in a queue.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     name: Bytes,
     value: Bytes,
     pub(super) key: Bytes,
     pub(super) lease: i64,
-    /// Whether the lease was granted for this place, because the client brought none.
+    /// Whether the server granted the lease because the client supplied none.
     pub(super) has_own_lease: bool,
-    /// Revision at which the place was taken; the order of the queue.
+    /// The entry's create revision, which orders the queue.
     pub(super) created: i64,
-    /// Revision at which this call took it, or confirmed that it had it.
+    /// The revision at which this call created or rewrote the entry.
     pub(super) revision: i64,
-    /// Whether the place was taken by this call.
+    /// Whether this call created the entry.
     pub(super) is_new: bool,
-    /// Whether there was no other place then.
+    /// Whether it was the only entry at that revision.
     pub(super) is_alone: bool,
 }
 
 impl Entry {
-    /// A place that is yet to be taken.
+    /// An entry that is not enqueued yet.
     pub(super) fn new(bid: &Bid, lease: i64) -> Entry {
         Entry {
             name: bid.name.clone(),
             value: bid.value.clone(),
-            key: place_key(&bid.name, lease),
+            key: entry_key(&bid.name, lease),
             lease,
             has_own_lease: bid.lease == 0,
             created: 0,
@@ -46,9 +46,9 @@ impl Entry {
         }
     }
 
-    /// Takes the place. If it is taken, its key is written all the same: that keeps an earlier call for it, whose
-    /// client has given up, from taking it away.
-    pub(super) fn taking(&self) -> TxnRequest {
+    /// Builds the transaction that enqueues the entry. An existing key is rewritten too, so that the cleanup of an
+    /// earlier, abandoned call does not delete it.
+    pub(super) fn enqueue_request(&self) -> TxnRequest {
         let operations = vec![
             operation(Request::RequestPut(PutRequest {
                 key: self.key.clone(),
@@ -63,14 +63,14 @@ impl Entry {
             })),
         ];
         TxnRequest {
-            compare: vec![is_still(&self.key, 0)],
+            compare: vec![has_create_revision(&self.key, 0)],
             success: operations.clone(),
             failure: operations,
         }
     }
 
-    /// The place as the reply to [`Entry::taking`] has it; `None` when it is no such reply.
-    pub(super) fn taken(self, reply: TxnResponse) -> Option<Entry> {
+    /// Updates the entry from the reply to [`Entry::enqueue_request`]; `None` if the reply has the wrong shape.
+    pub(super) fn with_reply(self, reply: TxnResponse) -> Option<Entry> {
         let mut replies = reply.responses.into_iter().map(|reply| reply.response);
         let [Some(Response::ResponsePut(_)), own, all] =
             [replies.next()?, replies.next()?, replies.next()?]
@@ -90,8 +90,8 @@ impl Entry {
         })
     }
 
-    /// Reads the place, and the youngest of those that are older; whatever this node has will do.
-    pub(super) fn look(&self) -> TxnRequest {
+    /// Builds a serializable read of this entry and its predecessor.
+    pub(super) fn position_request(&self) -> TxnRequest {
         let own = RangeRequest {
             serializable: true,
             ..one(&self.key)
@@ -116,8 +116,8 @@ impl Entry {
     }
 }
 
-/// The key of the place that lives with `lease`. Go writes a negative number in hexadecimal with its sign.
-fn place_key(name: &[u8], lease: i64) -> Bytes {
+/// The key of the entry with `lease`. A negative id keeps its sign in hexadecimal, as in Go.
+fn entry_key(name: &[u8], lease: i64) -> Bytes {
     let sign = if lease < 0 { "-" } else { "" };
     let lease = format!("/{sign}{:x}", lease.unsigned_abs());
     let mut key = BytesMut::with_capacity(name.len() + lease.len());
@@ -126,7 +126,7 @@ fn place_key(name: &[u8], lease: i64) -> Bytes {
     key.freeze()
 }
 
-/// All places of a queue.
+/// The range of all entries of a queue.
 pub(in crate::service) fn prefix_range(name: &[u8]) -> RangeRequest {
     let ended = |end: u8| -> Bytes { [name, &[end]].concat().into() };
     RangeRequest {
@@ -136,8 +136,8 @@ pub(in crate::service) fn prefix_range(name: &[u8]) -> RangeRequest {
     }
 }
 
-/// Whether a key is still the one that was created at `revision`; 0: whether it does not exist.
-pub(in crate::service) fn is_still(key: &Bytes, revision: i64) -> Compare {
+/// Compares a key's create revision with `revision`; 0 means that it does not exist.
+pub(in crate::service) fn has_create_revision(key: &Bytes, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal.into(),
         target: CompareTarget::Create.into(),
@@ -148,7 +148,7 @@ pub(in crate::service) fn is_still(key: &Bytes, revision: i64) -> Compare {
 }
 
 /// Deletes a key if `condition` holds.
-pub(in crate::service) fn deletion(key: &Bytes, condition: Compare) -> TxnRequest {
+pub(in crate::service) fn conditional_delete(key: &Bytes, condition: Compare) -> TxnRequest {
     let delete = DeleteRangeRequest {
         key: key.clone(),
         ..DeleteRangeRequest::default()
@@ -161,7 +161,7 @@ pub(in crate::service) fn deletion(key: &Bytes, condition: Compare) -> TxnReques
 }
 
 /// Writes a key if `condition` holds.
-pub(in crate::service) fn rewritten(put: PutRequest, condition: Compare) -> TxnRequest {
+pub(in crate::service) fn conditional_put(put: PutRequest, condition: Compare) -> TxnRequest {
     TxnRequest {
         compare: vec![condition],
         success: vec![operation(Request::RequestPut(put))],
@@ -188,11 +188,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_key_of_a_place_is_the_one_that_clients_of_etcd_make() {
-        assert_eq!(place_key(b"l", 0x2040a), "l/2040a");
-        assert_eq!(place_key(b"", 5), "/5");
-        assert_eq!(place_key(b"l", -8), "l/-8");
-        assert_eq!(place_key(b"l", i64::MIN), "l/-8000000000000000");
+    fn entry_key_matches_etcd_clients() {
+        assert_eq!(entry_key(b"l", 0x2040a), "l/2040a");
+        assert_eq!(entry_key(b"", 5), "/5");
+        assert_eq!(entry_key(b"l", -8), "l/-8");
+        assert_eq!(entry_key(b"l", i64::MIN), "l/-8000000000000000");
         let all = prefix_range(b"l");
         assert_eq!((&all.key[..], &all.range_end[..]), (&b"l/"[..], &b"l0"[..]));
     }

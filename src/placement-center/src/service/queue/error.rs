@@ -1,28 +1,28 @@
-//! How locks and elections say no. In etcd their errors slip out of a client inside the server, so every refusal
-//! has the code UNKNOWN, and some have no prefix; clients go by the texts. What is no refusal but a failure of this
-//! node or of the cluster has its own code, because clients decide by it whether to try again.
+//! Errors of locks and elections. In etcd they come from a client embedded in the server, so every rejection has code
+//! UNKNOWN and some lack the prefix; clients match on the texts. Failures of the member or the cluster keep their own
+//! codes, because clients base retries on them.
 
 use crate::service::errors::OUTCOME_METADATA;
 use crate::service::{Failure, Outcome};
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
-/// Why a queue did not do what was asked.
+/// Why a lock or election request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(in crate::service) enum QueueError {
-    /// What any request may fail of.
+    /// An error common to all requests.
     #[error(transparent)]
     Failure(#[from] Failure),
-    /// The place was deleted, or its lease has ended, before its turn came.
+    /// The entry was deleted, or its lease expired, while it was waiting.
     #[error("mutex: session is expired")]
-    PlaceLost,
-    /// The leadership that was shown has ended.
+    EntryLost,
+    /// The leader key in the request is no longer the leader.
     #[error("election: not leader")]
     NotLeader,
-    /// Nobody leads.
+    /// The election has no leader.
     #[error("election: no leader")]
     NoLeader,
-    /// No leadership was shown.
+    /// The request has no leader key.
     #[error("\"leader\" field must be provided")]
     LeaderMissing,
 }

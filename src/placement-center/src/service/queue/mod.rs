@@ -1,17 +1,16 @@
-//! Queues made of keys: what etcd's locks and elections are. A key under the name of the queue is a place in it,
-//! the oldest has its turn, and each place lives as long as the lease that its key is attached to.
+//! The key queues behind etcd's locks and elections. Each key under a queue's name is an entry, the oldest entry is the
+//! head, and an entry lives as long as its lease.
 //!
-//! Who waits watches the one place ahead and its own, so a turn that passes on wakes one waiter, and a place whose
-//! lease ends is told at once. Everything works on any member: writes go to the leader, waiting is local. A place
-//! ahead that is gone never comes back with its old age, so an old state can only make a waiter wait longer; what
-//! it must not be wrong about, its own lease and place, is asked of the leader before it is told that it has its
-//! turn.
+//! A waiter watches its predecessor and its own entry, so a release wakes one waiter and an expired entry is noticed
+//! immediately. Any member can serve a queue: writes go to the leader and waiting is local. A deleted predecessor never
+//! returns with its old create revision, so stale state can only prolong a wait. Before reporting success, the waiter
+//! confirms its own lease and entry with the leader.
 
 mod entry;
 mod error;
 mod remedy;
 
-pub(super) use entry::{deletion, is_still, prefix_range, rewritten};
+pub(super) use entry::{conditional_delete, conditional_put, has_create_revision, prefix_range};
 pub(super) use error::QueueError;
 
 use super::{Context, Deadline, Failure, Outcome};
@@ -22,184 +21,200 @@ use consensus::ProposeError;
 use entry::Entry;
 use protocol::etcdserverpb::response_op::Response;
 use protocol::etcdserverpb::{LeaseGrantRequest, RangeResponse, TxnRequest, TxnResponse};
-use remedy::Remedy;
+use remedy::CleanupGuard;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::Code;
 
-/// Seconds of a lease that is granted for a client that brings none; what etcd grants.
+/// TTL in seconds of the lease granted to a client that supplies none, as in etcd.
 const OWN_LEASE_TTL: i64 = 60;
-/// Such a lease is renewed this often while its client waits, so that it has its whole time when the wait ends.
+/// Renewal interval of such a lease during the wait, so that it is still live when the wait ends.
 const OWN_LEASE_RENEWAL: Duration = Duration::from_secs(20);
-/// Tries to get a place when nobody can tell what became of the last one. Each survives a change of the leader;
-/// a place taken twice is the same place.
+/// Attempts to enqueue when the outcome is unknown, for example after a leader change. Enqueuing is idempotent.
 const ENTRY_ATTEMPTS_MAX: usize = 3;
 
-/// A place that somebody asks for.
+/// A request to join a queue.
 pub(super) struct Bid {
     /// Name of the queue.
     pub(super) name: Bytes,
-    /// The lease that the place lives with; 0 to have one granted.
+    /// The entry's lease; 0 to have one granted.
     pub(super) lease: i64,
-    /// What the place says.
+    /// The entry's value.
     pub(super) value: Bytes,
 }
 
-/// A place whose turn it is. Dropped before [`Turn::keep`], it is given up: the client is gone.
-pub(super) struct Turn {
+/// An entry at the head of its queue. If dropped before [`QueueHead::keep`], the client is gone and the entry is
+/// removed.
+pub(super) struct QueueHead {
     /// Its key.
     pub(super) key: Bytes,
     /// Its lease.
     pub(super) lease: i64,
-    /// When the place was taken.
+    /// The entry's create revision.
     pub(super) created: i64,
-    /// When its turn was certain. Higher than that of every turn before.
+    /// The revision at which it was confirmed as the head; higher than that of every earlier head.
     pub(super) revision: i64,
-    remedy: Remedy,
+    cleanup: CleanupGuard,
 }
 
-impl Turn {
-    /// The client is about to be told: from here on it, or its lease, gives the place up.
-    pub(super) fn keep(mut self) -> Turn {
-        self.remedy.disarm();
+impl QueueHead {
+    /// Hands the entry over to the client. From now on, only the client or its lease removes it.
+    pub(super) fn keep(mut self) -> QueueHead {
+        self.cleanup.disarm();
         self
     }
 }
 
 impl Context {
-    /// Takes a place in a queue and returns when its turn has come. One that has a place under its lease already
-    /// keeps it.
+    /// Joins a queue and waits to become its head. An existing entry with the same lease keeps its position.
     ///
-    /// Dropping the future gives up a place that it took or waits in, unless a later call has asked for it; should
-    /// that fail, the end of the lease does it.
+    /// Dropping the future removes an entry that this call created or waited in, unless a later call has requested it
+    /// again. If that removal fails, the lease's expiry removes the entry.
     ///
     /// # Errors
-    /// No turn was had. The place may be left until its lease ends if the outcome is unknown.
-    pub(super) async fn turn(
+    /// The entry did not become the head. After an unknown outcome it may remain until its lease expires.
+    pub(super) async fn wait_for_head(
         self: &Arc<Self>,
         bid: Bid,
         deadline: Deadline,
-    ) -> Result<Turn, QueueError> {
-        let mut remedy = Remedy::new(Arc::clone(self));
+    ) -> Result<QueueHead, QueueError> {
+        let mut cleanup = CleanupGuard::new(Arc::clone(self));
         let lease = match bid.lease {
-            0 => self.own_lease(&mut remedy, deadline).await?,
+            0 => self.own_lease(&mut cleanup, deadline).await?,
             lease => lease,
         };
-        let entry = self.enter(Entry::new(&bid, lease), deadline).await?;
+        let entry = self.enqueue(Entry::new(&bid, lease), deadline).await?;
         if entry.is_new {
-            remedy.delete(&entry);
+            cleanup.delete(&entry);
         }
         let revision = match entry.is_alone {
             true => entry.revision,
-            false => self.wait_in(&entry, &mut remedy, deadline).await?,
+            false => {
+                self.wait_for_predecessors(&entry, &mut cleanup, deadline)
+                    .await?
+            }
         };
-        Ok(Turn {
+        Ok(QueueHead {
             key: entry.key,
             lease,
             created: entry.created,
             revision,
-            remedy,
+            cleanup,
         })
     }
 
-    /// Grants a lease for a client that brings none. It ends if the client gives up.
-    async fn own_lease(&self, remedy: &mut Remedy, deadline: Deadline) -> Result<i64, QueueError> {
+    /// Grants a lease for a client that supplies none. It is revoked if the client gives up.
+    async fn own_lease(
+        &self,
+        cleanup: &mut CleanupGuard,
+        deadline: Deadline,
+    ) -> Result<i64, QueueError> {
         let request = LeaseGrantRequest {
             ttl: OWN_LEASE_TTL,
             id: 0,
         };
-        let lease = self.lease_grant(request, self.step(deadline)).await?.id;
-        remedy.revoke(lease);
+        let lease = self
+            .lease_grant(request, self.step_deadline(deadline))
+            .await?
+            .id;
+        cleanup.revoke(lease);
         Ok(lease)
     }
 
-    /// The deadline of one request among those that a wait is made of.
-    fn step(&self, deadline: Deadline) -> Deadline {
+    /// The deadline for a single request within a long wait.
+    fn step_deadline(&self, deadline: Deadline) -> Deadline {
         deadline.no_later_than(self.limits.request_timeout)
     }
 
-    async fn enter(
+    async fn enqueue(
         self: &Arc<Self>,
         entry: Entry,
         deadline: Deadline,
     ) -> Result<Entry, QueueError> {
         let mut attempt = 1;
         loop {
-            match self.txn(entry.taking(), self.step(deadline)).await {
+            match self
+                .txn(entry.enqueue_request(), self.step_deadline(deadline))
+                .await
+            {
                 Err(failure) if attempt < ENTRY_ATTEMPTS_MAX && is_in_doubt(&failure) => {
                     attempt += 1;
                 }
-                taken => return entry.taken(taken?).ok_or(Failure::Broken.into()),
+                taken => return entry.with_reply(taken?).ok_or(Failure::Broken.into()),
             }
         }
     }
 
-    /// Waits until no older place is left; returns the revision at which that, the place and its lease were seen.
-    async fn wait_in(
+    /// Waits until no older entry is left. Returns the revision at which that, the entry and its lease were confirmed.
+    async fn wait_for_predecessors(
         self: &Arc<Self>,
         entry: &Entry,
-        remedy: &mut Remedy,
+        cleanup: &mut CleanupGuard,
         deadline: Deadline,
     ) -> Result<i64, QueueError> {
-        self.reached(entry.revision, self.step(deadline)).await?;
-        // One for the whole wait: the queue may move more often than the lease is renewed.
+        self.reached(entry.revision, self.step_deadline(deadline))
+            .await?;
+        // One future for the whole wait, because the queue may advance more often than the lease is renewed.
         let mut renewing = pin!(self.renew(entry.lease));
         loop {
-            let (revision, ahead) = self.look(entry, deadline).await?;
+            let (revision, ahead) = self.read_position(entry, deadline).await?;
             let Some(ahead) = ahead else {
                 break;
             };
-            // Whichever call took the place: behind another one it gives nobody anything yet, and once this client
-            // gives up there may be nobody left who wants it.
-            remedy.delete(entry);
-            let own = self.leaving(entry.key.clone(), revision).await?;
-            let ahead = self.leaving(ahead, revision).await?;
+            // Clean up even if an earlier call created the entry: it holds nothing while it has a predecessor, and this
+            // client may be the last one that wants it.
+            cleanup.delete(entry);
+            let own = self.watch_deletion(entry.key.clone(), revision).await?;
+            let ahead = self.watch_deletion(ahead, revision).await?;
             let waiting = async {
                 tokio::select! {
-                    left = left(ahead) => left,
-                    left = left(own) => left,
+                    result = deleted(ahead) => result,
+                    result = deleted(own) => result,
                     never = &mut renewing, if entry.has_own_lease => match never {},
                     () = self.draining.cancelled() => Err(Failure::Stopping(Outcome::NotApplied)),
-                    // Others may have left without this node hearing of it. Whoever asks another member with the same
-                    // lease still has the place.
+                    // Without a leader this member may miss releases. A retry at another member with the same lease
+                    // keeps the position.
                     () = self.deserted() => Err(ProposeError::OutcomeUnknown { leader: None }.into()),
                 }
             };
-            let waited = deadline.within(&self.cut, waiting).await;
+            let waited = deadline.within(&self.abort, waiting).await;
             waited.map_err(super::execute::not_applied)??;
         }
         if entry.has_own_lease {
-            self.keep_alive(&[entry.lease], self.step(deadline)).await?;
+            self.keep_alive(&[entry.lease], self.step_deadline(deadline))
+                .await?;
         }
-        let lease = self.lease_view(entry.lease, false, self.step(deadline));
+        let lease = self.lease_view(entry.lease, false, self.step_deadline(deadline));
         match lease.await? {
             Some(lease) if lease.remaining_ms > 0 => {}
-            _ => return Err(QueueError::PlaceLost),
+            _ => return Err(QueueError::EntryLost),
         }
-        // What was asked about the lease brought this node up to date.
-        Ok(self.look(entry, deadline).await?.0)
+        // The lease query included a read barrier, so this read is current.
+        Ok(self.read_position(entry, deadline).await?.0)
     }
 
-    /// What this node knows of a place: the revision that it looked at, and the youngest of the older places.
-    async fn look(
+    /// Reads the entry locally. Returns the revision read and the predecessor's key, if any.
+    async fn read_position(
         self: &Arc<Self>,
         entry: &Entry,
         deadline: Deadline,
     ) -> Result<(i64, Option<Bytes>), QueueError> {
-        let reply = self.txn(entry.look(), self.step(deadline)).await?;
+        let reply = self
+            .txn(entry.position_request(), self.step_deadline(deadline))
+            .await?;
         let revision = reply.header.map_or(0, |header| header.revision);
         let [own, ahead] = ranges(reply).ok_or(Failure::Broken)?;
         let is_there = own.kvs.first().map(|own| own.create_revision) == Some(entry.created);
         match is_there {
             true => Ok((revision, ahead.kvs.into_iter().next().map(|kv| kv.key))),
-            false => Err(QueueError::PlaceLost),
+            false => Err(QueueError::EntryLost),
         }
     }
 
-    /// Watches for the deletion of a key that was there at `revision`.
-    async fn leaving(&self, key: Bytes, revision: i64) -> Result<Watch, Failure> {
+    /// Watches for the deletion of a key that existed at `revision`.
+    async fn watch_deletion(&self, key: Bytes, revision: i64) -> Result<Watch, Failure> {
         let spec = Spec {
             no_put: true,
             ..Spec::new(Keys::One(key), revision + 1)
@@ -212,13 +227,12 @@ impl Context {
         loop {
             tokio::time::sleep(OWN_LEASE_RENEWAL).await;
             let deadline = Deadline::after(self.limits.request_timeout);
-            // Whether it lives is seen by its key.
+            // If the lease is lost, the watch on the entry's key reports it.
             let _: Result<Vec<Life>, Failure> = self.keep_alive(&[lease], deadline).await;
         }
     }
 
-    /// Runs a transaction that is to change something only while its comparison holds; returns the revision, and
-    /// whether it did.
+    /// Runs a conditional transaction. Returns the revision and whether the comparison held.
     pub(super) async fn change_if(
         self: &Arc<Self>,
         request: TxnRequest,
@@ -230,18 +244,18 @@ impl Context {
     }
 }
 
-/// Returns when there is reason to look again.
-async fn left(mut watch: Watch) -> Result<(), Failure> {
+/// Waits until the watched key may have been deleted.
+async fn deleted(mut watch: Watch) -> Result<(), Failure> {
     match watch.next().await {
         Ok(_) | Err(WatchError::Compacted(_)) => Ok(()),
         Err(error) => Err(watch_failure(error)),
     }
 }
 
-/// What a watch of our own that failed means for the request that needs it.
+/// Maps the failure of an internal watch to a request error.
 pub(super) fn watch_failure(error: WatchError) -> Failure {
     match error {
-        // The node has all the watchers it may have.
+        // The member's watcher limit is reached.
         WatchError::Refused(_) => Failure::Propose(ProposeError::Overloaded),
         WatchError::Compacted(_) | WatchError::Unreadable => Failure::Store,
         WatchError::Stopping => Failure::Stopping(Outcome::NotApplied),
@@ -254,7 +268,7 @@ fn is_in_doubt(failure: &Failure) -> bool {
     row.outcome == Outcome::Unknown && row.code == Code::Unavailable
 }
 
-/// The answers to a transaction of `N` ranges.
+/// Extracts the responses of a transaction of `N` ranges.
 fn ranges<const N: usize>(reply: TxnResponse) -> Option<[RangeResponse; N]> {
     let ranges = reply
         .responses

@@ -1,6 +1,6 @@
-//! What becomes of a place whose client has gone.
+//! Removes the queue entry of a client that has gone away.
 
-use super::entry::{Entry, deletion};
+use super::entry::{Entry, conditional_delete};
 use crate::machine;
 use crate::service::Context;
 use bytes::Bytes;
@@ -8,28 +8,29 @@ use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion}
 use protocol::etcdserverpb::{Compare, LeaseRevokeRequest};
 use std::sync::Arc;
 
-/// A command that is sent when this is dropped, unless it was disarmed. Nobody waits for its reply: should it be
-/// lost, the lease ends the place.
-pub(super) struct Remedy {
+/// Proposes a cleanup command on drop, unless disarmed. Nothing waits for the reply: if the command is lost, the
+/// lease's expiry removes the entry.
+pub(super) struct CleanupGuard {
     context: Arc<Context>,
     command: Option<Bytes>,
 }
 
-impl Remedy {
-    /// Does nothing yet.
-    pub(super) fn new(context: Arc<Context>) -> Remedy {
-        Remedy {
+impl CleanupGuard {
+    /// Creates a guard without a command.
+    pub(super) fn new(context: Arc<Context>) -> CleanupGuard {
+        CleanupGuard {
             context,
             command: None,
         }
     }
 
-    /// Ends a lease that nobody else knows.
+    /// Arms the guard to revoke a lease that only this call knows.
     pub(super) fn revoke(&mut self, id: i64) {
         self.command = Some(machine::encode_lease_revoke(LeaseRevokeRequest { id }));
     }
 
-    /// Deletes a place, unless somebody has asked for it again since. If its lease is to be ended, that will do.
+    /// Arms the guard to delete an entry, unless a later call rewrites it. An armed lease revocation already covers
+    /// that.
     pub(super) fn delete(&mut self, entry: &Entry) {
         if self.command.is_some() {
             return;
@@ -41,7 +42,9 @@ impl Remedy {
             target_union: Some(TargetUnion::ModRevision(entry.revision)),
             ..Compare::default()
         };
-        self.command = Some(machine::encode_txn(deletion(&entry.key, unchanged)));
+        self.command = Some(machine::encode_txn(conditional_delete(
+            &entry.key, unchanged,
+        )));
     }
 
     pub(super) fn disarm(&mut self) {
@@ -49,13 +52,13 @@ impl Remedy {
     }
 }
 
-impl Drop for Remedy {
+impl Drop for CleanupGuard {
     fn drop(&mut self) {
         let Some(command) = self.command.take() else {
             return;
         };
         if let Err(error) = self.context.submit(command) {
-            log::debug!("give up a place in a queue: {error}; its lease will");
+            log::debug!("cannot remove a queue entry: {error}; it expires with its lease");
         }
     }
 }

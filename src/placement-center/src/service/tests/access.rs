@@ -1,4 +1,4 @@
-//! Users, roles and denials as clients see them.
+//! Authentication and authorization, as clients see them.
 
 mod advisories;
 mod brokers;
@@ -20,7 +20,8 @@ use tempfile::TempDir;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
-/// Users root and ann, each with its name as password; ann may write and read `ann/`. Access is restricted.
+/// A member with authentication enabled and the users root and ann, each with its name as password. ann may read and
+/// write `ann/`.
 struct Guarded {
     node: Fixture,
     auth: AuthClient<Channel>,
@@ -111,7 +112,7 @@ fn denied() -> (Code, String, String) {
     not_applied(Code::PermissionDenied, "etcdserver: permission denied")
 }
 
-fn nobody() -> (Code, String, String) {
+fn user_missing() -> (Code, String, String) {
     not_applied(Code::InvalidArgument, "etcdserver: user name is empty")
 }
 
@@ -129,22 +130,28 @@ async fn users_get_what_their_roles_allow() {
     let read = bounded(kv.range(by(&ann, range("ann/", "ann0"))));
     assert_eq!(read.await.unwrap().into_inner().count, 1);
     assert_eq!(
-        told(bounded(kv.range(by(&ann, range("bob/k", "")))).await),
+        error_of(bounded(kv.range(by(&ann, range("bob/k", "")))).await),
         denied()
     );
     assert_eq!(
-        told(bounded(kv.range(by(&ann, range("ann/", "\0")))).await),
+        error_of(bounded(kv.range(by(&ann, range("ann/", "\0")))).await),
         denied()
     );
     assert_eq!(
-        told(bounded(kv.put(by(&ann, put("bob/k", "mine")))).await),
+        error_of(bounded(kv.put(by(&ann, put("bob/k", "mine")))).await),
         denied()
     );
-    assert_eq!(told(bounded(kv.put(put("ann/k", "x"))).await), nobody());
-    assert_eq!(told(bounded(kv.range(range("ann/k", ""))).await), nobody());
+    assert_eq!(
+        error_of(bounded(kv.put(put("ann/k", "x"))).await),
+        user_missing()
+    );
+    assert_eq!(
+        error_of(bounded(kv.range(range("ann/k", ""))).await),
+        user_missing()
+    );
     let wrong = not_applied(Code::Unauthenticated, "etcdserver: invalid auth token");
     assert_eq!(
-        told(bounded(kv.range(by("x", range("ann/k", "")))).await),
+        error_of(bounded(kv.range(by("x", range("ann/k", "")))).await),
         wrong
     );
     let bearer = format!("Bearer {ann}");
@@ -156,7 +163,7 @@ async fn users_get_what_their_roles_allow() {
     let everything = bounded(kv.range(by(&root, range("\0", "\0")))).await;
     assert_eq!(everything.unwrap().into_inner().count, 2);
 
-    // Users may look at themselves.
+    // Users may read their own record and roles.
     let get = |name: &str| AuthUserGetRequest {
         name: name.to_owned(),
     };
@@ -164,7 +171,7 @@ async fn users_get_what_their_roles_allow() {
     let own = bounded(auth.user_get(by(&ann, get("ann")))).await.unwrap();
     assert_eq!(own.into_inner().roles, ["ann"]);
     assert_eq!(
-        told(bounded(auth.user_get(by(&ann, get("root")))).await),
+        error_of(bounded(auth.user_get(by(&ann, get("root")))).await),
         denied()
     );
     let role = |role: &str| AuthRoleGetRequest {
@@ -173,17 +180,17 @@ async fn users_get_what_their_roles_allow() {
     let own = bounded(auth.role_get(by(&ann, role("ann")))).await.unwrap();
     assert_eq!(own.into_inner().perm.len(), 1);
     assert_eq!(
-        told(bounded(auth.role_get(by(&ann, role("root")))).await),
+        error_of(bounded(auth.role_get(by(&ann, role("root")))).await),
         denied()
     );
     let list = bounded(auth.user_list(by(&ann, AuthUserListRequest {}))).await;
-    assert_eq!(told(list), denied());
+    assert_eq!(error_of(list), denied());
     let list = bounded(auth.user_list(by(&root, AuthUserListRequest {}))).await;
     assert_eq!(list.unwrap().into_inner().users, ["ann", "root"]);
 }
 
 #[tokio::test]
-async fn logging_in_takes_the_right_password_of_now() {
+async fn login_requires_the_current_password() {
     let mut guarded = Guarded::start().await;
     let failed = not_applied(
         Code::InvalidArgument,
@@ -198,18 +205,22 @@ async fn logging_in_takes_the_right_password_of_now() {
         ("", ""),
         (&long, "bob"),
     ] {
-        assert_eq!(told(log_in(auth, name, password).await), failed, "{name}");
+        assert_eq!(
+            error_of(log_in(auth, name, password).await),
+            failed,
+            "{name}"
+        );
     }
     let without = AuthUserAddRequest {
         options: Some(UserAddOptions { no_password: true }),
         ..user("cert", "unused")
     };
     bounded(auth.user_add(by(&root, without))).await.unwrap();
-    assert_eq!(told(log_in(auth, "cert", "unused").await), failed);
+    assert_eq!(error_of(log_in(auth, "cert", "unused").await), failed);
     bounded(auth.user_add(by(&root, user("empty", ""))))
         .await
         .unwrap();
-    assert_eq!(told(log_in(auth, "empty", "").await), failed);
+    assert_eq!(error_of(log_in(auth, "empty", "").await), failed);
 
     let other = AuthUserChangePasswordRequest {
         name: "ann".to_owned(),
@@ -218,12 +229,12 @@ async fn logging_in_takes_the_right_password_of_now() {
     bounded(auth.user_change_password(by(&root, other)))
         .await
         .unwrap();
-    assert_eq!(told(log_in(auth, "ann", "ann").await), failed);
-    // Who had logged in with the old one is out.
+    assert_eq!(error_of(log_in(auth, "ann", "ann").await), failed);
+    // Tokens issued for the old password are invalid.
     let mut kv = guarded.node.kv().await;
     let old = bounded(kv.range(by(&guarded.ann, range("ann/k", "")))).await;
     let text = "etcdserver: revision of auth store is old";
-    assert_eq!(told(old), not_applied(Code::InvalidArgument, text));
+    assert_eq!(error_of(old), not_applied(Code::InvalidArgument, text));
     let ann = log_in(&mut guarded.auth, "ann", "other").await.unwrap();
     assert!(
         bounded(kv.range(by(&ann, range("ann/k", ""))))
@@ -236,8 +247,8 @@ async fn logging_in_takes_the_right_password_of_now() {
         .await
         .unwrap();
     let text = "etcdserver: authentication is not enabled";
-    let told = told(log_in(auth, "ann", "other").await);
-    assert_eq!(told, not_applied(Code::FailedPrecondition, text));
+    let received = error_of(log_in(auth, "ann", "other").await);
+    assert_eq!(received, not_applied(Code::FailedPrecondition, text));
     assert!(bounded(kv.range(range("ann/k", ""))).await.is_ok());
     let status = bounded(auth.auth_status(AuthStatusRequest {})).await;
     let status = status.unwrap().into_inner();
@@ -245,7 +256,7 @@ async fn logging_in_takes_the_right_password_of_now() {
 }
 
 #[tokio::test]
-async fn a_signed_token_needs_no_word_among_members() {
+async fn signed_token_needs_no_log_entry() {
     let directory = TempDir::new().unwrap();
     let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
     let write = |name: &str, content: String| {
@@ -273,12 +284,12 @@ async fn a_signed_token_needs_no_word_among_members() {
         .await
         .unwrap();
     let foreign = bounded(kv.put(by(&ann, put("bob/k", "mine")))).await;
-    assert_eq!(told(foreign), denied());
+    assert_eq!(error_of(foreign), denied());
     let invalid = not_applied(Code::Unauthenticated, "etcdserver: invalid auth token");
     let forged = ann.replacen('.', ".e", 1);
     let forged = bounded(kv.range(by(&forged, range("ann/k", "")))).await;
-    assert_eq!(told(forged), invalid);
-    // It ends with the password that it was given for.
+    assert_eq!(error_of(forged), invalid);
+    // A password change invalidates the token.
     let other = AuthUserChangePasswordRequest {
         name: "ann".to_owned(),
         password: "other".to_owned(),
@@ -287,15 +298,15 @@ async fn a_signed_token_needs_no_word_among_members() {
     bounded(changing).await.unwrap();
     let old = bounded(kv.range(by(&ann, range("ann/k", "")))).await;
     let text = "etcdserver: revision of auth store is old";
-    assert_eq!(told(old), not_applied(Code::InvalidArgument, text));
+    assert_eq!(error_of(old), not_applied(Code::InvalidArgument, text));
 }
 
 #[tokio::test]
-async fn whoever_is_turned_away_at_the_door_is_counted() {
+async fn auth_rejections_are_counted_in_rpc_metrics() {
     let guarded = Guarded::start().await;
     let mut kv = guarded.node.kv().await;
     for _ in 0..2 {
-        told(bounded(kv.range(by("x", range("ann/k", "")))).await);
+        error_of(bounded(kv.range(by("x", range("ann/k", "")))).await);
     }
     let calls = guarded.node.context.metrics().rpc(Rpc::Range);
     assert_eq!(
@@ -303,7 +314,7 @@ async fn whoever_is_turned_away_at_the_door_is_counted() {
         (2, 2)
     );
     let mut lease = guarded.node.lease().await;
-    told(bounded(lease.lease_leases(by("x", LeaseLeasesRequest {}))).await);
+    error_of(bounded(lease.lease_leases(by("x", LeaseLeasesRequest {}))).await);
     let calls = guarded.node.context.metrics().rpc(Rpc::LeaseLeases);
     assert_eq!(
         (calls.started(), calls.handled(Code::Unauthenticated)),

@@ -1,4 +1,4 @@
-//! `Cluster` of etcd on a single node: refusals in etcd's words, and what a change answers.
+//! etcd's `Cluster` service on a single member: error texts and the responses to changes.
 
 use crate::admin::{
     AddMember, Admin, AdminError, Answer, AuditLogs, MemberRef, MemberView, MembersView,
@@ -24,7 +24,7 @@ fn addition(url: &str) -> MemberAddRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_come_move_and_go() {
+async fn members_are_added_updated_and_removed() {
     let node = Fixture::start().await;
     let mut client = node.cluster().await;
     let added = client.member_add(addition("http://10.0.0.8:1")).await;
@@ -54,13 +54,13 @@ async fn members_come_move_and_go() {
     let removal = MemberRemoveRequest { id: eighth.id };
     let removed = client.member_remove(removal).await.unwrap().into_inner();
     assert_eq!(removed.members.len(), 1);
-    // A number is never given out again.
+    // Member ids are never reused.
     let next = client.member_add(addition("http://10.0.0.8:1")).await;
     assert_eq!(next.unwrap().into_inner().member.unwrap().id, NODE_ID + 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusals_are_etcds() {
+async fn errors_match_etcd() {
     let node = Fixture::start().await;
     let mut client = node.cluster().await;
     let bad_urls = not_applied(
@@ -68,7 +68,7 @@ async fn refusals_are_etcds() {
         "etcdserver: given member URLs are invalid",
     );
     for url in ["", "zzz", "http://", "http://a:1/x"] {
-        assert_eq!(told(client.member_add(addition(url)).await), bad_urls);
+        assert_eq!(error_of(client.member_add(addition(url)).await), bad_urls);
     }
     let missing = not_applied(Code::NotFound, "etcdserver: member not found");
     for id in [0, 99] {
@@ -76,46 +76,49 @@ async fn refusals_are_etcds() {
             id,
             peer_ur_ls: vec!["http://a:1".to_owned()],
         };
-        assert_eq!(told(client.member_update(update).await), missing);
+        assert_eq!(error_of(client.member_update(update).await), missing);
         let removal = MemberRemoveRequest { id };
-        assert_eq!(told(client.member_remove(removal).await), missing);
+        assert_eq!(error_of(client.member_remove(removal).await), missing);
         let promotion = MemberPromoteRequest { id };
-        assert_eq!(told(client.member_promote(promotion).await), missing);
+        assert_eq!(error_of(client.member_promote(promotion).await), missing);
     }
     let refused = |text: &str| not_applied(Code::FailedPrecondition, text);
     let removal = MemberRemoveRequest { id: NODE_ID };
     assert_eq!(
-        told(client.member_remove(removal).await),
+        error_of(client.member_remove(removal).await),
         refused("etcdserver: re-configuration failed due to not enough started members")
     );
     let promotion = MemberPromoteRequest { id: NODE_ID };
     assert_eq!(
-        told(client.member_promote(promotion).await),
+        error_of(client.member_promote(promotion).await),
         refused("etcdserver: can only promote a learner member")
     );
     client.member_add(addition("http://b:1")).await.unwrap();
     client.member_add(addition("http://c:1")).await.unwrap();
     let promotion = MemberPromoteRequest { id: NODE_ID + 1 };
     assert_eq!(
-        told(client.member_promote(promotion).await),
+        error_of(client.member_promote(promotion).await),
         refused("etcdserver: can only promote a learner member which is in sync with leader")
     );
     let taken = refused("etcdserver: Peer URLs already exists");
-    assert_eq!(told(client.member_add(addition("http://c:1")).await), taken);
+    assert_eq!(
+        error_of(client.member_add(addition("http://c:1")).await),
+        taken
+    );
     let update = MemberUpdateRequest {
         id: NODE_ID + 1,
         peer_ur_ls: vec!["http://c:1".to_owned()],
     };
-    assert_eq!(told(client.member_update(update).await), taken);
+    assert_eq!(error_of(client.member_update(update).await), taken);
 }
 
-/// Removes whoever it is told to, and is told nothing by anybody afterwards.
-struct Lonely {
+/// An `Admin` that accepts any removal and then behaves as if it had no leader.
+struct IsolatedAdmin {
     cluster: Arc<dyn Admin>,
     is_alone: AtomicBool,
 }
 
-impl Admin for Lonely {
+impl Admin for IsolatedAdmin {
     fn members(&self) -> Answer<'_, MembersView> {
         match self.is_alone.load(Relaxed) {
             true => Box::pin(std::future::ready(Err(AdminError::NoLeader))),
@@ -165,8 +168,8 @@ impl Admin for Lonely {
     }
 }
 
-/// The service of a node that is cut off by the removal of a member.
-fn lonely(node: &Fixture) -> ClusterService {
+/// A service whose member loses its leader after removing a member.
+fn isolated_service(node: &Fixture) -> ClusterService {
     let context = &node.context;
     ClusterService::new(Context::new(Parts {
         handle: context.handle.clone(),
@@ -181,7 +184,7 @@ fn lonely(node: &Fixture) -> ClusterService {
         quota_bytes: context.quota_bytes,
         watches: context.watches.clone(),
         forward: Arc::clone(&context.forward),
-        admin: Arc::new(Lonely {
+        admin: Arc::new(IsolatedAdmin {
             cluster: Arc::clone(&context.admin),
             is_alone: AtomicBool::new(false),
         }),
@@ -194,17 +197,21 @@ fn lonely(node: &Fixture) -> ClusterService {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_removes_itself_still_says_who_is_left() {
+async fn self_removal_returns_the_remaining_members() {
     let node = Fixture::start().await;
     let mut client = node.cluster().await;
     client.member_add(addition("http://b:1")).await.unwrap();
     let removal = |id| Request::new(MemberRemoveRequest { id });
-    let removed = lonely(&node).member_remove(removal(NODE_ID)).await;
+    let removed = isolated_service(&node)
+        .member_remove(removal(NODE_ID))
+        .await;
     let left = removed.unwrap().into_inner().members;
     let left: Vec<u64> = left.iter().map(|member| member.id).collect();
     assert_eq!(left, [NODE_ID + 1]);
-    // The change was made; only the answer has nobody left to come from.
-    let removed = lonely(&node).member_remove(removal(NODE_ID + 1)).await;
-    let (_, _, outcome) = told(removed);
+    // The change was applied; only the member list is unavailable.
+    let removed = isolated_service(&node)
+        .member_remove(removal(NODE_ID + 1))
+        .await;
+    let (_, _, outcome) = error_of(removed);
     assert_eq!(outcome, "unknown");
 }

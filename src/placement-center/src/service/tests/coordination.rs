@@ -1,4 +1,4 @@
-//! Coordination as processes see it: what they own goes with them, and whoever watches misses nothing.
+//! Coordination as clients see it: entries end with their owner, and watchers miss nothing.
 
 mod claims;
 mod fleet;
@@ -26,7 +26,7 @@ impl Rig {
         }
     }
 
-    /// What there is of a kind.
+    /// Lists the registry entries of a kind.
     async fn entries(&self, kind: Kind) -> Vec<entry::Entry> {
         let request = ListRegistryRequest {
             cluster: cluster(),
@@ -50,7 +50,7 @@ fn lease(lease: i64) -> Owner {
     }
 }
 
-/// Somebody asks for the lock "a".
+/// A request for the lock "a".
 fn lock(owner: Owner, wait_ms: u64) -> AcquireRequest {
     AcquireRequest {
         cluster: cluster(),

@@ -1,4 +1,4 @@
-//! `v3electionpb.Election`: one leader, proven by its key, and observers that miss nobody.
+//! `v3electionpb.Election`: a single leader, identified by its key, and observers that miss no leader.
 
 use crate::service::testing::*;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
@@ -11,7 +11,7 @@ use tonic::{Code, Streaming};
 async fn client(node: &Fixture) -> ElectionClient<Channel> {
     for id in 1..=3 {
         let grant = LeaseGrantRequest { ttl: 60, id };
-        // The second client finds them.
+        // For the second client the leases already exist.
         let _ = bounded(node.lease().await.lease_grant(grant)).await;
     }
     ElectionClient::new(node.channel().await)
@@ -37,7 +37,7 @@ fn proclaim(leader: &LeaderKey, value: &'static str) -> ProclaimRequest {
     }
 }
 
-fn asked() -> LeaderRequest {
+fn leader_request() -> LeaderRequest {
     LeaderRequest { name: "e".into() }
 }
 
@@ -47,7 +47,7 @@ fn resign(leader: &LeaderKey) -> ResignRequest {
     }
 }
 
-/// Key, value, and whether the header has the revision of what is told.
+/// The next observation: key, value, and whether the header revision is the key's mod revision.
 async fn observed(stream: &mut Streaming<LeaderResponse>) -> (String, String, bool) {
     let seen = bounded(stream.message()).await.expect("no error");
     let seen = seen.expect("the stream goes on");
@@ -62,11 +62,11 @@ fn saw(key: &str, value: &str) -> (String, String, bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_speaks_until_it_resigns_or_its_lease_ends() {
+async fn leader_can_proclaim_until_it_resigns_or_its_lease_ends() {
     let node = Fixture::start().await;
     let mut client = client(&node).await;
-    let nobody = not_applied(Code::Unknown, "election: no leader");
-    assert_eq!(told(client.leader(asked()).await), nobody);
+    let no_leader = not_applied(Code::Unknown, "election: no leader");
+    assert_eq!(error_of(client.leader(leader_request()).await), no_leader);
     let first = elected(&mut client, campaign(1, "one")).await;
     let expected = LeaderKey {
         name: "e".into(),
@@ -78,10 +78,14 @@ async fn a_leader_speaks_until_it_resigns_or_its_lease_ends() {
     bounded(client.proclaim(proclaim(&first, "two")))
         .await
         .expect("it leads");
-    let seen = client.leader(asked()).await.expect("a leader").into_inner();
+    let seen = client
+        .leader(leader_request())
+        .await
+        .expect("a leader")
+        .into_inner();
     let kv = seen.kv.expect("a leader");
     assert_eq!((&kv.value[..], kv.lease, kv.version), (&b"two"[..], 1, 2));
-    // Who does not name the lease does not lose it.
+    // Omitting the lease keeps the current one.
     let unnamed = LeaderKey {
         lease: 0,
         ..first.clone()
@@ -93,9 +97,12 @@ async fn a_leader_speaks_until_it_resigns_or_its_lease_ends() {
     bounded(node.lease().await.lease_revoke(revoke))
         .await
         .expect("revoked");
-    assert_eq!(told(client.leader(asked()).await), nobody);
+    assert_eq!(error_of(client.leader(leader_request()).await), no_leader);
     let over = not_applied(Code::Unknown, "election: not leader");
-    assert_eq!(told(client.proclaim(proclaim(&first, "four")).await), over);
+    assert_eq!(
+        error_of(client.proclaim(proclaim(&first, "four")).await),
+        over
+    );
 
     let second = elected(&mut client, campaign(2, "one")).await;
     let other = LeaderKey {
@@ -105,26 +112,29 @@ async fn a_leader_speaks_until_it_resigns_or_its_lease_ends() {
     bounded(client.resign(resign(&other)))
         .await
         .expect("nothing to give up");
-    client.leader(asked()).await.expect("still the leader");
+    client
+        .leader(leader_request())
+        .await
+        .expect("still the leader");
     bounded(client.resign(resign(&second)))
         .await
         .expect("given up");
-    assert_eq!(told(client.leader(asked()).await), nobody);
+    assert_eq!(error_of(client.leader(leader_request()).await), no_leader);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_observer_sees_every_leader_and_all_they_say() {
+async fn observer_sees_every_leader_and_value() {
     let node = Fixture::start().await;
     let mut client = client(&node).await;
     let mut early = client
-        .observe(asked())
+        .observe(leader_request())
         .await
         .expect("a stream")
         .into_inner();
     let first = elected(&mut client, campaign(1, "a")).await;
     assert_eq!(observed(&mut early).await, saw("e/1", "a"));
     let mut late = client
-        .observe(asked())
+        .observe(leader_request())
         .await
         .expect("a stream")
         .into_inner();
@@ -155,18 +165,21 @@ async fn an_observer_sees_every_leader_and_all_they_say() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leadership_must_be_shown() {
+async fn requests_need_a_valid_leader_key() {
     let node = Fixture::start().await;
     let mut client = client(&node).await;
     let missing = not_applied(Code::Unknown, "\"leader\" field must be provided");
     let nothing = ProclaimRequest::default();
-    assert_eq!(told(client.proclaim(nothing).await), missing);
+    assert_eq!(error_of(client.proclaim(nothing).await), missing);
     let nothing = ResignRequest::default();
-    assert_eq!(told(client.resign(nothing).await), missing);
+    assert_eq!(error_of(client.resign(nothing).await), missing);
     let no_key = not_applied(Code::Unknown, "etcdserver: key is not provided");
     let empty = LeaderKey::default();
-    assert_eq!(told(client.proclaim(proclaim(&empty, "v")).await), no_key);
-    assert_eq!(told(client.resign(resign(&empty)).await), no_key);
+    assert_eq!(
+        error_of(client.proclaim(proclaim(&empty, "v")).await),
+        no_key
+    );
+    assert_eq!(error_of(client.resign(resign(&empty)).await), no_key);
     let no_lease = not_applied(Code::Unknown, "etcdserver: requested lease not found");
-    assert_eq!(told(client.campaign(campaign(99, "v")).await), no_lease);
+    assert_eq!(error_of(client.campaign(campaign(99, "v")).await), no_lease);
 }

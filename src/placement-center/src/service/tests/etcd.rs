@@ -1,4 +1,4 @@
-//! `KV`, `Cluster` and `Maintenance` of etcd: headers, checks in their order, texts, quota, limits.
+//! etcd's `KV`, `Cluster` and `Maintenance`: headers, order of checks, error texts, quota and limits.
 
 use crate::service::metrics::Rpc;
 use crate::service::testing::*;
@@ -39,7 +39,7 @@ fn op(request: Op) -> RequestOp {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_answer_carries_a_full_header() {
+async fn every_response_has_a_full_header() {
     let node = Fixture::start().await;
     let mut kv = node.kv().await;
     header(1)(kv.range(range("a", "")).await.unwrap().into_inner().header);
@@ -96,16 +96,16 @@ async fn every_answer_carries_a_full_header() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusals_have_etcds_codes_and_texts() {
+async fn errors_have_etcd_codes_and_texts() {
     let node = Fixture::start().await;
     let mut kv = node.kv().await;
     let invalid = |text: &str| not_applied(Code::InvalidArgument, text);
     assert_eq!(
-        told(kv.range(range("", "")).await),
+        error_of(kv.range(range("", "")).await),
         invalid("etcdserver: key is not provided")
     );
     assert_eq!(
-        told(kv.put(put("", "v")).await),
+        error_of(kv.put(put("", "v")).await),
         invalid("etcdserver: key is not provided")
     );
     let ignore = PutRequest {
@@ -113,7 +113,7 @@ async fn refusals_have_etcds_codes_and_texts() {
         ..put("a", "v")
     };
     assert_eq!(
-        told(kv.put(ignore).await),
+        error_of(kv.put(ignore).await),
         invalid("etcdserver: value is provided")
     );
     let missing = PutRequest {
@@ -121,7 +121,7 @@ async fn refusals_have_etcds_codes_and_texts() {
         ..put("missing", "")
     };
     assert_eq!(
-        told(kv.put(missing).await),
+        error_of(kv.put(missing).await),
         invalid("etcdserver: key not found")
     );
     let lease = PutRequest {
@@ -129,7 +129,7 @@ async fn refusals_have_etcds_codes_and_texts() {
         ..put("a", "v")
     };
     assert_eq!(
-        told(kv.put(lease).await),
+        error_of(kv.put(lease).await),
         not_applied(Code::NotFound, "etcdserver: requested lease not found")
     );
     let sort = RangeRequest {
@@ -137,7 +137,7 @@ async fn refusals_have_etcds_codes_and_texts() {
         ..range("a", "")
     };
     assert_eq!(
-        told(kv.range(sort).await),
+        error_of(kv.range(sort).await),
         invalid("etcdserver: invalid sort option")
     );
     let future = RangeRequest {
@@ -146,7 +146,7 @@ async fn refusals_have_etcds_codes_and_texts() {
     };
     let future_text = "etcdserver: mvcc: required revision is a future revision";
     assert_eq!(
-        told(kv.range(future).await),
+        error_of(kv.range(future).await),
         not_applied(Code::OutOfRange, future_text)
     );
     let many = TxnRequest {
@@ -154,7 +154,7 @@ async fn refusals_have_etcds_codes_and_texts() {
         ..TxnRequest::default()
     };
     assert_eq!(
-        told(kv.txn(many).await),
+        error_of(kv.txn(many).await),
         invalid("etcdserver: too many operations in txn request")
     );
     let twice = TxnRequest {
@@ -162,7 +162,7 @@ async fn refusals_have_etcds_codes_and_texts() {
         ..TxnRequest::default()
     };
     assert_eq!(
-        told(kv.txn(twice).await),
+        error_of(kv.txn(twice).await),
         invalid("etcdserver: duplicate key given in txn request")
     );
     kv.put(put("a", "1")).await.unwrap();
@@ -174,7 +174,7 @@ async fn refusals_have_etcds_codes_and_texts() {
     .unwrap();
     let compacted = "etcdserver: mvcc: required revision has been compacted";
     assert_eq!(
-        told(
+        error_of(
             kv.compact(CompactionRequest {
                 revision: 2,
                 physical: true
@@ -184,7 +184,7 @@ async fn refusals_have_etcds_codes_and_texts() {
         not_applied(Code::OutOfRange, compacted)
     );
     assert_eq!(
-        told(
+        error_of(
             kv.compact(CompactionRequest {
                 revision: 9,
                 physical: true
@@ -194,7 +194,7 @@ async fn refusals_have_etcds_codes_and_texts() {
         not_applied(Code::OutOfRange, future_text)
     );
     assert_eq!(
-        told(
+        error_of(
             kv.range(RangeRequest {
                 revision: 1,
                 ..range("a", "")
@@ -206,19 +206,19 @@ async fn refusals_have_etcds_codes_and_texts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_requests_are_refused_in_etcds_words() {
+async fn large_requests_are_rejected_with_etcd_texts() {
     let node = Fixture::start().await;
     let mut kv = node.kv().await;
     let limit = node.context.limits().request_bytes_max;
     kv.put(put("a", vec![0; limit - 64])).await.unwrap();
     let too_large = not_applied(Code::InvalidArgument, "etcdserver: request is too large");
-    assert_eq!(told(kv.put(put("b", vec![0; limit])).await), too_large);
+    assert_eq!(error_of(kv.put(put("b", vec![0; limit])).await), too_large);
     let txn = TxnRequest {
         success: vec![op(Op::RequestPut(put("b", vec![0; limit])))],
         ..TxnRequest::default()
     };
-    assert_eq!(told(kv.txn(txn).await), too_large);
-    let (code, text, _) = told(kv.put(put("b", vec![0; 2 * 1024 * 1024])).await);
+    assert_eq!(error_of(kv.txn(txn).await), too_large);
+    let (code, text, _) = error_of(kv.put(put("b", vec![0; 2 * 1024 * 1024])).await);
     assert_eq!(code, Code::ResourceExhausted, "{text}");
     assert!(
         text.starts_with("grpc: received message larger than max ("),
@@ -231,7 +231,7 @@ async fn large_requests_are_refused_in_etcds_words() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_store_refuses_growth_alone_and_recovers_by_itself() {
+async fn full_store_rejects_only_growth_and_recovers_after_compaction() {
     let node = Fixture::start_with(Options {
         quota_bytes: 2000,
         ..Options::default()
@@ -243,9 +243,9 @@ async fn a_full_store_refuses_growth_alone_and_recovers_by_itself() {
         Code::ResourceExhausted,
         "etcdserver: mvcc: database space exceeded",
     );
-    assert_eq!(told(kv.put(put("b", "1")).await), full);
+    assert_eq!(error_of(kv.put(put("b", "1")).await), full);
     assert_eq!(
-        told(kv.put(put("", "1")).await),
+        error_of(kv.put(put("", "1")).await),
         full,
         "the quota is checked first, as in etcd"
     );
@@ -257,7 +257,7 @@ async fn a_full_store_refuses_growth_alone_and_recovers_by_itself() {
         success: vec![op(Op::RequestTxn(hidden))],
         ..TxnRequest::default()
     };
-    assert_eq!(told(kv.txn(nested).await), full);
+    assert_eq!(error_of(kv.txn(nested).await), full);
     kv.range(range("a", "")).await.unwrap();
     let get = AlarmRequest {
         action: AlarmAction::Get.into(),
@@ -324,11 +324,11 @@ async fn invalid_alarm_requests_are_refused() {
         member_id: 0,
     };
     assert_eq!(
-        told(maintenance.alarm(alarm(9, 0)).await).0,
+        error_of(maintenance.alarm(alarm(9, 0)).await).0,
         Code::InvalidArgument
     );
     assert_eq!(
-        told(maintenance.alarm(alarm(0, 9)).await).0,
+        error_of(maintenance.alarm(alarm(0, 9)).await).0,
         Code::InvalidArgument
     );
     assert_eq!(
@@ -343,7 +343,7 @@ async fn invalid_alarm_requests_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn status_tells_what_an_operator_needs() {
+async fn status_reports_version_leader_and_size() {
     let node = Fixture::start_with(Options {
         quota_bytes: 1 << 30,
         ..Options::default()
@@ -394,10 +394,10 @@ async fn the_member_list_names_this_node_and_no_revision() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_cut_short_says_that_its_outcome_is_unknown() {
+async fn interrupted_write_reports_an_unknown_outcome() {
     let node = Fixture::start().await;
     let at_once = Deadline::after(Duration::ZERO);
-    // The reply may already be there; then nothing was cut short.
+    // The reply may win the race against the deadline; then try again.
     let mut revision = 1;
     loop {
         revision += 1;
@@ -420,7 +420,7 @@ async fn a_write_cut_short_says_that_its_outcome_is_unknown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_demand_for_a_leader_is_granted_while_there_is_one() {
+async fn require_leader_succeeds_with_a_leader() {
     let node = Fixture::start().await;
     let mut request = Request::new(range("a", ""));
     request
@@ -430,24 +430,24 @@ async fn a_demand_for_a_leader_is_granted_while_there_is_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopped_group_refuses_and_says_what_became_of_the_request() {
+async fn stopped_group_rejects_requests_as_not_applied() {
     let node = Fixture::start().await;
     let mut kv = node.kv().await;
     kv.put(put("a", "1")).await.unwrap();
     let (_context, _server) = node.stop_group().await;
     let stopped = not_applied(Code::Unavailable, "etcdserver: server stopped");
-    assert_eq!(told(kv.put(put("a", "2")).await), stopped);
+    assert_eq!(error_of(kv.put(put("a", "2")).await), stopped);
     let serializable = RangeRequest {
         serializable: true,
         ..range("a", "")
     };
-    assert_eq!(told(kv.range(range("a", "")).await), stopped);
+    assert_eq!(error_of(kv.range(range("a", "")).await), stopped);
     let compare_only = TxnRequest {
         compare: vec![exists("a")],
         ..TxnRequest::default()
     };
     assert_eq!(
-        told(kv.txn(compare_only).await),
+        error_of(kv.txn(compare_only).await),
         stopped,
         "not answered from local data"
     );
@@ -462,7 +462,7 @@ async fn calls_are_counted_under_their_codes() {
     let node = Fixture::start().await;
     let mut kv = node.kv().await;
     kv.put(put("a", "1")).await.unwrap();
-    told(kv.put(put("", "1")).await);
+    error_of(kv.put(put("", "1")).await);
     let put = node.context.metrics().rpc(Rpc::Put);
     assert_eq!(
         (

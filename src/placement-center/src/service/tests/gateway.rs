@@ -1,4 +1,4 @@
-//! The JSON gateway on the gRPC port: answers, errors, bounds, both versions of HTTP.
+//! The JSON gateway on the gRPC port: responses, errors, limits and both HTTP versions.
 
 use crate::config::LimitsConfig;
 use crate::http::tests::client::{Answer, get, send, send_raw};
@@ -14,26 +14,26 @@ async fn post(node: &Fixture, path: &str, body: &str) -> Answer {
     send(node.address, "POST", path, &[], body.as_bytes()).await
 }
 
-/// An answer without what differs from term to term.
-async fn ask(node: &Fixture, path: &str, body: Value) -> Value {
-    let answer = post(node, path, &body.to_string()).await;
-    assert_eq!(answer.status, 200, "{answer:?}");
+/// Posts `body` and returns the JSON response without its Raft term.
+async fn call(node: &Fixture, path: &str, body: Value) -> Value {
+    let response = post(node, path, &body.to_string()).await;
+    assert_eq!(response.status, 200, "{response:?}");
     assert_eq!(
-        answer.header("content-type").as_deref(),
+        response.header("content-type").as_deref(),
         Some("application/json")
     );
-    let mut json = answer.json();
+    let mut json = response.json();
     json["header"].as_object_mut().unwrap().remove("raft_term");
     json
 }
 
-/// Status, code and text of an error, whose body must have the names of all versions.
-fn error(answer: &Answer) -> (u16, i64, String) {
-    let json = answer.json();
-    assert_eq!(json["error"], json["message"], "{answer:?}");
+/// The status, code and text of an error. Checks that the body has the fields of all etcd versions.
+fn error(response: &Answer) -> (u16, i64, String) {
+    let json = response.json();
+    assert_eq!(json["error"], json["message"], "{response:?}");
     let code = json["code"].as_i64().unwrap();
     (
-        answer.status,
+        response.status,
         code,
         json["message"].as_str().unwrap().to_owned(),
     )
@@ -45,12 +45,12 @@ async fn keys_are_written_read_compared_and_deleted() {
     let header =
         |revision: &str| json!({"cluster_id": "193", "member_id": "7", "revision": revision});
     assert_eq!(
-        ask(&node, "/v3/kv/put", json!({"key": "YQ==", "value": "Yg=="})).await,
+        call(&node, "/v3/kv/put", json!({"key": "YQ==", "value": "Yg=="})).await,
         json!({"header": header("2")})
     );
     let kv = json!({"key": "YQ==", "value": "Yg==", "create_revision": "2", "mod_revision": "2", "version": "1"});
     assert_eq!(
-        ask(&node, "/v3beta/kv/range", json!({"key": "YQ=="})).await,
+        call(&node, "/v3beta/kv/range", json!({"key": "YQ=="})).await,
         json!({"header": header("2"), "kvs": [kv], "count": "1"})
     );
     let txn = json!({
@@ -58,14 +58,14 @@ async fn keys_are_written_read_compared_and_deleted() {
         "success": [{"requestTxn": {"success": [{"requestPut": {"key": "Yg==", "value": "Yw=="}}]}}],
         "failure": [{"request_range": {"key": "YQ=="}}],
     });
-    let answer = ask(&node, "/v3/kv/txn", txn).await;
-    assert_eq!(answer["succeeded"], true);
+    let response = call(&node, "/v3/kv/txn", txn).await;
+    assert_eq!(response["succeeded"], true);
     assert_eq!(
-        answer["responses"][0]["response_txn"]["responses"][0]["response_put"]["header"]["revision"],
+        response["responses"][0]["response_txn"]["responses"][0]["response_put"]["header"]["revision"],
         "3"
     );
     assert_eq!(
-        ask(
+        call(
             &node,
             "/v3/kv/deleterange",
             json!({"key": "AA==", "range_end": "AA=="})
@@ -74,10 +74,10 @@ async fn keys_are_written_read_compared_and_deleted() {
         json!({"header": header("4"), "deleted": "2"})
     );
     assert_eq!(
-        ask(&node, "/v3/kv/compaction", json!({"revision": 3})).await,
+        call(&node, "/v3/kv/compaction", json!({"revision": 3})).await,
         json!({"header": header("4")})
     );
-    let members = ask(&node, "/v3/cluster/member/list", json!({})).await;
+    let members = call(&node, "/v3/cluster/member/list", json!({})).await;
     assert_eq!(members["members"][0]["clientURLs"], json!(["http://c:1"]));
     assert_eq!(node.context.metrics().rpc(Rpc::Put).handled(Code::Ok), 1);
 }
@@ -85,14 +85,14 @@ async fn keys_are_written_read_compared_and_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn errors_have_etcds_status_code_and_text() {
     let node = Fixture::start().await;
-    let told = async |path: &str, body: &str| error(&post(&node, path, body).await);
+    let error_of = async |path: &str, body: &str| error(&post(&node, path, body).await);
     let invalid = |text: &str| (400, 3, text.to_owned());
     assert_eq!(
-        told("/v3/kv/range", "").await,
+        error_of("/v3/kv/range", "").await,
         invalid("etcdserver: key is not provided")
     );
     assert_eq!(
-        told("/v3/kv/range", r#"{"key":"YQ==","revision":"99"}"#).await,
+        error_of("/v3/kv/range", r#"{"key":"YQ==","revision":"99"}"#).await,
         (
             400,
             11,
@@ -100,22 +100,22 @@ async fn errors_have_etcds_status_code_and_text() {
         )
     );
     assert_eq!(
-        told("/v3/kv/put", r#"{"key":"YQ==","lease":"5"}"#).await,
+        error_of("/v3/kv/put", r#"{"key":"YQ==","lease":"5"}"#).await,
         (404, 5, "etcdserver: requested lease not found".to_owned())
     );
     for body in ["{", "garbage", "[]", "{\"key\":5}", "{} x", "\u{0}"] {
-        let (status, code, text) = told("/v3/kv/range", body).await;
+        let (status, code, text) = error_of("/v3/kv/range", body).await;
         assert_eq!((status, code), (400, 3), "{body}");
         assert!(text.starts_with("the body "), "{body}: {text}");
     }
-    assert_eq!(told("/v3/nothing", "{}").await.0, 404);
+    assert_eq!(error_of("/v3/nothing", "{}").await.0, 404);
     let wrong_method = get(node.address, "/v3/kv/range").await;
     assert_eq!((error(&wrong_method).0, error(&wrong_method).1), (405, 12));
     assert_eq!(wrong_method.header("allow").as_deref(), Some("POST"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusals_of_its_own_are_counted_and_those_of_services_are_not() {
+async fn only_the_gateways_own_rejections_are_counted() {
     let origin = "origin: http://evil.example";
     let node = Fixture::start().await;
     for (path, header, body, status) in [
@@ -125,15 +125,15 @@ async fn refusals_of_its_own_are_counted_and_those_of_services_are_not() {
         ("/v3/kv/range", origin, "{}", 403),
         ("/v3/nothing", "a: b", "{}", 404),
     ] {
-        let answer = send(node.address, "POST", path, &[header], body.as_bytes()).await;
-        assert_eq!(answer.status, status, "{path} {header} {body}");
+        let response = send(node.address, "POST", path, &[header], body.as_bytes()).await;
+        assert_eq!(response.status, status, "{path} {header} {body}");
     }
     let refused = node.context.metrics().refused_by_gateway();
     assert_eq!(refused, [(400, 2), (403, 1), (404, 1)].into());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_paths_of_grpc_are_not_those_of_the_gateway() {
+async fn grpc_paths_are_not_served_over_http1() {
     let node = Fixture::start().await;
     let routed = send(node.address, "POST", "/etcdserverpb.KV/Range", &[], b"").await;
     assert_eq!(routed.status, 404, "gRPC needs HTTP/2");
@@ -159,12 +159,12 @@ async fn long_messages_are_refused_as_over_grpc() {
     assert!(refused.2.contains("received message larger than max"));
     let refused = error(&post(&node, "/v3/kv/put", &value(4_000_000)).await);
     assert_eq!((refused.0, refused.1), (413, 8));
-    let answer = post(&node, "/v3/kv/put", &value(1_200_000)).await;
+    let response = post(&node, "/v3/kv/put", &value(1_200_000)).await;
     assert_eq!(
-        answer.status, 200,
+        response.status, 200,
         "the connection limits are not the bound"
     );
-    let read = ask(&node, "/v3/kv/range", json!({"key": "YQ=="})).await;
+    let read = call(&node, "/v3/kv/range", json!({"key": "YQ=="})).await;
     assert_eq!(read["kvs"][0]["value"].as_str().unwrap().len(), 1_600_000);
 }
 
@@ -194,7 +194,7 @@ async fn headers_reach_the_services() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_are_served_beside_it() {
+async fn health_page_is_served_on_the_grpc_port() {
     let node = Fixture::start().await;
     assert_eq!(
         get(node.address, "/health").await.json(),
@@ -205,7 +205,7 @@ async fn pages_are_served_beside_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn http2_without_grpc_is_the_gateway_too() {
+async fn non_grpc_http2_requests_reach_the_gateway() {
     let node = Fixture::start().await;
     let stream = TcpStream::connect(node.address).await.unwrap();
     let handshake =
@@ -224,7 +224,7 @@ async fn http2_without_grpc_is_the_gateway_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_node_serves_on_after_garbage() {
+async fn server_survives_malformed_http() {
     let node = Fixture::start().await;
     let chunked =
         b"POST /v3/kv/put HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\nzz\r\n";
@@ -240,10 +240,10 @@ async fn the_node_serves_on_after_garbage() {
         send_raw(node.address, head).await;
     }
     let many = format!("GET / HTTP/1.1\r\n{}\r\n", "a: b\r\n".repeat(500));
-    let (_, answer) = send_raw(node.address, many.as_bytes()).await;
-    assert!(answer.starts_with(b"HTTP/1.1 431"));
+    let (_, response) = send_raw(node.address, many.as_bytes()).await;
+    assert!(response.starts_with(b"HTTP/1.1 431"));
     assert_eq!(
-        ask(&node, "/v3/kv/range", json!({"key": "YQ=="})).await["count"],
+        call(&node, "/v3/kv/range", json!({"key": "YQ=="})).await["count"],
         Value::Null
     );
     assert_eq!(node.context.metrics().panics.load(Relaxed), 0);
@@ -252,8 +252,8 @@ async fn the_node_serves_on_after_garbage() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_client_does_not_keep_the_listener_from_stopping() {
     let limits = LimitsConfig {
-        request_timeout: PATIENCE,
-        shutdown_timeout: PATIENCE,
+        request_timeout: TEST_TIMEOUT,
+        shutdown_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
     let mut node = Fixture::start_with(Options {
@@ -282,7 +282,7 @@ async fn an_idle_client_does_not_keep_the_listener_from_stopping() {
     node.stop.cancel();
     node.stopped().await;
     assert!(
-        started.elapsed() < PATIENCE / 2,
+        started.elapsed() < TEST_TIMEOUT / 2,
         "it waited for the deadline"
     );
     drop(silent);

@@ -1,4 +1,4 @@
-//! `etcdserverpb.Lease`: grants, renewals, ends, and what each says when there is nothing to say.
+//! `etcdserverpb.Lease`: grants, renewals, expiry, and the responses for missing leases.
 
 use crate::config::LimitsConfig;
 use crate::lease::Deadlines;
@@ -29,13 +29,13 @@ async fn granted(client: &mut LeaseClient<Channel>, id: i64, ttl: i64) -> LeaseG
     reply.expect("a lease").into_inner()
 }
 
-async fn asked(client: &mut LeaseClient<Channel>, id: i64) -> LeaseTimeToLiveResponse {
+async fn time_to_live(client: &mut LeaseClient<Channel>, id: i64) -> LeaseTimeToLiveResponse {
     let request = LeaseTimeToLiveRequest { id, keys: true };
     let reply = bounded(client.lease_time_to_live(request)).await;
     reply.expect("no error, whatever the lease").into_inner()
 }
 
-/// Lets all time pass.
+/// Advances the clock past every deadline.
 fn all_due(deadlines: &mut Deadlines) {
     // Leases just granted get their deadlines first.
     deadlines.look(0);
@@ -45,19 +45,19 @@ fn all_due(deadlines: &mut Deadlines) {
 }
 
 /// A stream of renewals.
-struct Renewing {
+struct KeepAliveStream {
     requests_tx: mpsc::Sender<LeaseKeepAliveRequest>,
-    answers: Streaming<LeaseKeepAliveResponse>,
+    responses: Streaming<LeaseKeepAliveResponse>,
 }
 
-impl Renewing {
-    async fn open(client: &mut LeaseClient<Channel>) -> Renewing {
+impl KeepAliveStream {
+    async fn open(client: &mut LeaseClient<Channel>) -> KeepAliveStream {
         let (requests_tx, requests_rx) = mpsc::channel(2048);
         let opening = client.lease_keep_alive(ReceiverStream::new(requests_rx));
-        let answers = bounded(opening).await.expect("a stream").into_inner();
-        Renewing {
+        let responses = bounded(opening).await.expect("a stream").into_inner();
+        KeepAliveStream {
             requests_tx,
-            answers,
+            responses,
         }
     }
 
@@ -66,21 +66,21 @@ impl Renewing {
         sent.expect("the stream is open");
     }
 
-    async fn answer(&mut self) -> LeaseKeepAliveResponse {
-        let answer = bounded(self.answers.message()).await;
-        answer.expect("no error").expect("the stream goes on")
+    async fn next_response(&mut self) -> LeaseKeepAliveResponse {
+        let response = bounded(self.responses.message()).await;
+        response.expect("no error").expect("the stream goes on")
     }
 
     async fn renew(&mut self, id: i64) -> i64 {
         self.send(id).await;
-        let answer = self.answer().await;
-        assert_eq!(answer.id, id);
-        answer.ttl
+        let response = self.next_response().await;
+        assert_eq!(response.id, id);
+        response.ttl
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_grant_is_answered_as_etcd_does() {
+async fn grant_responses_match_etcd() {
     let node = Fixture::start_with(Options {
         lease_ttl_min: 2,
         ..Options::default()
@@ -104,11 +104,11 @@ async fn a_grant_is_answered_as_etcd_does() {
     assert_eq!(granted(&mut leases, -8, -5).await.ttl, 2);
     let not_applied = |code, text: &str| (code, text.to_owned(), "not-applied".to_owned());
     assert_eq!(
-        told(leases.lease_grant(grant(7, 60)).await),
+        error_of(leases.lease_grant(grant(7, 60)).await),
         not_applied(Code::FailedPrecondition, "etcdserver: lease already exists")
     );
     assert_eq!(
-        told(leases.lease_grant(grant(9, 9_000_000_001)).await),
+        error_of(leases.lease_grant(grant(9, 9_000_000_001)).await),
         not_applied(Code::OutOfRange, "etcdserver: too large lease TTL")
     );
     assert_eq!(
@@ -117,7 +117,7 @@ async fn a_grant_is_answered_as_etcd_does() {
     );
     let missing = LeaseRevokeRequest { id: 99 };
     assert_eq!(
-        told(leases.lease_revoke(missing).await),
+        error_of(leases.lease_revoke(missing).await),
         not_applied(Code::NotFound, NOT_FOUND)
     );
 }
@@ -127,7 +127,7 @@ async fn the_number_of_leases_is_bounded() {
     let node = Fixture::start_with(Options {
         limits: LimitsConfig {
             leases_max: 2,
-            request_timeout: PATIENCE,
+            request_timeout: TEST_TIMEOUT,
             ..LimitsConfig::default()
         },
         ..Options::default()
@@ -136,7 +136,7 @@ async fn the_number_of_leases_is_bounded() {
     let mut leases = node.lease().await;
     granted(&mut leases, 1, 60).await;
     granted(&mut leases, 2, 60).await;
-    let (code, text, outcome) = told(leases.lease_grant(grant(3, 60)).await);
+    let (code, text, outcome) = error_of(leases.lease_grant(grant(3, 60)).await);
     assert_eq!(
         (code, text.as_str(), outcome.as_str()),
         (
@@ -157,10 +157,10 @@ async fn a_store_over_its_quota_grants_nothing() {
         ..Options::default()
     })
     .await;
-    // The first write is let through: the store is empty.
+    // The first write succeeds because the store is empty.
     node.fill("a", 1, 1).await;
     let mut leases = node.lease().await;
-    let (code, text, _) = told(leases.lease_grant(grant(1, 60)).await);
+    let (code, text, _) = error_of(leases.lease_grant(grant(1, 60)).await);
     assert_eq!(
         (code, text.as_str()),
         (
@@ -178,7 +178,7 @@ async fn keys_live_as_long_as_their_lease() {
     for key in ["b", "a"] {
         bounded(kv.put(attached(key, 7))).await.expect("written");
     }
-    let seen = asked(&mut leases, 7).await;
+    let seen = time_to_live(&mut leases, 7).await;
     assert_eq!((seen.id, seen.granted_ttl), (7, 60));
     assert_eq!(seen.keys, ["a", "b"]);
     assert!((1..=60).contains(&seen.ttl), "{}", seen.ttl);
@@ -196,21 +196,21 @@ async fn keys_live_as_long_as_their_lease() {
     assert_eq!((header.revision, header.member_id), (4, NODE_ID));
     let left = kv.range(range("a", "z")).await.expect("read").into_inner();
     assert_eq!(left.count, 0);
-    let seen = asked(&mut leases, 7).await;
+    let seen = time_to_live(&mut leases, 7).await;
     assert_eq!((seen.ttl, seen.granted_ttl, seen.keys.len()), (-1, 0, 0));
     assert_eq!(seen.header.expect("a header").revision, 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_that_nobody_renews_ends_and_one_that_is_renewed_does_not() {
+async fn only_the_unrenewed_lease_expires() {
     let node = Fixture::start().await;
     let (mut leases, mut kv) = (node.lease().await, node.kv().await);
     granted(&mut leases, 1, 1).await;
     granted(&mut leases, 2, 1).await;
     bounded(kv.put(attached("left", 1))).await.expect("written");
     bounded(kv.put(attached("kept", 2))).await.expect("written");
-    let mut renewing = Renewing::open(&mut leases).await;
-    // Until the first has ended, which is longer than the TTL of both.
+    let mut renewing = KeepAliveStream::open(&mut leases).await;
+    // Renew until the first lease is gone, which takes longer than the TTL of both.
     let facts = |id| node.context.leases().published().deadlines().facts(id);
     bounded(async {
         while facts(1).is_some() {
@@ -226,57 +226,57 @@ async fn a_lease_that_nobody_renews_ends_and_one_that_is_renewed_does_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_renewal_that_comes_too_late_waits_for_the_end_of_the_lease() {
+async fn late_renewal_waits_for_the_revocation() {
     let node = Fixture::start().await;
     let mut leases = node.lease().await;
     granted(&mut leases, 1, 60).await;
     granted(&mut leases, 2, 60).await;
     let published = node.context.leases().published();
-    // Its time is over, and nobody has ended it: what was taken is not proposed.
+    // Take the expired leases from the expiry task, so that they are not revoked yet.
     let taken = {
         let mut deadlines = published.deadlines();
         all_due(&mut deadlines);
         deadlines.take_expired(2, 2)
     };
     assert_eq!(taken.len(), 2);
-    let mut renewing = Renewing::open(&mut leases).await;
+    let mut renewing = KeepAliveStream::open(&mut leases).await;
     renewing.send(1).await;
     renewing.send(99).await;
     assert_eq!(
-        renewing.answer().await.id,
+        renewing.next_response().await.id,
         99,
         "the others do not wait with it"
     );
     published.deadlines().give_back(&taken);
-    let answer = renewing.answer().await;
-    assert_eq!((answer.id, answer.ttl), (1, 0));
+    let response = renewing.next_response().await;
+    assert_eq!((response.id, response.ttl), (1, 0));
     assert!(published.deadlines().facts(1).is_none(), "it ended first");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_renewals_at_once_are_all_answered_in_their_order() {
+async fn burst_of_renewals_is_answered_in_order() {
     let node = Fixture::start().await;
     let mut leases = node.lease().await;
     for id in 1..=20 {
         granted(&mut leases, id, 60).await;
     }
-    let mut renewing = Renewing::open(&mut leases).await;
+    let mut renewing = KeepAliveStream::open(&mut leases).await;
     let ids = || (0..1000).map(|number| number % 25);
     for id in ids() {
         renewing.send(id).await;
     }
     for id in ids() {
-        let answer = renewing.answer().await;
+        let response = renewing.next_response().await;
         let expected = if (1..=20).contains(&id) { 60 } else { 0 };
-        assert_eq!((answer.id, answer.ttl), (id, expected));
+        assert_eq!((response.id, response.ttl), (id, expected));
     }
     drop(renewing.requests_tx);
-    let end = bounded(renewing.answers.message()).await;
-    assert_eq!(end.expect("no error"), None, "the client said everything");
+    let end = bounded(renewing.responses.message()).await;
+    assert_eq!(end.expect("no error"), None, "the client closed its side");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_renewal_clears_what_was_written_down_before_it_is_answered() {
+async fn renewal_clears_the_checkpoint_before_responding() {
     let node = Fixture::start().await;
     let mut leases = node.lease().await;
     granted(&mut leases, 1, 3600).await;
@@ -289,7 +289,7 @@ async fn a_renewal_clears_what_was_written_down_before_it_is_answered() {
         deadlines.look(600_000);
     }
     until(|| facts().remaining_ms > 0).await;
-    let mut renewing = Renewing::open(&mut leases).await;
+    let mut renewing = KeepAliveStream::open(&mut leases).await;
     assert_eq!(renewing.renew(1).await, 3600);
     assert_eq!(facts().remaining_ms, 0);
 }
@@ -298,10 +298,10 @@ async fn a_renewal_clears_what_was_written_down_before_it_is_answered() {
 async fn a_stream_of_renewals_ends_when_the_node_drains() {
     let mut node = Fixture::start().await;
     let mut leases = node.lease().await;
-    let mut renewing = Renewing::open(&mut leases).await;
+    let mut renewing = KeepAliveStream::open(&mut leases).await;
     assert_eq!(renewing.renew(1).await, 0);
     node.stop.cancel();
-    let end = bounded(renewing.answers.message()).await;
+    let end = bounded(renewing.responses.message()).await;
     let status = end.expect_err("the client is to go elsewhere");
     assert_eq!(
         (status.code(), status.message()),
@@ -311,7 +311,7 @@ async fn a_stream_of_renewals_ends_when_the_node_drains() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_leases_end_at_once_and_writes_go_on() {
+async fn mass_expiry_does_not_block_writes() {
     const COUNT: i64 = 10_000;
     let node = Fixture::start().await;
     let published = node.context.leases().published();
@@ -338,6 +338,6 @@ async fn ten_thousand_leases_end_at_once_and_writes_go_on() {
         bounded(kv.put(put("k", "v"))).await.expect("written");
         slowest = slowest.max(started.elapsed());
     }
-    // Ending them takes most of a second; a write waits for one entry of them, not for all.
+    // Revoking them takes most of a second; a write waits for one batch, not for all.
     assert!(slowest < Duration::from_millis(500), "{slowest:?}");
 }

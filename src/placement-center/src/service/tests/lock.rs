@@ -1,4 +1,4 @@
-//! `v3lockpb.Lock`: one holder at a time, in the order of asking, and no place without somebody who wants it.
+//! `v3lockpb.Lock`: one holder at a time, in request order, and no abandoned queue entries.
 
 use crate::service::queue::{Bid, QueueError};
 use crate::service::testing::*;
@@ -45,7 +45,7 @@ async fn unlock(client: &mut LockClient<Channel>, key: &Bytes) -> i64 {
     reply.into_inner().header.expect("a header").revision
 }
 
-/// Somebody who waits for a lock, until this is dropped.
+/// A pending lock request, cancelled on drop.
 struct Waiter<T>(JoinSet<T>);
 
 impl<T: Send + 'static> Waiter<T> {
@@ -55,23 +55,23 @@ impl<T: Send + 'static> Waiter<T> {
         waiter
     }
 
-    async fn told(mut self) -> T {
+    async fn result(mut self) -> T {
         let ended = bounded(self.0.join_next()).await;
         ended.expect("it waits").expect("no panic")
     }
 }
 
-/// Asks for a lock that is held; returns once the place in the queue is taken.
+/// Requests a held lock, and returns once the request is queued.
 async fn waiting(node: &Fixture, request: LockRequest) -> Waiter<Result<LockResponse, Status>> {
-    let places = node.context.published().keys() + 1;
+    let entries = node.context.published().keys() + 1;
     let mut client = client(node).await;
     let waiter = Waiter::new(async move { Ok(client.lock(request).await?.into_inner()) });
-    until(|| node.context.published().keys() == places).await;
+    until(|| node.context.published().keys() == entries).await;
     waiter
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_passes_in_order_and_its_revision_fences_earlier_holders_off() {
+async fn lock_passes_in_order_with_increasing_revisions() {
     let node = Fixture::start().await;
     let mut client = client(&node).await;
     for lease in 1..=4 {
@@ -86,7 +86,7 @@ async fn a_lock_passes_in_order_and_its_revision_fences_earlier_holders_off() {
     for (mut waiter, key) in waiters.into_iter().zip(["l/2", "l/3", "l/4"]) {
         assert!(waiter.0.try_join_next().is_none(), "{key} before its turn");
         let released = unlock(&mut client, &held.key).await;
-        let next = waiter.told().await.expect("the lock");
+        let next = waiter.result().await.expect("the lock");
         assert_eq!(next.key, key);
         assert!(revision(&next) >= released && released > revision(&held));
         held = next;
@@ -94,7 +94,7 @@ async fn a_lock_passes_in_order_and_its_revision_fences_earlier_holders_off() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_gives_up_waiting_leaves_the_queue() {
+async fn cancelled_waiter_leaves_the_queue() {
     let node = Fixture::start().await;
     let mut client = client(&node).await;
     for lease in 1..=3 {
@@ -106,12 +106,12 @@ async fn who_gives_up_waiting_leaves_the_queue() {
     drop(gone);
     until(|| node.context.published().keys() == 2).await;
     unlock(&mut client, &held.key).await;
-    let next = next.told().await.expect("the lock");
+    let next = next.result().await.expect("the lock");
     assert_eq!(next.key, "l/3");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_place_that_is_asked_for_again_outlives_the_first_call() {
+async fn repeated_request_keeps_the_entry_when_the_first_is_cancelled() {
     let node = Fixture::start().await;
     let mut client = client(&node).await;
     granted(&node, 1, 60).await;
@@ -124,16 +124,16 @@ async fn a_place_that_is_asked_for_again_outlives_the_first_call() {
     until(|| node.context.published().revision() > before).await;
     drop(first);
     let submitted = node.context.handle().status().applied_index;
-    // What the first call leaves behind is the next entry of the log.
+    // The first call's cleanup is the next log entry.
     until(|| node.context.handle().status().applied_index > submitted).await;
     assert_eq!(node.context.published().keys(), 2);
     unlock(&mut client, &held.key).await;
-    let next = again.told().await.expect("the lock");
+    let next = again.result().await.expect("the lock");
     assert_eq!(next.into_inner().key, "l/2");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_asks_again_and_then_gives_up_leaves_the_queue() {
+async fn entry_is_removed_when_both_requests_are_cancelled() {
     let node = Fixture::start().await;
     let mut client = client(&node).await;
     for lease in 1..=3 {
@@ -144,7 +144,7 @@ async fn who_asks_again_and_then_gives_up_leaves_the_queue() {
     let next = waiting(&node, lock("l", 3)).await;
     let mut again = self::client(&node).await;
     let again = Waiter::new(async move { again.lock(lock("l", 2)).await });
-    // Who waits watches two places.
+    // Each waiter watches two entries.
     let watchers = &node.context.watches().figures().watchers;
     until(|| watchers.load(Relaxed) == 6).await;
     drop(first);
@@ -152,12 +152,12 @@ async fn who_asks_again_and_then_gives_up_leaves_the_queue() {
     drop(again);
     until(|| node.context.published().keys() == 2).await;
     unlock(&mut client, &held.key).await;
-    let next = next.told().await.expect("the lock");
+    let next = next.result().await.expect("the lock");
     assert_eq!(next.key, "l/3");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_that_ends_ends_the_wait() {
+async fn revoking_the_lease_ends_the_wait() {
     let node = Fixture::start().await;
     let mut client = client(&node).await;
     granted(&node, 1, 60).await;
@@ -169,20 +169,20 @@ async fn a_lease_that_ends_ends_the_wait() {
         .await
         .expect("revoked");
     assert_eq!(
-        told(waiter.told().await),
+        error_of(waiter.result().await),
         not_applied(Code::Unknown, "mutex: session is expired")
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_lease_the_server_grants_one_and_takes_it_back_from_who_gives_up() {
+async fn server_granted_lease_is_revoked_when_the_waiter_cancels() {
     let node = Fixture::start().await;
     let mut client = client(&node).await;
     let held = taken(&mut client, lock("", 0)).await;
     let lease = std::str::from_utf8(&held.key[1..]).expect("hexadecimal");
     let id = i64::from_str_radix(lease, 16).expect("a lease");
-    let question = LeaseTimeToLiveRequest { id, keys: true };
-    let lease = bounded(node.lease().await.lease_time_to_live(question)).await;
+    let request = LeaseTimeToLiveRequest { id, keys: true };
+    let lease = bounded(node.lease().await.lease_time_to_live(request)).await;
     let lease = lease.expect("a lease").into_inner();
     assert_eq!((lease.granted_ttl, &lease.keys), (60, &vec![held.key]));
     let gone = waiting(&node, lock("", 0)).await;
@@ -193,15 +193,15 @@ async fn without_a_lease_the_server_grants_one_and_takes_it_back_from_who_gives_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_wrong_is_said_in_etcds_words() {
+async fn errors_match_etcd() {
     let node = Fixture::start().await;
     let mut client = client(&node).await;
     assert_eq!(
-        told(client.lock(lock("l", 77)).await),
+        error_of(client.lock(lock("l", 77)).await),
         not_applied(Code::Unknown, "etcdserver: requested lease not found")
     );
     assert_eq!(
-        told(client.unlock(UnlockRequest::default()).await),
+        error_of(client.unlock(UnlockRequest::default()).await),
         not_applied(Code::Unknown, "etcdserver: key is not provided")
     );
     assert_eq!(unlock(&mut client, &"l/1".into()).await, 1);
@@ -214,9 +214,9 @@ async fn what_is_wrong_is_said_in_etcds_words() {
     assert_eq!(node.context.lease_ids(), [0_i64; 0]);
 }
 
-/// Asked for within the node: a client may lose its connection before it reads the answer.
+/// Calls the context directly, because a client may lose its connection before it reads the response.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_stops_tells_those_who_wait() {
+async fn shutdown_fails_waiters() {
     let mut node = Fixture::start().await;
     taken(&mut client(&node).await, lock("l", 0)).await;
     let bid = Bid {
@@ -225,11 +225,11 @@ async fn a_node_that_stops_tells_those_who_wait() {
         value: Bytes::new(),
     };
     let context = Arc::clone(&node.context);
-    let deadline = Deadline::after(PATIENCE);
-    let waiter = Waiter::new(async move { context.turn(bid, deadline).await.map(drop) });
+    let deadline = Deadline::after(TEST_TIMEOUT);
+    let waiter = Waiter::new(async move { context.wait_for_head(bid, deadline).await.map(drop) });
     until(|| node.context.published().keys() == 2).await;
     node.stop.cancel();
     let stopping = QueueError::Failure(Failure::Stopping(Outcome::NotApplied));
-    assert_eq!(waiter.told().await, Err(stopping));
+    assert_eq!(waiter.result().await, Err(stopping));
     node.stopped().await;
 }

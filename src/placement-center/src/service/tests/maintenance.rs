@@ -1,4 +1,4 @@
-//! The rarer RPCs of `Maintenance`: hashes, giving space back, handing over, going back a version.
+//! The less common `Maintenance` RPCs: hashes, defragmentation, leadership transfer, downgrade and backup.
 
 use crate::backup::file::Reader;
 use crate::service::testing::*;
@@ -7,7 +7,7 @@ use protocol::etcdserverpb::*;
 use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_history_has_etcds_hash() {
+async fn history_hash_matches_etcd() {
     let node = Fixture::start().await;
     let mut client = node.maintenance().await;
     let hash = client.hash_kv(HashKvRequest { revision: 0 }).await;
@@ -23,7 +23,7 @@ async fn the_history_has_etcds_hash() {
     assert_eq!((older.hash, older.hash_revision), (hash.hash, 1));
     assert_eq!(older.header.unwrap().revision, 2);
     assert_eq!(
-        told(client.hash_kv(HashKvRequest { revision: 9 }).await),
+        error_of(client.hash_kv(HashKvRequest { revision: 9 }).await),
         not_applied(
             Code::OutOfRange,
             "etcdserver: mvcc: required revision is a future revision"
@@ -32,7 +32,7 @@ async fn the_history_has_etcds_hash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_hash_of_everything_changes_with_every_entry() {
+async fn applied_hash_changes_with_every_entry() {
     let node = Fixture::start().await;
     let mut client = node.maintenance().await;
     let first = client.hash(HashRequest {}).await.unwrap().into_inner();
@@ -44,7 +44,7 @@ async fn the_hash_of_everything_changes_with_every_entry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn space_is_given_back_without_a_header() {
+async fn defragment_succeeds_without_a_header() {
     let node = Fixture::start().await;
     node.fill("k", 100, 1000).await;
     let mut client = node.maintenance().await;
@@ -54,14 +54,14 @@ async fn space_is_given_back_without_a_header() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leadership_goes_to_voters_alone() {
+async fn leadership_transfers_only_to_voters() {
     let node = Fixture::start().await;
     let mut client = node.maintenance().await;
     let stays = client.move_leader(MoveLeaderRequest { target_id: NODE_ID });
     assert_eq!(stays.await.unwrap().into_inner().header, None);
     for target_id in [0, 99] {
         assert_eq!(
-            told(client.move_leader(MoveLeaderRequest { target_id }).await),
+            error_of(client.move_leader(MoveLeaderRequest { target_id }).await),
             not_applied(
                 Code::FailedPrecondition,
                 "etcdserver: bad leader transferee"
@@ -71,7 +71,7 @@ async fn leadership_goes_to_voters_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_downgrade_is_possible_or_under_way() {
+async fn downgrade_is_rejected() {
     let node = Fixture::start().await;
     let mut client = node.maintenance().await;
     let request = |action: DowngradeAction| DowngradeRequest {
@@ -79,17 +79,17 @@ async fn no_downgrade_is_possible_or_under_way() {
         version: "3.4.0".to_owned(),
     };
     assert_eq!(
-        told(client.downgrade(request(DowngradeAction::Enable)).await).0,
+        error_of(client.downgrade(request(DowngradeAction::Enable)).await).0,
         Code::InvalidArgument
     );
     assert_eq!(
-        told(client.downgrade(request(DowngradeAction::Cancel)).await).0,
+        error_of(client.downgrade(request(DowngradeAction::Cancel)).await).0,
         Code::FailedPrecondition
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_comes_in_pieces_that_say_how_much_is_left() {
+async fn backup_chunks_report_the_remaining_bytes() {
     let node = Fixture::start().await;
     node.fill("k", 300, 4000).await;
     let mut client = node.maintenance().await;
@@ -118,9 +118,9 @@ async fn a_backup_comes_in_pieces_that_say_how_much_is_left() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn few_backups_are_made_at_once_and_one_given_up_makes_room() {
+async fn concurrent_backups_are_limited_until_one_is_dropped() {
     let node = Fixture::start().await;
-    // More than waits on the way to a client that does not read.
+    // More than the buffers hold for a client that does not read.
     node.fill("k", 40, 1 << 20).await;
     let mut streams = Vec::new();
     for _ in 0..2 {
@@ -130,7 +130,7 @@ async fn few_backups_are_made_at_once_and_one_given_up_makes_room() {
     }
     let mut client = node.maintenance().await;
     assert_eq!(
-        told(client.snapshot(SnapshotRequest {}).await),
+        error_of(client.snapshot(SnapshotRequest {}).await),
         not_applied(Code::ResourceExhausted, "etcdserver: too many requests")
     );
     streams.pop();

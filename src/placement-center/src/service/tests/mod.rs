@@ -1,4 +1,4 @@
-//! The services as clients see them, over real sockets, on a real node.
+//! Tests of the services over real sockets, against an in-process member.
 
 mod access;
 mod cluster;

@@ -28,7 +28,7 @@ fn delete(key: &'static str, expected_mod_revision: Option<i64>) -> DeleteReques
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_lives_and_dies() {
+async fn key_is_set_read_and_deleted() {
     let node = Fixture::start().await;
     let mut kv = node.native().await;
     let written = |revision| SetResponse {
@@ -104,7 +104,7 @@ async fn a_key_lives_and_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_condition_decides_whether_a_write_happens() {
+async fn expected_revision_makes_a_write_conditional() {
     let node = Fixture::start().await;
     let mut kv = node.native().await;
     assert!(
@@ -161,7 +161,7 @@ async fn a_condition_decides_whether_a_write_happens() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_listing_in_pages_is_of_one_revision() {
+async fn paged_listing_reads_one_revision() {
     let node = Fixture::start().await;
     node.fill("p/", 25, 8).await;
     node.fill("q/", 3, 8).await;
@@ -218,20 +218,20 @@ async fn a_page_of_large_values_stays_within_what_clients_accept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nonsense_is_refused_in_plain_words() {
+async fn invalid_requests_fail_without_the_etcd_prefix() {
     let node = Fixture::start().await;
     let mut kv = node.native().await;
     let invalid = |text: &str| not_applied(Code::InvalidArgument, text);
     assert_eq!(
-        told(kv.set(set("", "1", None)).await),
+        error_of(kv.set(set("", "1", None)).await),
         invalid("key is not provided")
     );
     assert_eq!(
-        told(kv.set(set("a", "1", Some(-1))).await),
+        error_of(kv.set(set("a", "1", Some(-1))).await),
         invalid("expected_mod_revision is negative")
     );
     assert_eq!(
-        told(
+        error_of(
             kv.get(GetRequest {
                 consistency: 7,
                 ..get("a")
@@ -245,7 +245,7 @@ async fn nonsense_is_refused_in_plain_words() {
         ..get("a")
     };
     assert_eq!(
-        told(kv.get(future).await),
+        error_of(kv.get(future).await),
         not_applied(
             Code::OutOfRange,
             "mvcc: required revision is a future revision"
@@ -256,13 +256,16 @@ async fn nonsense_is_refused_in_plain_words() {
         value: Bytes::from(vec![0; 1_600_000]),
         ..SetRequest::default()
     };
-    assert_eq!(told(kv.set(large).await), invalid("request is too large"));
+    assert_eq!(
+        error_of(kv.set(large).await),
+        invalid("request is too large")
+    );
     let list = ListPrefixRequest {
         limit: 10_001,
         ..ListPrefixRequest::default()
     };
     assert_eq!(
-        told(kv.list_prefix(list).await),
+        error_of(kv.list_prefix(list).await),
         invalid("limit exceeds 10000")
     );
 }
@@ -277,8 +280,8 @@ async fn a_full_store_refuses_to_set() {
     node.fill("k", 1, 200).await;
     let mut kv = node.native().await;
     let full = not_applied(Code::ResourceExhausted, "mvcc: database space exceeded");
-    assert_eq!(told(kv.set(set("a", "1", None)).await), full);
-    assert_eq!(told(kv.set(set("a", "1", Some(0))).await), full);
+    assert_eq!(error_of(kv.set(set("a", "1", None)).await), full);
+    assert_eq!(error_of(kv.set(set("a", "1", Some(0))).await), full);
     assert!(
         kv.delete(delete("k00000", None))
             .await

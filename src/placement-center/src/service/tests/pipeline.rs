@@ -1,4 +1,4 @@
-//! `Pipeline`: order, errors in place, reads between writes, the window, overload, the ends of a stream.
+//! `Pipeline`: ordering, per-operation errors, reads between writes, the window, overload and shutdown.
 
 use crate::config::LimitsConfig;
 use crate::service::testing::*;
@@ -47,7 +47,7 @@ fn delete(key: impl Into<Bytes>) -> Operation {
     }))
 }
 
-/// Sends all messages, closes, and collects every answer.
+/// Sends all messages, closes the stream and collects every result.
 async fn run(node: &Fixture, messages: Vec<Vec<Operation>>) -> Vec<Answer> {
     let messages = messages
         .into_iter()
@@ -59,28 +59,28 @@ async fn run(node: &Fixture, messages: Vec<Vec<Operation>>) -> Vec<Answer> {
         .await
         .unwrap()
         .into_inner();
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     while let Some(response) = bounded(results.message()).await.unwrap() {
         assert!(!response.results.is_empty());
-        answers.extend(
+        responses.extend(
             response
                 .results
                 .into_iter()
                 .map(|result| result.result.unwrap()),
         );
     }
-    answers
+    responses
 }
 
-fn value(answer: &Answer) -> Option<&[u8]> {
-    match answer {
+fn value(response: &Answer) -> Option<&[u8]> {
+    match response {
         Answer::Get(get) => get.item.as_ref().map(|item| item.value.as_ref()),
         other => panic!("not a get: {other:?}"),
     }
 }
 
-fn error(answer: &Answer) -> (Code, &str) {
-    match answer {
+fn error(response: &Answer) -> (Code, &str) {
+    match response {
         Answer::Error(error) => {
             assert_eq!(error.outcome(), Outcome::NotApplied);
             (Code::from_i32(error.code), &error.message)
@@ -90,7 +90,7 @@ fn error(answer: &Answer) -> (Code, &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn results_come_in_the_order_of_operations_and_reads_between_writes() {
+async fn results_keep_request_order_and_reads_see_earlier_writes() {
     let node = Fixture::start().await;
     let operations = vec![
         vec![
@@ -111,58 +111,58 @@ async fn results_come_in_the_order_of_operations_and_reads_between_writes() {
         ],
         vec![get("k")],
     ];
-    let answers = run(&node, operations).await;
-    assert_eq!(answers.len(), 13);
+    let responses = run(&node, operations).await;
+    assert_eq!(responses.len(), 13);
     assert_eq!(
-        value(&answers[0]),
+        value(&responses[0]),
         None,
         "a read does not see a later write of its key"
     );
     assert!(matches!(
-        answers[1],
+        responses[1],
         Answer::Exists(ExistsResponse { exists: false, .. })
     ));
     assert!(matches!(
-        answers[2],
+        responses[2],
         Answer::Set(SetResponse {
             revision: 2,
             written: true
         })
     ));
-    assert_eq!(value(&answers[3]), Some(&b"1"[..]));
+    assert_eq!(value(&responses[3]), Some(&b"1"[..]));
     assert!(matches!(
-        answers[4],
+        responses[4],
         Answer::Set(SetResponse { revision: 3, .. })
     ));
-    assert_eq!(value(&answers[5]), Some(&b"2"[..]));
+    assert_eq!(value(&responses[5]), Some(&b"2"[..]));
     assert!(matches!(
-        answers[6],
+        responses[6],
         Answer::Exists(ExistsResponse { exists: true, .. })
     ));
     assert!(matches!(
-        answers[7],
+        responses[7],
         Answer::Delete(DeleteResponse {
             revision: 4,
             deleted: true
         })
     ));
     assert!(matches!(
-        answers[8],
+        responses[8],
         Answer::Exists(ExistsResponse { exists: false, .. })
     ));
-    assert_eq!(value(&answers[9]), None);
+    assert_eq!(value(&responses[9]), None);
     assert!(matches!(
-        answers[10],
+        responses[10],
         Answer::Delete(DeleteResponse {
             revision: 4,
             deleted: false
         })
     ));
     assert!(matches!(
-        answers[11],
+        responses[11],
         Answer::Set(SetResponse { revision: 5, .. })
     ));
-    assert_eq!(value(&answers[12]), Some(&b"3"[..]));
+    assert_eq!(value(&responses[12]), Some(&b"3"[..]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -184,33 +184,33 @@ async fn a_failed_operation_fails_alone() {
         vec![set("b", large)],
         vec![set("c", "1")],
     ];
-    let answers = run(&node, operations).await;
-    assert_eq!(answers.len(), 6);
+    let responses = run(&node, operations).await;
+    assert_eq!(responses.len(), 6);
     assert!(matches!(
-        answers[0],
+        responses[0],
         Answer::Set(SetResponse { revision: 2, .. })
     ));
     assert_eq!(
-        error(&answers[1]),
+        error(&responses[1]),
         (Code::InvalidArgument, "key is not provided")
     );
     assert_eq!(
-        error(&answers[2]),
-        (Code::InvalidArgument, "operation says nothing")
+        error(&responses[2]),
+        (Code::InvalidArgument, "operation is empty")
     );
     assert_eq!(
-        error(&answers[3]),
+        error(&responses[3]),
         (
             Code::OutOfRange,
             "mvcc: required revision is a future revision"
         )
     );
     assert_eq!(
-        error(&answers[4]),
+        error(&responses[4]),
         (Code::InvalidArgument, "request is too large")
     );
     assert!(matches!(
-        answers[5],
+        responses[5],
         Answer::Set(SetResponse { revision: 3, .. })
     ));
 }
@@ -223,13 +223,13 @@ async fn many_writes_keep_their_order_and_all_are_answered() {
             .map(|op| set(format!("k{:02}", op % 7), format!("{message}.{op}")))
             .collect()
     });
-    let answers = run(&node, messages.collect()).await;
-    assert_eq!(answers.len(), 6400);
-    for (number, answer) in answers.iter().enumerate() {
+    let responses = run(&node, messages.collect()).await;
+    assert_eq!(responses.len(), 6400);
+    for (number, response) in responses.iter().enumerate() {
         let revision = number as i64 + 2;
         assert!(
-            matches!(answer, Answer::Set(set) if set.revision == revision),
-            "{number}: {answer:?}"
+            matches!(response, Answer::Set(set) if set.revision == revision),
+            "{number}: {response:?}"
         );
     }
     assert_eq!(
@@ -239,10 +239,10 @@ async fn many_writes_keep_their_order_and_all_are_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_consensus_queue_is_waited_for() {
+async fn operations_wait_when_the_proposal_queue_is_full() {
     let limits = LimitsConfig {
         proposals_count_max: 2,
-        request_timeout: PATIENCE,
+        request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
     let node = Fixture::start_with(Options {
@@ -250,7 +250,7 @@ async fn a_full_consensus_queue_is_waited_for() {
         ..Options::default()
     })
     .await;
-    let answers = run(
+    let responses = run(
         &node,
         vec![
             (0..200)
@@ -259,20 +259,20 @@ async fn a_full_consensus_queue_is_waited_for() {
         ],
     )
     .await;
-    assert_eq!(answers.len(), 200);
+    assert_eq!(responses.len(), 200);
     assert!(
-        answers
+        responses
             .iter()
-            .all(|answer| matches!(answer, Answer::Set(_))),
-        "{answers:?}"
+            .all(|response| matches!(response, Answer::Set(_))),
+        "{responses:?}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_more_is_read_ahead_than_the_window_holds() {
+async fn window_limits_read_ahead() {
     let limits = LimitsConfig {
         pipeline_window: 4,
-        request_timeout: PATIENCE,
+        request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
     let node = Fixture::start_with(Options {
@@ -281,7 +281,7 @@ async fn no_more_is_read_ahead_than_the_window_holds() {
     })
     .await;
     node.fill("large", 1, 1024 * 1024).await;
-    // Answers that nobody reads fill the windows of the connection; the server must then stop reading.
+    // Unread responses fill the connection's windows; the server must then stop reading.
     let (operations_tx, operations_rx) = mpsc::channel(1);
     let results = node
         .native()
@@ -318,8 +318,8 @@ async fn no_more_is_read_ahead_than_the_window_holds() {
         "the write behind the reads was not taken"
     );
     drop(operations_tx);
-    let answers: Vec<_> = bounded(results.collect::<Vec<_>>()).await;
-    let count: usize = answers
+    let responses: Vec<_> = bounded(results.collect::<Vec<_>>()).await;
+    let count: usize = responses
         .iter()
         .map(|response| response.as_ref().unwrap().results.len())
         .sum();
@@ -328,7 +328,7 @@ async fn no_more_is_read_ahead_than_the_window_holds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_come_while_the_stream_stays_open() {
+async fn results_arrive_while_the_stream_is_open() {
     let node = Fixture::start().await;
     let (operations_tx, operations_rx) = mpsc::channel(1);
     let mut results = node
@@ -345,12 +345,12 @@ async fn answers_come_while_the_stream_stays_open() {
             })
             .await
             .unwrap();
-        let mut answers = Vec::new();
-        while answers.len() < 2 {
-            answers.extend(bounded(results.message()).await.unwrap().unwrap().results);
+        let mut responses = Vec::new();
+        while responses.len() < 2 {
+            responses.extend(bounded(results.message()).await.unwrap().unwrap().results);
         }
         assert_eq!(
-            value(answers[1].result.as_ref().unwrap()),
+            value(responses[1].result.as_ref().unwrap()),
             Some(number.to_string().as_bytes())
         );
     }
@@ -359,7 +359,7 @@ async fn answers_come_while_the_stream_stays_open() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopping_listener_ends_the_stream_after_its_answers() {
+async fn shutdown_ends_the_stream_after_its_results() {
     let mut node = Fixture::start().await;
     let (operations_tx, operations_rx) = mpsc::channel(1);
     let mut results = node
@@ -394,21 +394,21 @@ async fn a_stopped_group_fails_operations_and_not_the_stream() {
         operations: vec![set("k", "v"), get("k")],
     }]);
     let mut results = client.pipeline(requests).await.unwrap().into_inner();
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     while let Some(response) = bounded(results.message()).await.unwrap() {
-        answers.extend(
+        responses.extend(
             response
                 .results
                 .into_iter()
                 .map(|result| result.result.unwrap()),
         );
     }
-    assert_eq!(answers.len(), 2);
-    assert_eq!(error(&answers[0]), (Code::Unavailable, "server stopped"));
+    assert_eq!(responses.len(), 2);
+    assert_eq!(error(&responses[0]), (Code::Unavailable, "server stopped"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operation_that_takes_too_long_is_answered_and_the_stream_goes_on() {
+async fn timed_out_operation_does_not_end_the_stream() {
     let limits = LimitsConfig {
         request_timeout: std::time::Duration::ZERO,
         ..LimitsConfig::default()
@@ -419,11 +419,11 @@ async fn an_operation_that_takes_too_long_is_answered_and_the_stream_goes_on() {
     };
     let node = Fixture::start_with(options).await;
     let messages = (0..20).map(|number| vec![set("k", format!("{number}")), get("k")]);
-    let answers = run(&node, messages.collect()).await;
-    assert_eq!(answers.len(), 40);
+    let responses = run(&node, messages.collect()).await;
+    assert_eq!(responses.len(), 40);
     let mut late = 0;
-    for (number, answer) in answers.iter().enumerate() {
-        let Answer::Error(error) = answer else {
+    for (number, response) in responses.iter().enumerate() {
+        let Answer::Error(error) = response else {
             continue;
         };
         late += 1;
@@ -438,6 +438,6 @@ async fn an_operation_that_takes_too_long_is_answered_and_the_stream_goes_on() {
         );
         assert_eq!(error.message, "request timed out");
     }
-    assert!(late > 0, "no sync takes no time");
+    assert!(late > 0, "a zero timeout must expire before some fsync");
     until(|| node.context.published().revision() == 21).await;
 }

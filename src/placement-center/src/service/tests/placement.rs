@@ -1,4 +1,4 @@
-//! `placement.v1.PlacementService` as brokers and administrators use it, against a center of one member.
+//! `placement.v1.PlacementService` as brokers and administrators use it, against a single-member center.
 
 mod audited;
 mod flood;
@@ -10,7 +10,7 @@ mod removal;
 pub(super) mod rig;
 mod watching;
 
-use super::super::testing::{bounded, not_applied, told, until};
+use super::super::testing::{bounded, error_of, not_applied, until};
 use protocol::placement::v1::*;
 use rig::{Rig, cluster};
 use tonic::Code;
@@ -27,18 +27,18 @@ async fn a_broker_serves_once_it_has_seen_its_registration() {
     let mut stream = rig.heartbeats(1, registered.epoch).await;
     let early = stream.beat(registered.revision - 1).await.unwrap();
     assert_eq!((early.state(), early.lease_ms), (NodeState::Registered, 0));
-    let mut answer = early;
-    while answer.state() != NodeState::Serving {
-        answer = stream.beat(registered.revision).await.unwrap();
+    let mut response = early;
+    while response.state() != NodeState::Serving {
+        response = stream.beat(registered.revision).await.unwrap();
     }
-    // Less what the proof is old that this center leads.
-    assert!((525..=600).contains(&answer.lease_ms), "{answer:?}");
+    // The lease is shortened by the age of the leadership proof.
+    assert!((525..=600).contains(&response.lease_ms), "{response:?}");
     let again = client.register_node(rig::registration(1, 1)).await.unwrap();
     assert_eq!(again.into_inner().epoch, registered.epoch, "the same run");
 }
 
 #[tokio::test]
-async fn the_shards_of_a_silent_broker_are_led_by_others() {
+async fn shards_fail_over_when_a_broker_stops_heartbeating() {
     let mut rig = Rig::start().await;
     for node in 1..=3 {
         rig.broker(node).await;
@@ -71,19 +71,25 @@ async fn the_shards_of_a_silent_broker_are_led_by_others() {
     .await;
     let session = rig.sessions[&2].clone();
     let mut zombie = rig.heartbeats(2, session.epoch).await;
-    let answer = zombie.beat(0).await.unwrap();
-    assert_eq!((answer.state(), answer.lease_ms), (NodeState::Fenced, 0));
+    let response = zombie.beat(0).await.unwrap();
+    assert_eq!(
+        (response.state(), response.lease_ms),
+        (NodeState::Fenced, 0)
+    );
 }
 
 #[tokio::test]
-async fn an_earlier_run_of_a_broker_is_refused() {
+async fn earlier_incarnation_is_rejected() {
     let mut rig = Rig::start().await;
     rig.broker(1).await;
     let old = rig.sessions[&1].clone();
     let mut client = rig.client().await;
     let refused = client.register_node(rig::registration(1, 99)).await;
     let text = "node 1 is alive in another process; its lease has to end first";
-    assert_eq!(told(refused), not_applied(Code::FailedPrecondition, text));
+    assert_eq!(
+        error_of(refused),
+        not_applied(Code::FailedPrecondition, text)
+    );
     rig.kill(1).await;
     let registered = loop {
         match client.register_node(rig::registration(1, 99)).await {
@@ -94,18 +100,21 @@ async fn an_earlier_run_of_a_broker_is_refused() {
     assert!(registered.epoch > old.epoch);
     let mut zombie = rig.heartbeats(1, old.epoch).await;
     let text = format!("node 1 is at epoch {} by now", registered.epoch);
-    // Until the leader has looked at the new registration, the old run hears that it has no lease.
+    // Until the controller sees the new registration, the old incarnation is reported as fenced.
     let refused = loop {
         match zombie.beat(0).await {
-            Ok(answer) => assert_eq!((answer.lease_ms, answer.state()), (0, NodeState::Fenced)),
+            Ok(response) => assert_eq!(
+                (response.lease_ms, response.state()),
+                (0, NodeState::Fenced)
+            ),
             refused => break refused,
         }
     };
-    assert_eq!(told(refused), not_applied(Code::Aborted, &text));
+    assert_eq!(error_of(refused), not_applied(Code::Aborted, &text));
 }
 
 #[tokio::test]
-async fn leaders_report_who_is_in_sync_and_administrators_hand_over() {
+async fn leader_reports_isr_and_leadership_can_be_transferred() {
     let mut rig = Rig::start().await;
     for node in 1..=3 {
         rig.broker(node).await;
@@ -138,7 +147,7 @@ async fn leaders_report_who_is_in_sync_and_administrators_hand_over() {
     assert_eq!(reported.shard_epoch, shard.shard_epoch + 1);
     let text = format!("the shard is at epoch {} by now", reported.shard_epoch);
     assert_eq!(
-        told(client.report_isr(report).await),
+        error_of(client.report_isr(report).await),
         not_applied(Code::Aborted, &text)
     );
     let transfer = TransferLeaderRequest {
@@ -158,12 +167,12 @@ async fn leaders_report_who_is_in_sync_and_administrators_hand_over() {
     assert_eq!(
         (handed.leader, handed.leader_epoch),
         (follower, shard.leader_epoch + 2),
-        "for a moment nobody led"
+        "the handover has a leaderless epoch"
     );
 }
 
 #[tokio::test]
-async fn a_broker_may_stop_once_nobody_counts_on_it() {
+async fn broker_may_stop_once_it_has_left_every_isr() {
     let mut rig = Rig::start().await;
     for node in 1..=4 {
         rig.broker(node).await;
@@ -176,13 +185,13 @@ async fn a_broker_may_stop_once_nobody_counts_on_it() {
     };
     let stopped = bounded(async {
         loop {
-            let answer = client
+            let response = client
                 .request_shutdown(request.clone())
                 .await
                 .unwrap()
                 .into_inner();
-            if answer.may_stop {
-                break answer;
+            if response.may_stop {
+                break response;
             }
         }
     });
@@ -196,7 +205,7 @@ async fn a_broker_may_stop_once_nobody_counts_on_it() {
 }
 
 #[tokio::test]
-async fn brokers_are_told_settings_and_say_when_they_hold() {
+async fn config_rollout_is_tracked_through_heartbeats() {
     let mut rig = Rig::start().await;
     rig.broker(1).await;
     let mut client = rig.client().await;
@@ -231,13 +240,13 @@ async fn brokers_are_told_settings_and_say_when_they_hold() {
     };
     let text = format!("the settings are at version {version}, not 1");
     assert_eq!(
-        told(client.set_config(stale).await),
+        error_of(client.set_config(stale).await),
         not_applied(Code::Aborted, &text)
     );
 }
 
 #[tokio::test]
-async fn nodes_are_listed_with_what_they_said() {
+async fn node_list_includes_heartbeat_data() {
     let mut rig = Rig::start().await;
     rig.broker(1).await;
     let mut client = rig.client().await;
@@ -254,7 +263,8 @@ async fn nodes_are_listed_with_what_they_said() {
     let node = &nodes[0];
     assert_eq!((node.id, node.weight, node.cordoned), (1, 50, true));
     assert!(
-        node.last_contact_ms.is_some_and(|silent| silent < 600),
+        node.last_contact_ms
+            .is_some_and(|elapsed_ms| elapsed_ms < 600),
         "{node:?}"
     );
     assert_eq!(node.load.as_ref().unwrap().cpu_percent, 17);

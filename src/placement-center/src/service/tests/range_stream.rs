@@ -1,4 +1,4 @@
-//! `RangeStream`: chunks that together are the range, in bounded memory, at one revision.
+//! `RangeStream`: the chunks add up to the range, in bounded memory and at one revision.
 
 use crate::service::testing::*;
 use protocol::etcdserverpb::*;
@@ -20,7 +20,7 @@ async fn chunks(node: &Fixture, request: RangeRequest) -> Vec<RangeResponse> {
     chunks
 }
 
-/// All chunks as one answer; asserts that only the last says more than its keys.
+/// Merges the chunks, asserting that only the last has more than keys.
 fn merged(chunks: Vec<RangeResponse>) -> RangeResponse {
     let mut kvs: Vec<KeyValue> = Vec::new();
     let last = chunks.len() - 1;
@@ -178,7 +178,7 @@ async fn a_compaction_above_its_revision_ends_the_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_streamed_is_refused() {
+async fn unsupported_ranges_are_rejected() {
     let node = Fixture::start().await;
     let mut kv = node.kv().await;
     let unsupported = [
@@ -209,13 +209,13 @@ async fn what_cannot_be_streamed_is_refused() {
     ];
     for request in unsupported {
         assert_eq!(
-            told(kv.range_stream(request.clone()).await.map(drop)).0,
+            error_of(kv.range_stream(request.clone()).await.map(drop)).0,
             Code::Unimplemented,
             "{request:?}"
         );
     }
     assert_eq!(
-        told(kv.range_stream(range("", "")).await.map(drop)).0,
+        error_of(kv.range_stream(range("", "")).await.map(drop)).0,
         Code::InvalidArgument
     );
     let future = RangeRequest {
@@ -223,7 +223,7 @@ async fn what_cannot_be_streamed_is_refused() {
         ..range("k", "l")
     };
     assert_eq!(
-        told(kv.range_stream(future).await.map(drop)).0,
+        error_of(kv.range_stream(future).await.map(drop)).0,
         Code::OutOfRange
     );
 }

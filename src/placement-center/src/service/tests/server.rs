@@ -1,4 +1,4 @@
-//! The listener: its bounds, health, reflection, and how it stops.
+//! The listener: limits, health, reflection and shutdown.
 
 use crate::config::LimitsConfig;
 use crate::service::LONG_READS_MAX;
@@ -33,8 +33,8 @@ async fn a_node_with_a_leader_is_healthy() {
     let node = Fixture::start().await;
     let mut client = HealthClient::new(node.channel().await);
     for service in ["", "etcdserverpb.KV", "placement.v1.KvService"] {
-        let answer = client.check(health(service)).await.unwrap().into_inner();
-        assert_eq!(answer.status(), ServingStatus::Serving, "{service}");
+        let response = client.check(health(service)).await.unwrap().into_inner();
+        assert_eq!(response.status(), ServingStatus::Serving, "{service}");
     }
     assert_eq!(
         client.check(health("nobody")).await.unwrap_err().code(),
@@ -58,36 +58,36 @@ async fn a_node_with_a_leader_is_healthy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_service_of_the_api_can_be_asked_about() {
+async fn health_check_knows_every_service() {
     let node = Fixture::start().await;
     let mut client = HealthClient::new(node.channel().await);
     let api = DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET).unwrap();
     assert!(api.services().len() > 10);
     for service in api.services() {
-        let answer = client.check(health(service.full_name())).await;
-        let status = answer.map(|answer| answer.into_inner().status());
+        let response = client.check(health(service.full_name())).await;
+        let status = response.map(|response| response.into_inner().status());
         assert_eq!(status.unwrap(), ServingStatus::Serving, "{service:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_refused_while_sending_can_read_why() {
+async fn client_rejected_mid_upload_can_read_the_error() {
     let node = Fixture::start().await;
     let body = vec![b' '; 4 * LimitsConfig::default().message_bytes_max()];
     let length = body.len();
     let head = format!("POST /v3/kv/put HTTP/1.1\r\nhost: t\r\ncontent-length: {length}\r\n\r\n");
     let mut stream = TcpStream::connect(node.address).await.unwrap();
-    // A reset would fail any of these, and throw the answer away.
+    // A reset would fail these calls and discard the response.
     bounded(stream.write_all(head.as_bytes())).await.unwrap();
     bounded(stream.write_all(&body)).await.unwrap();
-    let mut answer = Vec::new();
-    bounded(stream.read_to_end(&mut answer)).await.unwrap();
-    let answer = String::from_utf8_lossy(&answer);
-    assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
+    let mut response = Vec::new();
+    bounded(stream.read_to_end(&mut response)).await.unwrap();
+    let response = String::from_utf8_lossy(&response);
+    assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_that_this_node_is_too_far_behind_for_is_counted() {
+async fn min_revision_timeout_is_counted() {
     let limits = LimitsConfig {
         request_timeout: Duration::from_millis(50),
         ..LimitsConfig::default()
@@ -100,27 +100,27 @@ async fn a_call_that_this_node_is_too_far_behind_for_is_counted() {
     let mut request = Request::new(range("a", ""));
     let metadata = request.metadata_mut();
     metadata.insert("min-revision", "99".parse().unwrap());
-    let (code, _, _) = told(bounded(node.kv().await.range(request)).await);
+    let (code, _, _) = error_of(bounded(node.kv().await.range(request)).await);
     let calls = node.context.metrics().rpc(Rpc::Range);
     assert_eq!((calls.started(), calls.handled(code)), (1, 1), "{code:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn services_describe_themselves() {
+async fn reflection_lists_the_services() {
     let node = Fixture::start().await;
     let mut client = ServerReflectionClient::new(node.channel().await);
     let list = ServerReflectionRequest {
         host: String::new(),
         message_request: Some(MessageRequest::ListServices(String::new())),
     };
-    let mut answers = client
+    let mut responses = client
         .server_reflection_info(tokio_stream::once(list))
         .await
         .unwrap()
         .into_inner();
-    let answer = bounded(answers.message()).await.unwrap().unwrap();
-    let Some(MessageResponse::ListServicesResponse(list)) = answer.message_response else {
-        panic!("{answer:?}");
+    let response = bounded(responses.message()).await.unwrap().unwrap();
+    let Some(MessageResponse::ListServicesResponse(list)) = response.message_response else {
+        panic!("{response:?}");
     };
     let names: Vec<&str> = list
         .service
@@ -153,10 +153,10 @@ async fn an_unknown_service_is_unimplemented() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_beyond_the_limit_wait_for_a_place() {
+async fn connections_beyond_the_limit_wait() {
     let limits = LimitsConfig {
         connections_max: 1,
-        request_timeout: PATIENCE,
+        request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
     let node = Fixture::start_with(Options {
@@ -173,7 +173,7 @@ async fn connections_beyond_the_limit_wait_for_a_place() {
         tokio::time::timeout(Duration::from_millis(300), waiting.as_mut())
             .await
             .is_err(),
-        "there is no place"
+        "the limit is reached"
     );
     assert_eq!(node.context.metrics().connections.load(Relaxed), 1);
     drop(first);
@@ -181,7 +181,7 @@ async fn connections_beyond_the_limit_wait_for_a_place() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_address_cannot_take_the_places_of_others() {
+async fn per_address_limit_does_not_affect_other_addresses() {
     let limits = LimitsConfig {
         connections_per_address_max: 1,
         ..LimitsConfig::default()
@@ -194,7 +194,7 @@ async fn one_address_cannot_take_the_places_of_others() {
     let mut first = node.kv().await;
     first.range(range("a", "")).await.unwrap();
     let mut second = TcpStream::connect(node.address).await.unwrap();
-    // Closed or reset: either is an end.
+    // Either a close or a reset is fine.
     let _ = bounded(second.read_to_end(&mut Vec::new())).await;
     assert_eq!(node.context.metrics().connections_refused.load(Relaxed), 1);
     let neighbour = Endpoint::from_shared(format!("http://{}", node.address))
@@ -210,7 +210,7 @@ async fn streams_beyond_the_limit_of_a_connection_wait_for_the_others() {
     let limits = LimitsConfig {
         concurrent_streams_max: 1,
         watchers_max: 1,
-        request_timeout: PATIENCE,
+        request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
     let node = Fixture::start_with(Options {
@@ -220,7 +220,7 @@ async fn streams_beyond_the_limit_of_a_connection_wait_for_the_others() {
     .await;
     let channel = node.channel().await;
     let mut health_client = HealthClient::new(channel.clone());
-    // Two streams without end take both places.
+    // Two endless streams use up the limit.
     let _other = health_client.watch(health("")).await.unwrap().into_inner();
     let watch = health_client.watch(health("")).await.unwrap().into_inner();
     let mut kv = KvClient::new(channel);
@@ -229,7 +229,7 @@ async fn streams_beyond_the_limit_of_a_connection_wait_for_the_others() {
         tokio::time::timeout(Duration::from_millis(300), waiting.as_mut())
             .await
             .is_err(),
-        "there is no place"
+        "the limit is reached"
     );
     node.kv().await.range(range("a", "")).await.unwrap();
     drop(watch);
@@ -237,7 +237,7 @@ async fn streams_beyond_the_limit_of_a_connection_wait_for_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_says_nothing_is_let_go() {
+async fn incomplete_handshake_times_out() {
     let node = Fixture::start().await;
     let mut silent = TcpStream::connect(node.address).await.unwrap();
     let mut half = TcpStream::connect(node.address).await.unwrap();
@@ -248,7 +248,7 @@ async fn a_client_that_says_nothing_is_let_go() {
     bounded(silent.read_to_end(&mut buffer)).await.unwrap();
     bounded(half.read_to_end(&mut buffer)).await.unwrap();
     until(|| node.context.metrics().handshakes_timed_out.load(Relaxed) == 2).await;
-    // A client that did its handshake and then waited as long is still welcome.
+    // A client that completed its handshake may stay idle for as long.
     idle.range(range("a", "")).await.unwrap();
     assert_eq!(node.context.metrics().connections_accepted.load(Relaxed), 3);
 }
@@ -266,7 +266,7 @@ async fn large_headers_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bytes_that_are_not_http2_end_the_connection_alone() {
+async fn malformed_bytes_close_only_their_connection() {
     let node = Fixture::start().await;
     for garbage in [
         &b"GET / HTTP/1.1\r\nhost: x\r\n\r\n"[..],
@@ -276,9 +276,9 @@ async fn bytes_that_are_not_http2_end_the_connection_alone() {
         let mut stream = TcpStream::connect(node.address).await.unwrap();
         stream.write_all(garbage).await.unwrap();
         stream.shutdown().await.unwrap();
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         // Whether it is closed or reset does not matter, only that it ends.
-        let _ = bounded(stream.read_to_end(&mut answer)).await;
+        let _ = bounded(stream.read_to_end(&mut response)).await;
     }
     node.kv().await.range(range("a", "")).await.unwrap();
     until(|| node.context.metrics().connections.load(Relaxed) <= 1).await;
@@ -287,9 +287,9 @@ async fn bytes_that_are_not_http2_end_the_connection_alone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stopping_refuses_new_connections_and_closes_the_others() {
-    // Longer than the test is willing to wait: nothing here may end by being cut.
+    // Longer than the test's own timeout, so nothing here can end by being aborted.
     let limits = LimitsConfig {
-        shutdown_timeout: 2 * PATIENCE,
+        shutdown_timeout: 2 * TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
     let options = Options {
@@ -303,7 +303,7 @@ async fn stopping_refuses_new_connections_and_closes_the_others() {
     node.stopped().await;
     assert!(TcpStream::connect(node.address).await.is_err());
     let code = bounded(kv.range(range("a", ""))).await.unwrap_err().code();
-    // The client's own word for it: `Cancelled` if it had not yet seen that the connection closed.
+    // The code comes from the client: `Cancelled` if it had not yet noticed the close.
     assert!(
         matches!(code, Code::Unavailable | Code::Cancelled),
         "{code:?}"
@@ -312,7 +312,7 @@ async fn stopping_refuses_new_connections_and_closes_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_never_ends_does_not_keep_the_listener() {
+async fn stalled_client_does_not_block_shutdown() {
     let limits = LimitsConfig {
         shutdown_timeout: Duration::from_millis(200),
         ..LimitsConfig::default()
@@ -352,7 +352,7 @@ async fn a_request_in_flight_is_answered_while_the_listener_stops() {
         drop(occupied);
     };
     let waiting = kv.range(range("k", "l"));
-    let (answer, ()) = bounded(futures::future::join(waiting, stopping)).await;
-    assert_eq!(answer.unwrap().into_inner().kvs.len(), 3);
+    let (response, ()) = bounded(futures::future::join(waiting, stopping)).await;
+    assert_eq!(response.unwrap().into_inner().kvs.len(), 3);
     node.stopped().await;
 }

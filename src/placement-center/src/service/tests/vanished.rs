@@ -1,4 +1,4 @@
-//! Connections that are of no use any more: the client is gone without a word, or asks nothing.
+//! Dead and idle connections are closed.
 
 use crate::config::LimitsConfig;
 use crate::service::testing::*;
@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint};
 
-/// Short enough for a test, long enough for a busy machine to answer in.
+/// Short enough for a test, and long enough for a busy machine to respond.
 const SILENCE: Duration = Duration::from_secs(1);
 
 async fn with(limits: LimitsConfig) -> Fixture {
@@ -30,8 +30,8 @@ async fn with(limits: LimitsConfig) -> Fixture {
     .await
 }
 
-/// Carries one connection until the network is cut: then both ends stay open, and nothing passes.
-async fn carry(listener: TcpListener, to: SocketAddr, cut: CancellationToken) {
+/// Proxies one connection until `cut` is cancelled. Both ends then stay open, but nothing passes.
+async fn proxy(listener: TcpListener, to: SocketAddr, cut: CancellationToken) {
     let (mut client, _) = listener.accept().await.unwrap();
     let mut server = TcpStream::connect(to).await.unwrap();
     tokio::select! {
@@ -40,7 +40,7 @@ async fn carry(listener: TcpListener, to: SocketAddr, cut: CancellationToken) {
     }
 }
 
-/// A stream of watches that was answered once, and what has to be kept for it to stay open.
+/// An established watch stream, and the channel that keeps it open.
 type Watching = (Streaming<WatchResponse>, Channel);
 
 async fn watching(address: SocketAddr) -> Watching {
@@ -53,7 +53,7 @@ async fn watching(address: SocketAddr) -> Watching {
     let request = WatchRequest {
         request_union: Some(RequestUnion::CreateRequest(create)),
     };
-    // The client says no more after it; the stream goes on.
+    // The client closes its side after this; the stream continues.
     let mut client = WatchClient::new(channel.clone());
     let opened = client.watch(tokio_stream::once(request));
     let mut responses = bounded(opened).await.unwrap().into_inner();
@@ -63,10 +63,10 @@ async fn watching(address: SocketAddr) -> Watching {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_vanishes_is_let_go_and_a_quiet_one_stays() {
+async fn dead_client_is_disconnected_and_a_quiet_one_is_not() {
     let node = with(LimitsConfig {
         keepalive: SILENCE,
-        request_timeout: PATIENCE,
+        request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     })
     .await;
@@ -74,7 +74,7 @@ async fn a_client_that_vanishes_is_let_go_and_a_quiet_one_stays() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (carried, cut) = (listener.local_addr().unwrap(), CancellationToken::new());
     let mut network = JoinSet::new();
-    network.spawn(carry(listener, node.address, cut.clone()));
+    network.spawn(proxy(listener, node.address, cut.clone()));
     let _vanished = watching(carried).await;
     let connections = &node.context.metrics().connections;
     assert_eq!(connections.load(Relaxed), 2);
@@ -82,15 +82,15 @@ async fn a_client_that_vanishes_is_let_go_and_a_quiet_one_stays() {
     until(|| connections.load(Relaxed) == 1).await;
     let mut kv = node.kv().await;
     bounded(kv.put(put("k", "v"))).await.unwrap();
-    let told = bounded(responses.message()).await.unwrap().unwrap();
-    assert_eq!(told.events.len(), 1, "it answers when it is asked");
+    let received = bounded(responses.message()).await.unwrap().unwrap();
+    assert_eq!(received.events.len(), 1, "the quiet client answers pings");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_on_which_nothing_is_asked_ends_and_one_that_watches_stays() {
+async fn idle_connection_is_closed_and_a_watching_one_is_not() {
     let node = with(LimitsConfig {
         idle_timeout: SILENCE,
-        request_timeout: PATIENCE,
+        request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     })
     .await;
@@ -100,18 +100,18 @@ async fn a_connection_on_which_nothing_is_asked_ends_and_one_that_watches_stays(
     let metrics = node.context.metrics();
     assert_eq!(metrics.connections.load(Relaxed), 2);
     until(|| metrics.connections.load(Relaxed) == 1).await;
-    // The client connects again without a word to whoever uses it.
+    // The client reconnects transparently.
     bounded(kv.put(put("k", "v"))).await.unwrap();
     assert_eq!(metrics.connections_accepted.load(Relaxed), 3);
-    let told = bounded(responses.message()).await.unwrap().unwrap();
-    assert_eq!(told.events.len(), 1);
+    let received = bounded(responses.message()).await.unwrap().unwrap();
+    assert_eq!(received.events.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_of_http1_on_which_much_is_asked_stays() {
+async fn active_http1_connection_is_not_idle() {
     let node = with(LimitsConfig {
         idle_timeout: SILENCE,
-        request_timeout: PATIENCE,
+        request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     })
     .await;
@@ -124,8 +124,8 @@ async fn a_connection_of_http1_on_which_much_is_asked_stays() {
     while started.elapsed() < 4 * SILENCE {
         let request = http::Request::get("/health").body(Empty::<Bytes>::new());
         client.ready().await.expect("the connection is open");
-        let answer = bounded(client.send_request(request.unwrap())).await;
-        let body = bounded(answer.unwrap().into_body().collect()).await;
+        let response = bounded(client.send_request(request.unwrap())).await;
+        let body = bounded(response.unwrap().into_body().collect()).await;
         body.expect("all of the answer");
     }
 }

@@ -1,4 +1,4 @@
-//! `Watch` of etcd: the shape and the order of every answer.
+//! etcd's `Watch`: the shape and order of every response.
 
 mod creation;
 mod flow;
@@ -18,7 +18,7 @@ use tonic::{Status, Streaming};
 /// Requests that a test may send ahead.
 const REQUESTS_MAX: usize = 64;
 
-/// A stream of watches as a client holds it.
+/// The client side of a watch stream.
 struct Stream {
     requests_tx: Option<mpsc::Sender<WatchRequest>>,
     responses: Streaming<WatchResponse>,
@@ -35,7 +35,7 @@ impl Stream {
         }
     }
 
-    async fn ask(&self, request: RequestUnion) {
+    async fn send(&self, request: RequestUnion) {
         let request = WatchRequest {
             request_union: Some(request),
         };
@@ -43,13 +43,13 @@ impl Stream {
         bounded(requests_tx.send(request)).await.unwrap();
     }
 
-    async fn ask_create(&self, create: WatchCreateRequest) {
-        self.ask(RequestUnion::CreateRequest(create)).await;
+    async fn send_create(&self, create: WatchCreateRequest) {
+        self.send(RequestUnion::CreateRequest(create)).await;
     }
 
-    /// Creates a watcher and returns its id and the revision it was told.
+    /// Creates a watcher and returns its id and the response's revision.
     async fn create(&mut self, create: WatchCreateRequest) -> (i64, i64) {
-        self.ask_create(create).await;
+        self.send_create(create).await;
         let created = self.next().await;
         assert!(created.created && !created.canceled, "{created:?}");
         assert_eq!((created.compact_revision, created.events.len()), (0, 0));
@@ -58,11 +58,11 @@ impl Stream {
 
     async fn cancel(&self, watch_id: i64) {
         let cancel = WatchCancelRequest { watch_id };
-        self.ask(RequestUnion::CancelRequest(cancel)).await;
+        self.send(RequestUnion::CancelRequest(cancel)).await;
     }
 
-    async fn ask_progress(&self) {
-        self.ask(RequestUnion::ProgressRequest(WatchProgressRequest {}))
+    async fn request_progress(&self) {
+        self.send(RequestUnion::ProgressRequest(WatchProgressRequest {}))
             .await;
     }
 
@@ -74,7 +74,7 @@ impl Stream {
         response
     }
 
-    /// The next answer, which must hold events of this watcher.
+    /// The next response, which must hold events of this watcher.
     async fn events(&mut self, watch_id: i64) -> Vec<Event> {
         let response = self.next().await;
         assert_eq!(response.watch_id, watch_id, "{response:?}");

@@ -1,4 +1,4 @@
-//! The short way answers as the general one does, however the request is cut into frames.
+//! The fast path responds exactly like the general one, however a request is split into frames.
 
 use super::*;
 use crate::service::testing::Fixture;
@@ -27,9 +27,9 @@ fn request(path: &'static str, frames: &[&[u8]]) -> Request<Body> {
         .unwrap()
 }
 
-/// Headers, data and trailers of an answer.
-async fn told(answering: Answering) -> (HeaderMap, Bytes, Option<HeaderMap>) {
-    let Ok(response) = answering.await;
+/// The headers, data and trailers of a response.
+async fn collect_response(handler: BoxedResponse) -> (HeaderMap, Bytes, Option<HeaderMap>) {
+    let Ok(response) = handler.await;
     let (parts, body) = response.into_parts();
     let body = body.collect().await.unwrap();
     let trailers = body.trailers().cloned();
@@ -37,18 +37,18 @@ async fn told(answering: Answering) -> (HeaderMap, Bytes, Option<HeaderMap>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_cut_of_a_request_is_answered_as_the_general_way_does() {
+async fn fast_path_matches_the_general_path_for_every_framing() {
     let node = Fixture::start().await;
     let service = KvService::new(std::sync::Arc::clone(&node.context));
     let mut general = KvServer::new(service.clone())
         .max_decoding_message_size(node.context.limits().message_bytes_max());
-    let mut short = ShortKv::new(service, general.clone());
+    let mut fast = FastKv::new(service, general.clone());
     let range = RangeRequest {
         key: Bytes::from_static(b"key"),
         ..RangeRequest::default()
     };
     let whole = framed(&range, 0);
-    let (damaged, long) = ([0, 0, 0, 0, 3, 0xff, 0xff, 0xff], [0, 0, 1, 0, 0, 7]);
+    let (malformed, long) = ([0, 0, 0, 0, 3, 0xff, 0xff, 0xff], [0, 0, 1, 0, 0, 7]);
     let refused = framed(&RangeRequest::default(), 0);
     let too_long = RangeRequest {
         key: vec![7; node.context.limits().message_bytes_max()].into(),
@@ -61,7 +61,7 @@ async fn every_cut_of_a_request_is_answered_as_the_general_way_does() {
         vec![&whole, &whole],
         vec![&refused],
         vec![&too_long],
-        vec![&damaged],
+        vec![&malformed],
         vec![&long],
         vec![&whole[..whole.len() - 1]],
         vec![&[]],
@@ -72,8 +72,8 @@ async fn every_cut_of_a_request_is_answered_as_the_general_way_does() {
     cases.extend((1..whole.len()).map(|cut| vec![&whole[..cut], &whole[cut..]]));
     for path in ["/etcdserverpb.KV/Range", "/etcdserverpb.KV/Nothing"] {
         for frames in &cases {
-            let expected = told(general.call(request(path, frames))).await;
-            let answered = told(short.call(request(path, frames))).await;
+            let expected = collect_response(general.call(request(path, frames))).await;
+            let answered = collect_response(fast.call(request(path, frames))).await;
             let lengths: Vec<usize> = frames.iter().map(|frame| frame.len()).collect();
             assert_eq!(answered, expected, "{path}: frames of {lengths:?} bytes");
         }
@@ -81,26 +81,28 @@ async fn every_cut_of_a_request_is_answered_as_the_general_way_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_put_and_a_range_take_the_short_way() {
+async fn put_and_range_take_the_fast_path() {
     let node = Fixture::start().await;
     let service = KvService::new(std::sync::Arc::clone(&node.context));
-    // The general way refuses everything, so that an answer proves which way was taken.
+    // The general path rejects everything, so a success proves that the fast path was taken.
     let general = KvServer::new(service.clone()).max_decoding_message_size(0);
-    let mut short = ShortKv::new(service, general);
+    let mut fast = FastKv::new(service, general);
     let put = PutRequest {
         key: Bytes::from_static(b"key"),
         value: Bytes::from_static(b"value"),
         ..PutRequest::default()
     };
     let put = framed(&put, 0);
-    let (_, _, trailers) = told(short.call(request("/etcdserverpb.KV/Put", &[&put]))).await;
+    let (_, _, trailers) =
+        collect_response(fast.call(request("/etcdserverpb.KV/Put", &[&put]))).await;
     assert_eq!(trailers.unwrap()["grpc-status"], "0");
     let range = RangeRequest {
         key: Bytes::from_static(b"key"),
         ..RangeRequest::default()
     };
     let range = framed(&range, 0);
-    let (_, data, _) = told(short.call(request("/etcdserverpb.KV/Range", &[&range, &[]]))).await;
-    let answer = RangeResponse::decode(data.slice(PREFIX_BYTES..)).unwrap();
-    assert_eq!(answer.kvs[0].value, "value");
+    let (_, data, _) =
+        collect_response(fast.call(request("/etcdserverpb.KV/Range", &[&range, &[]]))).await;
+    let response = RangeResponse::decode(data.slice(PREFIX_BYTES..)).unwrap();
+    assert_eq!(response.kvs[0].value, "value");
 }

@@ -1,4 +1,4 @@
-//! Has instances looked at when they are due. Bounded: so many checks run at once, each for so long; the others wait.
+//! Runs the health checks of service instances when they are due, with bounded concurrency.
 
 use super::probe;
 use crate::coordination::{Look, Trials};
@@ -6,21 +6,21 @@ use registry::{Command, State};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// Checks that run at once.
+/// Maximum concurrent checks.
 const RUNNING_MAX: usize = 256;
 
-/// The checks of all instances.
+/// The health checks of all instances.
 #[derive(Debug)]
 pub(super) struct Checks {
-    begin: Instant,
+    started: Instant,
     trials: Trials,
-    running: JoinSet<(Look, probe::Seen)>,
+    running: JoinSet<(Look, probe::CheckResult)>,
 }
 
 impl Default for Checks {
     fn default() -> Self {
         Checks {
-            begin: Instant::now(),
+            started: Instant::now(),
             trials: Trials::default(),
             running: JoinSet::new(),
         }
@@ -28,19 +28,24 @@ impl Default for Checks {
 }
 
 impl Checks {
-    /// Takes note of what ended, begins what is due. Returns what was found out.
-    pub(super) fn turn(&mut self, state: &State) -> Vec<Command> {
+    /// Collects finished checks and starts those that are due. Returns the commands for their results.
+    pub(super) fn poll(&mut self, state: &State) -> Vec<Command> {
         let mut commands = Vec::new();
         while let Some(ended) = self.running.try_join_next() {
-            // A check that failed by a bug is in the log; the instance is checked again.
-            let Ok((look, seen)) = ended else { continue };
-            commands.extend(self.trials.ended(state, look, seen.is_good, seen.what));
+            // A panic has already been logged.
+            let Ok((target, result)) = ended else {
+                continue;
+            };
+            commands.extend(
+                self.trials
+                    .ended(state, target, result.passed, result.detail),
+            );
         }
         let room = RUNNING_MAX.saturating_sub(self.running.len());
-        for look in self.trials.due(state, self.begin.elapsed(), room) {
+        for target in self.trials.due(state, self.started.elapsed(), room) {
             self.running.spawn(async move {
-                let seen = probe::look(&look.address, &look.check).await;
-                (look, seen)
+                let result = probe::run(&target.address, &target.check).await;
+                (target, result)
             });
         }
         commands

@@ -1,6 +1,7 @@
-//! What the registry needs somebody to do, on the leader of the center: end what is due, check instances, give the
-//! next broker of a restart its turn. It remembers nothing of importance: a new leader goes on where the old one
-//! stopped, and counts the trials of each instance anew.
+//! Registry controller. Runs on the Raft leader: expires due entries, checks the health of instances and advances
+//! rolling restarts.
+//!
+//! A new leader continues from the replicated state; only the counts of consecutive check results start over.
 
 mod checks;
 mod probe;
@@ -21,14 +22,14 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// How often the registry is looked at: what something due may last too long.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// Commands that are not answered in this time are looked at again: what was done is not asked for a second time.
-const PROPOSAL_TIME: Duration = Duration::from_secs(5);
-/// Commands under way at once.
+/// Interval between passes. An entry may outlive its deadline by this much.
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(100);
+/// Time limit for a proposal. The next pass derives the command again only if it was not applied.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum commands in flight.
 const COMMANDS_MAX: usize = 128;
 
-/// What the upkeep works with.
+/// The dependencies of the registry controller.
 pub struct Upkeep {
     handle: Handle<Reply>,
     registry: Arc<Published>,
@@ -36,10 +37,10 @@ pub struct Upkeep {
 }
 
 impl Context {
-    /// What the upkeep of this node's registry works with.
+    /// Returns the dependencies of the registry controller.
     pub fn upkeep(&self) -> Upkeep {
         Upkeep {
-            // Clients that take up the room of the others must not keep what they have from ending.
+            // Vital priority, so that a client that fills the proposal queue cannot keep its own entries from expiring.
             handle: self.handle.with_priority(Priority::Vital),
             registry: Arc::clone(&self.published.coordination),
             placement: Arc::clone(&self.published.placement),
@@ -47,25 +48,25 @@ impl Context {
     }
 }
 
-/// Looks after the registry until stopped.
+/// Runs the registry controller until `stop` is cancelled.
 pub async fn look_after(upkeep: Upkeep, stop: CancellationToken) -> Result<(), Infallible> {
     let mut checks = Checks::default();
     let (mut protecting, mut known) = (BTreeSet::new(), 0);
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            () = tokio::time::sleep(LOOK_INTERVAL) => {}
+            () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
         }
         let status = upkeep.handle.status();
         if status.role != Role::Leader {
-            // Whoever leads checks; and here all is counted anew if this member leads again.
+            // Only the leader checks. Start over if this member leads again.
             checks = Checks::default();
             (protecting, known) = (BTreeSet::new(), 0);
             continue;
         }
         let revision = upkeep.registry.revision();
         if std::mem::replace(&mut known, revision) != revision {
-            upkeep.tell_of_protecting(&mut protecting);
+            upkeep.log_protection_changes(&mut protecting);
         }
         let mut commands = upkeep.registry.read(|state| {
             let mut commands = Vec::new();
@@ -75,7 +76,7 @@ pub async fn look_after(upkeep: Upkeep, stop: CancellationToken) -> Result<(), I
             {
                 commands.push(Command::Expire);
             }
-            commands.extend(checks.turn(state));
+            commands.extend(checks.poll(state));
             commands
         });
         commands.extend(upkeep.restarts());
@@ -87,21 +88,21 @@ pub async fn look_after(upkeep: Upkeep, stop: CancellationToken) -> Result<(), I
 }
 
 impl Upkeep {
-    /// The restarts whose next broker can have its turn.
+    /// Returns a `Proceed` for each rolling restart whose current broker is back and healthy.
     fn restarts(&self) -> Vec<Command> {
-        let turns = self.registry.read(|state| {
+        let returned = self.registry.read(|state| {
             let running = state.all_running();
-            let turns = running.filter_map(|(cluster, restart, running)| {
+            let returned = running.filter_map(|(cluster, restart, running)| {
                 let (node, epoch) = running.turn()?;
                 let presence = state.presence(cluster, node)?;
                 (presence.up && presence.epoch > epoch).then_some((cluster, restart, node))
             });
-            turns.collect::<Vec<_>>()
+            returned.collect::<Vec<_>>()
         });
-        let whole = turns
+        let ready = returned
             .into_iter()
-            .filter(|(cluster, _, node)| self.is_whole(*cluster, *node));
-        let commands = whole.map(|(cluster, restart, node)| Command::Proceed {
+            .filter(|(cluster, _, node)| self.is_healthy_after_restart(*cluster, *node));
+        let commands = ready.map(|(cluster, restart, node)| Command::Proceed {
             cluster,
             restart,
             node,
@@ -109,8 +110,8 @@ impl Upkeep {
         commands.collect()
     }
 
-    /// Whether a broker serves and nothing is amiss with the shards of its cluster.
-    fn is_whole(&self, cluster: ClusterId, node: NodeId) -> bool {
+    /// Whether a broker is serving and its cluster has no unhealthy shard.
+    fn is_healthy_after_restart(&self, cluster: ClusterId, node: NodeId) -> bool {
         self.placement.read(|state| {
             let serves = state
                 .node(NodeKey { cluster, node })
@@ -123,22 +124,22 @@ impl Upkeep {
         })
     }
 
-    /// Has commands done, some at a time. What fails is found again by the next look.
+    /// Proposes `commands` in batches. The next pass finds failed ones again.
     async fn propose(&self, commands: Vec<Command>) {
         for commands in commands.chunks(COMMANDS_MAX) {
             let submit = |command| self.handle.submit(machine::encode_registry(command));
             let pending: Vec<_> = commands.iter().map(submit).collect();
             for (command, pending) in commands.iter().zip(pending) {
                 let reply = async { pending?.await };
-                match timeout(PROPOSAL_TIME, reply).await {
-                    Ok(Ok(Reply::Answered(answered))) => tell(command, &answered.reply),
+                match timeout(PROPOSAL_TIMEOUT, reply).await {
+                    Ok(Ok(Reply::Answered(answered))) => log_outcome(command, &answered.reply),
                     Ok(Ok(_)) => {}
                     Ok(Err(error)) => {
-                        log::debug!("look after the registry: {error}");
+                        log::debug!("registry controller: proposal failed: {error}");
                         return;
                     }
                     Err(_) => {
-                        log::warn!("looking after the registry takes long");
+                        log::warn!("registry controller: proposal timed out");
                         return;
                     }
                 }
@@ -146,32 +147,37 @@ impl Upkeep {
         }
     }
 
-    /// Raises an alarm for services that came to have too few healthy instances, and calls it off.
-    fn tell_of_protecting(&self, known: &mut BTreeSet<Place>) {
+    /// Logs the services that have entered or left protection mode.
+    fn log_protection_changes(&self, known: &mut BTreeSet<Place>) {
         let now = self.registry.read(protecting);
         for place in now.difference(known) {
             log::error!(
-                "too few instances of {} are healthy: all of them are to be used until that changes. Is the check at fault?",
-                named(place)
+                "too few instances of {} are healthy: clients should use all of them for now. Verify the health check",
+                service_label(place)
             );
         }
         for place in known.difference(&now) {
-            log::info!("enough instances of {} are healthy again", named(place));
+            log::info!(
+                "enough instances of {} are healthy again",
+                service_label(place)
+            );
         }
         *known = now;
     }
 }
 
-/// The services of which too few instances are healthy.
+/// The services in protection mode, because too few of their instances are healthy.
 pub fn protecting(state: &State) -> BTreeSet<Place> {
     let services = state.told_services();
     let services = services.filter(|(_, service)| service.is_protecting());
     services.map(|(place, _)| place.clone()).collect()
 }
 
-fn tell(command: &Command, reply: &registry::Reply) {
+fn log_outcome(command: &Command, reply: &registry::Reply) {
     match (command, reply) {
-        (_, registry::Reply::Refused(refusal)) => log::debug!("{command:?} is refused: {refusal}"),
+        (_, registry::Reply::Refused(refusal)) => {
+            log::debug!("{command:?} was rejected: {refusal}")
+        }
         (Command::Examined(finding), _) => {
             let health = if finding.is_healthy {
                 "healthy"
@@ -192,7 +198,7 @@ fn tell(command: &Command, reply: &registry::Reply) {
     }
 }
 
-fn named(place: &Place) -> String {
+fn service_label(place: &Place) -> String {
     let name = match &place.key {
         Key::Service(name) => name.as_str(),
         _ => "",

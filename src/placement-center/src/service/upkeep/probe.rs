@@ -1,5 +1,5 @@
-//! One look at an instance: it connects, asks at most one thing, and says what it saw. Never follows a redirect, never
-//! reads a page, never sends anything but the question.
+//! One health check of an instance: connects and sends at most one request. It never follows a redirect or reads a
+//! response body over HTTP.
 
 use http::{Request, Uri};
 use http_body_util::Empty;
@@ -16,44 +16,44 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-/// Longest head of an answer, in bytes.
+/// Maximum size of an HTTP response head.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
-/// Longest answer of a health service, in bytes.
+/// Maximum size of a gRPC health response.
 const HEALTH_BYTES_MAX: usize = 1024;
 
-/// What came of a look.
+/// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Seen {
-    /// Is it as it should be?
-    pub(super) is_good: bool,
-    /// What was seen, for people.
-    pub(super) what: String,
+pub(super) struct CheckResult {
+    /// Whether the check passed.
+    pub(super) passed: bool,
+    /// A description for operators.
+    pub(super) detail: String,
 }
 
-/// Looks at the instance at an address. The check's timeout starts after the name lookup.
-pub(super) async fn look(address: &str, check: &Check) -> Seen {
+/// Checks the instance at `address`. The check's timeout starts after the name lookup.
+pub(super) async fn run(address: &str, check: &Check) -> CheckResult {
     let resolved = network::lookup(address).await;
     let started = Instant::now();
-    let looking = async {
+    let checking = async {
         let resolved = resolved.map_err(|error| format!("connect: {error}"))?;
         let stream = connect(&resolved).await?;
         match &check.probe {
             Probe::Tcp => Ok("accepts connections".to_owned()),
-            Probe::Http { path, status } => page(stream, address, path, *status).await,
+            Probe::Http { path, status } => http_get(stream, address, path, *status).await,
             Probe::Grpc { service } => health(stream, address, service).await,
         }
     };
     let time = Duration::from_millis(check.timeout);
-    let looked = timeout(time, looking).await;
-    let looked = looked.unwrap_or_else(|_| Err(format!("no answer within {} ms", check.timeout)));
-    match looked {
-        Ok(what) => Seen {
-            is_good: true,
-            what: format!("{what}, after {} ms", started.elapsed().as_millis()),
+    let result = timeout(time, checking).await;
+    let result = result.unwrap_or_else(|_| Err(format!("no answer within {} ms", check.timeout)));
+    match result {
+        Ok(detail) => CheckResult {
+            passed: true,
+            detail: format!("{detail}, after {} ms", started.elapsed().as_millis()),
         },
-        Err(what) => Seen {
-            is_good: false,
-            what,
+        Err(detail) => CheckResult {
+            passed: false,
+            detail,
         },
     }
 }
@@ -63,7 +63,7 @@ async fn connect(addresses: &[SocketAddr]) -> Result<TcpStream, String> {
     connected.map_err(|error| format!("connect: {error}"))
 }
 
-async fn page(
+async fn http_get(
     stream: TcpStream,
     address: &str,
     path: &str,
@@ -72,8 +72,8 @@ async fn page(
     let stream = TokioIo::new(stream);
     let mut builder = hyper::client::conn::http1::Builder::new();
     builder.max_buf_size(HEAD_BYTES_MAX);
-    let shaken = builder.handshake::<_, Empty<Bytes>>(stream).await;
-    let (mut sender, connection) = shaken.map_err(|error| format!("GET {path}: {error}"))?;
+    let handshake = builder.handshake::<_, Empty<Bytes>>(stream).await;
+    let (mut sender, connection) = handshake.map_err(|error| format!("GET {path}: {error}"))?;
     let uri: Uri = path
         .parse()
         .map_err(|error| format!("GET {path}: {error}"))?;
@@ -83,15 +83,15 @@ async fn page(
         .header(http::header::CONNECTION, "close")
         .body(Empty::new())
         .map_err(|error| format!("GET {path}: {error}"))?;
-    let (connection, answer) = (pin!(connection), pin!(sender.send_request(request)));
-    let mut answer = answer;
-    let answer = tokio::select! {
+    let (connection, response) = (pin!(connection), pin!(sender.send_request(request)));
+    let mut response = response;
+    let response = tokio::select! {
         biased;
-        answer = &mut answer => answer,
-        // It may end with the answer in hand.
-        _ = connection => answer.await,
+        response = &mut response => response,
+        // The connection may finish together with the response.
+        _ = connection => response.await,
     };
-    let status = answer
+    let status = response
         .map_err(|error| format!("GET {path}: {error}"))?
         .status()
         .as_u16();
@@ -115,10 +115,10 @@ async fn health(stream: TcpStream, address: &str, service: &str) -> Result<Strin
     let request = HealthCheckRequest {
         service: service.to_owned(),
     };
-    let answer = client.check(request).await;
-    let answer =
-        answer.map_err(|status| format!("health: {:?}: {}", status.code(), status.message()))?;
-    match answer.into_inner().status() {
+    let response = client.check(request).await;
+    let response =
+        response.map_err(|status| format!("health: {:?}: {}", status.code(), status.message()))?;
+    match response.into_inner().status() {
         ServingStatus::Serving => Ok("health: SERVING".to_owned()),
         other => Err(format!("health: {}", other.as_str_name())),
     }

@@ -1,4 +1,4 @@
-//! Where requests run, and that none is forgotten.
+//! Tests of where requests run and of their wake-ups.
 
 use super::*;
 use std::future::pending;
@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 use tokio::task::id;
 use tokio::time::timeout;
 
-/// Runs what stands for a connection, in a task. The deadline is outside: it must not make up for a lost wake-up.
+/// Runs a fake connection in a task. The timeout is outside that task, so that it cannot mask a lost wake-up.
 async fn serve<F>(connection: impl FnOnce(mpsc::Sender<Request>) -> F) -> F::Output
 where
     F: Future<Output: Send> + Send + 'static,
@@ -15,12 +15,12 @@ where
     let tracker = TaskTracker::new();
     let (inline, arrived_tx) = Inline::new(tracker.clone());
     let connection = connection(arrived_tx);
-    let serving = tracker.spawn(async move { inline.beside(pin!(connection)).await });
+    let serving = tracker.spawn(async move { inline.run_with(pin!(connection)).await });
     let ended = timeout(Duration::from_secs(20), serving).await;
-    ended.expect("nothing is forgotten").expect("no panic")
+    ended.expect("no wake-up is lost").expect("no panic")
 }
 
-/// Starts a request that does `before`, says in which task it is, and does `after`.
+/// Starts a request that runs `before`, reports its task id, and runs `after`.
 async fn task_of(
     arrived_tx: &mpsc::Sender<Request>,
     before: impl Future<Output = ()> + Send + 'static,
@@ -37,18 +37,18 @@ async fn task_of(
 }
 
 #[tokio::test]
-async fn a_request_stays_unless_it_wants_a_task_of_its_own() {
+async fn request_runs_inline_unless_it_asks_for_a_task() {
     serve(|arrived_tx| async move {
         assert_ne!(task_of(&arrived_tx, own_task(), async {}).await, id());
         assert_eq!(task_of(&arrived_tx, async {}, async {}).await, id());
-        // Requests of HTTP/1 are part of their connection and cannot move.
+        // HTTP/1 requests are part of their connection and cannot move.
         own_task().await;
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_busy_connection_is_not_bound_to_one_task() {
+async fn requests_beyond_the_inline_limit_are_spawned() {
     serve(|arrived_tx| async move {
         for _ in 0..INLINE_MAX {
             assert_eq!(task_of(&arrived_tx, async {}, pending()).await, id());
@@ -59,11 +59,11 @@ async fn a_busy_connection_is_not_bound_to_one_task() {
 }
 
 #[tokio::test]
-async fn slow_requests_do_not_keep_the_connection_waiting_one_after_the_other() {
+async fn slow_request_moves_the_others_to_their_own_tasks() {
     serve(|arrived_tx| async move {
         let slow = async {
-            let begun = Instant::now();
-            while begun.elapsed() <= TURN_TIME {}
+            let started = Instant::now();
+            while started.elapsed() <= INLINE_TIME_MAX {}
         };
         assert!(arrived_tx.try_send(Box::pin(slow)).is_ok());
         assert_ne!(task_of(&arrived_tx, async {}, async {}).await, id());

@@ -1,6 +1,6 @@
-//! `Election.Observe`: every leader in order, and everything each of them says. The next leader is read as of the
-//! revision at which the one before left, so none is passed over, however short it led; only a compaction in
-//! between makes the stream go on with whoever leads now.
+//! `Election.Observe`: streams every leader and every value it proclaims, in order. Each successor is read at the
+//! revision where its predecessor left, so even a brief leader is reported. After a compaction the stream skips to the
+//! current leader.
 
 use super::oldest;
 use crate::auth::Asked;
@@ -19,110 +19,111 @@ use std::pin::Pin;
 use std::sync::Arc;
 use tonic::{Code, Status};
 
-/// Leaders, one after the other.
+/// The response stream of `Observe`.
 pub type Observed = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
 
-/// Whom the stream follows.
-enum Followed {
-    /// Nobody yet: whoever leads at this revision, or now if it is 0.
-    Anyone { at: i64 },
-    /// Nobody leads; the first candidate will.
+/// What the stream is waiting for.
+enum ObserveState {
+    /// The leader at this revision (0: the latest) must be looked up.
+    Lookup { at: i64 },
+    /// There is no leader; the first candidate will lead.
     Candidates(Watch),
-    /// The leader.
+    /// Watching the leader's key.
     Leader(Watch),
 }
 
-struct Observing {
+struct Observer {
     context: Arc<Context>,
     call: Call,
     name: Bytes,
-    followed: Followed,
-    /// What has been seen and not sent, with the revision to send it with.
-    seen: VecDeque<(i64, KeyValue)>,
+    state: ObserveState,
+    /// Values not yet sent, each with its response revision.
+    pending: VecDeque<(i64, KeyValue)>,
 }
 
-/// Begins with the leader of now, if there is one. Ends when the node stops, or hears of nothing new.
+/// Opens the stream, starting with the current leader, if any. It ends on shutdown or when this member loses its Raft
+/// leader.
 pub(super) fn open(context: Arc<Context>, call: Call, name: Bytes) -> Observed {
-    let observing = Observing {
+    let observer = Observer {
         context,
         call,
         name,
-        followed: Followed::Anyone { at: 0 },
-        seen: VecDeque::new(),
+        state: ObserveState::Lookup { at: 0 },
+        pending: VecDeque::new(),
     };
-    Box::pin(stream::unfold(Some(observing), next))
+    Box::pin(stream::unfold(Some(observer), next))
 }
 
 async fn next(
-    observing: Option<Observing>,
-) -> Option<(Result<LeaderResponse, Status>, Option<Observing>)> {
-    let mut observing = observing?;
-    match observing.leader().await {
+    observer: Option<Observer>,
+) -> Option<(Result<LeaderResponse, Status>, Option<Observer>)> {
+    let mut observer = observer?;
+    match observer.leader().await {
         Ok((revision, kv)) => {
             let response = LeaderResponse {
-                header: Some(observing.context.header(revision)),
+                header: Some(observer.context.header(revision)),
                 kv: Some(kv),
             };
-            Some((Ok(response), Some(observing)))
+            Some((Ok(response), Some(observer)))
         }
         Err(failure) => {
             let status = failure.into_etcd_status();
-            observing.call.end(status.code());
+            observer.call.end(status.code());
             Some((Err(status), None))
         }
     }
 }
 
-impl Observing {
-    /// What the leader says next, or the next leader.
+impl Observer {
+    /// Returns the leader's next value, or the next leader.
     async fn leader(&mut self) -> Result<(i64, KeyValue), Failure> {
         loop {
-            if let Some(seen) = self.seen.pop_front() {
+            if let Some(pending) = self.pending.pop_front() {
                 // The user may have lost the permission since the stream began.
-                self.context.allow(Asked::Range(&seen.1.key, &[]))?;
-                return Ok(seen);
+                self.context.allow(Asked::Range(&pending.1.key, &[]))?;
+                return Ok(pending);
             }
             let context = Arc::clone(&self.context);
             tokio::select! {
-                followed = self.follow() => self.followed = followed?,
+                state = self.follow() => self.state = state?,
                 () = context.draining.cancelled() => return Err(Failure::Stopping(Outcome::NotApplied)),
                 () = context.deserted() => return Err(Failure::NoLeader),
             }
         }
     }
 
-    /// Waits for something to happen; returns whom to follow then.
-    async fn follow(&mut self) -> Result<Followed, Failure> {
-        let mut watch = match std::mem::replace(&mut self.followed, Followed::Anyone { at: 0 }) {
-            Followed::Anyone { at } => return self.find(at).await,
-            Followed::Candidates(mut watch) => return self.first(&mut watch).await,
-            Followed::Leader(watch) => watch,
+    /// Waits for the next event and returns the next state.
+    async fn follow(&mut self) -> Result<ObserveState, Failure> {
+        let mut watch = match std::mem::replace(&mut self.state, ObserveState::Lookup { at: 0 }) {
+            ObserveState::Lookup { at } => return self.find(at).await,
+            ObserveState::Candidates(mut watch) => return self.first(&mut watch).await,
+            ObserveState::Leader(watch) => watch,
         };
         let batch = match watch.next().await {
-            Err(WatchError::Compacted(_)) => return Ok(Followed::Anyone { at: 0 }),
+            Err(WatchError::Compacted(_)) => return Ok(ObserveState::Lookup { at: 0 }),
             batch => batch.map_err(watch_failure)?,
         };
         for event in batch.events() {
             if event.is_delete() {
                 let at = event.revision();
-                return Ok(Followed::Anyone { at });
+                return Ok(ObserveState::Lookup { at });
             }
             let kv = event.to_message(false).kv.unwrap_or_default();
-            self.seen.push_back((event.revision(), kv));
+            self.pending.push_back((event.revision(), kv));
         }
-        Ok(Followed::Leader(watch))
+        Ok(ObserveState::Leader(watch))
     }
 
-    async fn find(&mut self, at: i64) -> Result<Followed, Failure> {
+    async fn find(&mut self, at: i64) -> Result<ObserveState, Failure> {
         let deadline = Deadline::after(self.context.limits().request_timeout);
         let request = RangeRequest {
             revision: at,
-            // This node has seen that revision; only for the newest it must ask.
+            // This member already has a given revision; only the latest needs a read barrier.
             serializable: at > 0,
             ..oldest(&self.name)
         };
         let reply = match self.context.range(request, deadline).await {
-            Err(Failure::Refused(Refusal::Compacted)) => return Ok(Followed::Anyone { at: 0 }),
+            Err(Failure::Refused(Refusal::Compacted)) => return Ok(ObserveState::Lookup { at: 0 }),
             reply => reply?,
         };
         let newest = reply.header.map_or(0, |header| header.revision);
@@ -134,21 +135,21 @@ impl Observing {
                 no_delete: true,
                 ..Spec::new(keys, at + 1)
             };
-            return Ok(Followed::Candidates(self.watch(spec).await?));
+            return Ok(ObserveState::Candidates(self.watch(spec).await?));
         };
         let spec = Spec::new(Keys::One(kv.key.clone()), at + 1);
-        self.seen.push_back((at, kv));
-        Ok(Followed::Leader(self.watch(spec).await?))
+        self.pending.push_back((at, kv));
+        Ok(ObserveState::Leader(self.watch(spec).await?))
     }
 
-    /// The first candidate for an empty place leads.
-    async fn first(&mut self, watch: &mut Watch) -> Result<Followed, Failure> {
+    /// Waits for the first candidate of an election without a leader.
+    async fn first(&mut self, watch: &mut Watch) -> Result<ObserveState, Failure> {
         match watch.next().await {
-            Err(WatchError::Compacted(_)) => Ok(Followed::Anyone { at: 0 }),
+            Err(WatchError::Compacted(_)) => Ok(ObserveState::Lookup { at: 0 }),
             Err(error) => Err(watch_failure(error)),
             Ok(batch) => {
                 let at = batch.events().next().map_or(0, |event| event.revision());
-                Ok(Followed::Anyone { at })
+                Ok(ObserveState::Lookup { at })
             }
         }
     }
@@ -162,8 +163,8 @@ impl Observing {
     }
 }
 
-impl Drop for Observing {
-    /// A client ends its observation by going away, so that is how a good stream ends.
+impl Drop for Observer {
+    /// Disconnecting is the normal way for a client to end this stream.
     fn drop(&mut self) {
         self.call.end(Code::Ok);
     }

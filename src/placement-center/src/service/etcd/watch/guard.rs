@@ -1,5 +1,5 @@
-//! Which watchers a user may have. Their keys are judged when they are created, and again with every batch of events:
-//! a watcher outlives the moment in which its user was allowed to see something.
+//! Authorizes watchers, on creation and again for every batch of events, because a watcher can outlive its user's
+//! permission.
 
 use crate::auth::{self, Asked};
 use crate::service::{Context, Failure};
@@ -7,11 +7,11 @@ use crate::watch::{Batch, Refusal, Spec};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// The watchers of one stream that are being ended, and why.
+/// Tracks the watchers of one stream that are being cancelled for lack of permission.
 pub(super) struct Guard {
     context: Arc<Context>,
     denied: BTreeMap<i64, auth::Refusal>,
-    /// Those among them of which the hub has not heard.
+    /// Denied watchers whose cancellation has not been sent to the hub.
     unsent: VecDeque<i64>,
 }
 
@@ -24,34 +24,34 @@ impl Guard {
         }
     }
 
-    /// The watcher, if the caller may have it.
+    /// Returns `spec` if the caller may watch its keys.
     pub(super) fn check(&self, spec: Spec) -> Result<Spec, Refusal> {
-        match self.judge(&spec) {
+        match self.authorize(&spec) {
             Ok(()) => Ok(spec),
             Err(refusal) => Err(Refusal::Denied(refusal)),
         }
     }
 
-    fn judge(&self, spec: &Spec) -> Result<(), auth::Refusal> {
-        let judged = self.context.allow(Asked::Watch(&spec.keys));
-        judged.map_err(|failure| match failure {
+    fn authorize(&self, spec: &Spec) -> Result<(), auth::Refusal> {
+        let authorized = self.context.allow(Asked::Watch(&spec.keys));
+        authorized.map_err(|failure| match failure {
             Failure::Auth(refusal) => refusal,
             _ => auth::Refusal::PermissionDenied,
         })
     }
 
-    /// Whether nobody can be judged for a moment.
+    /// Whether users and roles are being reloaded, so that nothing can be authorized.
     pub(super) fn must_wait(&self) -> bool {
         let auth = self.context.auth();
         auth.is_restricted() && auth.state().is_none()
     }
 
-    /// Whether the stream may be told of these events. When not, their watcher is to be ended.
-    pub(super) fn lets_pass(&mut self, batch: &Batch) -> bool {
+    /// Whether the caller may see these events. If not, their watcher is queued for cancellation.
+    pub(super) fn authorize_batch(&mut self, batch: &Batch) -> bool {
         if self.denied.contains_key(&batch.watch_id) {
             return false;
         }
-        match self.judge(batch.spec()) {
+        match self.authorize(batch.spec()) {
             Ok(()) => true,
             Err(refusal) => {
                 self.denied.insert(batch.watch_id, refusal);
@@ -61,18 +61,18 @@ impl Guard {
         }
     }
 
-    /// A watcher to end now.
-    pub(super) fn next_end(&mut self) -> Option<i64> {
+    /// Takes the next watcher to cancel.
+    pub(super) fn next_cancellation(&mut self) -> Option<i64> {
         self.unsent.pop_front()
     }
 
-    /// Whether there is one.
-    pub(super) fn has_end(&self) -> bool {
+    /// Whether a watcher is waiting to be cancelled.
+    pub(super) fn has_cancellation(&self) -> bool {
         !self.unsent.is_empty()
     }
 
-    /// Why the watcher was ended, if it was from here. Its id is free again.
-    pub(super) fn ended(&mut self, watch_id: i64) -> Option<Refusal> {
+    /// Returns the reason if this guard cancelled the watcher, and frees its id.
+    pub(super) fn take_denial(&mut self, watch_id: i64) -> Option<Refusal> {
         self.denied.remove(&watch_id).map(Refusal::Denied)
     }
 }

@@ -1,4 +1,4 @@
-//! Notices as clients get them: etcd's shapes, to the last detail that some client depends on.
+//! Converts hub notices into etcd watch responses, including the details that individual clients depend on.
 
 use crate::service::Context;
 use crate::watch::{Batch, Cause, Notice, Refusal};
@@ -8,12 +8,13 @@ use protocol::etcdserverpb::ResponseHeader;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Speaks of no watcher, or of all of a stream.
+/// The watch id for no watcher, or for the whole stream.
 const NO_WATCHER: i64 = -1;
-/// What one event takes in a response beside its own bytes: a tag and a length.
+/// Encoding overhead per event: a tag and a length.
 const EVENT_FRAME_BYTES: usize = 6;
 
-/// Responses to be sent. A notice is one response, or several if it is too long for one and may be split.
+/// The queue of responses to send. A notice becomes one response, or several if it is too large and fragmenting is
+/// enabled.
 pub(super) struct Responses {
     context: Arc<Context>,
     ready: VecDeque<WatchResponse>,
@@ -32,7 +33,7 @@ impl Responses {
         self.ready.pop_front()
     }
 
-    /// Adds the responses to a notice; returns how many events they hold.
+    /// Queues the responses for a notice and returns how many events they hold.
     pub(super) fn add(&mut self, notice: Notice) -> usize {
         let response = match notice {
             Notice::Events(batch) => return self.add_events(&batch),
@@ -58,8 +59,8 @@ impl Responses {
         0
     }
 
-    /// Adds the end of a watcher whose user may not see its keys any more.
-    pub(super) fn add_ended(&mut self, watch_id: i64, refusal: &Refusal) {
+    /// Queues the cancellation of a watcher whose user lost permission.
+    pub(super) fn add_denied(&mut self, watch_id: i64, refusal: &Refusal) {
         self.ready.push_back(WatchResponse {
             watch_id,
             canceled: true,
@@ -71,7 +72,7 @@ impl Responses {
     fn canceled(&self, watch_id: i64, cause: Cause) -> WatchResponse {
         let response = match cause {
             Cause::Asked { revision } => self.at(revision),
-            // Clients take the header of this one for nothing: etcd leaves its revision out.
+            // etcd omits the header revision here, and clients ignore it.
             Cause::Compacted { revision } => WatchResponse {
                 compact_revision: revision,
                 ..self.at(0)
@@ -127,7 +128,7 @@ impl Responses {
     }
 }
 
-/// Splits events so that no part is longer than `bytes_max`, unless a single event is. One part at least.
+/// Splits events into parts of at most `bytes_max`, except for a single larger event. Returns at least one part.
 fn split(events: Vec<Bytes>, bytes_max: usize) -> Vec<Vec<Bytes>> {
     let mut parts = vec![Vec::new()];
     let mut bytes = 0;

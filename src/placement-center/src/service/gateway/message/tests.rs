@@ -1,7 +1,7 @@
-//! What JSON becomes which message, and back.
+//! Tests of the conversion between JSON and protobuf.
 
 use super::*;
-use crate::service::gateway::printing::Printing;
+use crate::service::gateway::printing::JsonPrinter;
 use prost_reflect::DescriptorPool;
 use protocol::etcdserverpb::{
     Compare, Member, MemberListResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
@@ -17,14 +17,12 @@ fn descriptor(name: &str) -> MessageDescriptor {
 
 fn read<M: Message + Default>(name: &str, body: &str) -> M {
     let bytes = read_one(body.as_bytes(), &descriptor(name)).expect(body);
-    M::decode(bytes.as_slice()).expect("a message of ours")
+    M::decode(bytes.as_slice()).expect("a valid message")
 }
 
 fn refused(name: &str, body: &[u8]) -> String {
-    let refusal = read_one(body, &descriptor(name));
-    refusal
-        .expect_err(&String::from_utf8_lossy(body))
-        .to_string()
+    let error = read_one(body, &descriptor(name));
+    error.expect_err(&String::from_utf8_lossy(body)).to_string()
 }
 
 #[test]
@@ -48,7 +46,7 @@ fn names_numbers_and_bytes_are_read_in_every_form() {
 }
 
 #[test]
-fn no_body_is_an_empty_message() {
+fn empty_body_is_an_empty_message() {
     for body in ["", " \n", "null", "{}"] {
         let read: RangeRequest = read("RangeRequest", body);
         assert_eq!(read, RangeRequest::default(), "{body:?}");
@@ -56,7 +54,7 @@ fn no_body_is_an_empty_message() {
 }
 
 #[test]
-fn transactions_nest_and_strangers_in_them_are_overlooked() {
+fn nested_transactions_ignore_unknown_fields() {
     let txn: TxnRequest = read(
         "TxnRequest",
         r#"{"compare":[{"key":"YQ==","target":"CREATE","createRevision":"0","extra":1}],
@@ -78,13 +76,13 @@ fn transactions_nest_and_strangers_in_them_are_overlooked() {
 }
 
 #[test]
-fn wrong_bodies_are_refused_with_a_reason() {
+fn malformed_bodies_are_rejected_with_a_reason() {
     let cases: [(&str, &[u8], &str); 14] = [
         ("RangeRequest", b"{", "EOF while parsing"),
         ("RangeRequest", b"garbage", "expected value"),
         ("RangeRequest", b"\xff\xfe\x00", "expected value"),
-        ("RangeRequest", b"[]", "no RangeRequest"),
-        ("RangeRequest", b"7", "no RangeRequest"),
+        ("RangeRequest", b"[]", "not a valid RangeRequest"),
+        ("RangeRequest", b"7", "not a valid RangeRequest"),
         ("RangeRequest", br#"{"key":5}"#, "base64"),
         ("RangeRequest", br####"{"key":"###"}"####, "base64"),
         ("RangeRequest", br#"{"limit":1.5}"#, "integer"),
@@ -96,7 +94,7 @@ fn wrong_bodies_are_refused_with_a_reason() {
         ),
         ("RangeRequest", br#"{"sort_order":"WRONG"}"#, "WRONG"),
         ("RangeRequest", br#"{"serializable":1}"#, "boolean"),
-        ("RangeRequest", b"{} {}", "goes on"),
+        ("RangeRequest", b"{} {}", "trailing data"),
         (
             "Compare",
             br#"{"version":1,"mod_revision":2}"#,
@@ -114,7 +112,7 @@ fn wrong_bodies_are_refused_with_a_reason() {
 }
 
 #[test]
-fn deep_nesting_is_an_error_and_no_overflow() {
+fn deep_nesting_fails_without_stack_overflow() {
     let open = r#"{"success":[{"request_txn":"#;
     let deep = |depth: usize| format!("{}{{}}{}", open.repeat(depth), "}]}".repeat(depth));
     assert!(read_one(deep(20).as_bytes(), &descriptor("TxnRequest")).is_ok());
@@ -122,39 +120,39 @@ fn deep_nesting_is_an_error_and_no_overflow() {
         assert!(refused("TxnRequest", deep(depth).as_bytes()).contains("recursion limit"));
     }
     assert!(refused("TxnRequest", "[".repeat(1 << 20).as_bytes()).contains("EOF"));
-    let stranger = format!("{{\"x\":{}{}}}", "[".repeat(1 << 20), "]".repeat(1 << 20));
-    assert!(read_one(stranger.as_bytes(), &descriptor("TxnRequest")).is_ok());
+    let unknown_field = format!("{{\"x\":{}{}}}", "[".repeat(1 << 20), "]".repeat(1 << 20));
+    assert!(read_one(unknown_field.as_bytes(), &descriptor("TxnRequest")).is_ok());
 }
 
 #[test]
-fn bytes_may_be_broken_into_lines() {
+fn base64_may_contain_line_breaks() {
     let broken = r#"{"key":"Zm9v\n","range_end":"Zm9\r\nv"}"#;
     let range: RangeRequest = read("RangeRequest", broken);
     assert_eq!((range.key, range.range_end), ("foo".into(), "foo".into()));
 }
 
 #[test]
-fn messages_that_follow_each_other_are_all_read() {
+fn concatenated_messages_are_all_read() {
     let all = |body: &str| -> Result<Vec<_>, _> {
         read_all(body.as_bytes(), &descriptor("Compare")).collect()
     };
     assert_eq!(all("").expect("none").len(), 0);
     let two = all("{\"key\":\"YQ==\"}\n{}").expect("two");
-    let first = Compare::decode(two[0].as_slice()).expect("a message of ours");
+    let first = Compare::decode(two[0].as_slice()).expect("a valid message");
     assert_eq!((two.len(), first.key.as_ref()), (2, b"a".as_slice()));
     assert!(all("{}{").is_err());
 }
 
 fn printed(name: &str, encoded: Vec<u8>) -> String {
     let mut json = Vec::new();
-    let mut printing = Printing::new(encoded.into(), descriptor(name));
-    let printed = printing.fill(&mut json, usize::MAX);
-    printed.expect("a message of ours");
+    let mut printer = JsonPrinter::new(encoded.into(), descriptor(name));
+    let printed = printer.fill(&mut json, usize::MAX);
+    printed.expect("a valid message");
     String::from_utf8(json).expect("JSON is text")
 }
 
 #[test]
-fn replies_have_the_names_and_forms_of_etcd() {
+fn responses_use_etcd_json_format() {
     let header = ResponseHeader {
         cluster_id: u64::MAX,
         member_id: 1,
@@ -192,7 +190,7 @@ fn replies_have_the_names_and_forms_of_etcd() {
 }
 
 #[test]
-fn a_long_answer_is_printed_as_a_short_one() {
+fn large_response_prints_like_a_small_one() {
     let kvs = ["a", "b"].map(|key| KeyValue {
         key: key.into(),
         ..KeyValue::default()

@@ -1,4 +1,4 @@
-//! Operations admitted and not answered yet, in their order. Results leave from the front alone.
+//! The pending operations of a pipeline, in order. Results are taken only from the front.
 
 use super::reads::{Read, Reads};
 use super::timer::Timer;
@@ -17,9 +17,9 @@ use std::task::{Context as TaskContext, Poll};
 use storage::View;
 use tokio::time::Instant;
 
-/// Results of one message at most.
+/// Maximum results per message.
 const RESULTS_MAX: usize = 256;
-/// A message ends with the value that brings it to this many bytes; see the pages of a listing.
+/// A message ends with the value that brings it to this size, which keeps it within the 4 MiB that clients accept.
 const RESULT_BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Clone, Copy)]
@@ -55,7 +55,7 @@ impl Queue {
         self.slots.is_empty()
     }
 
-    /// Adds an operation that is to be answered by `deadline`.
+    /// Appends an operation that must complete by `deadline`.
     pub(super) fn push(&mut self, deadline: Instant, slot: Slot) {
         self.slots.push_back((deadline, slot));
     }
@@ -64,7 +64,7 @@ impl Queue {
         self.slots.front().map(|(deadline, _)| *deadline)
     }
 
-    /// Answers everything that is not answered: the node stops now.
+    /// Fails all pending operations because of shutdown.
     pub(super) fn stop(&mut self) {
         for (_, slot) in &mut self.slots {
             let outcome = match slot {
@@ -76,19 +76,19 @@ impl Queue {
         }
     }
 
-    /// Answers the reads that hold the tickets `after + 1 ..= up_to`, and tells their keys.
+    /// Fails the reads with tickets `after + 1 ..= up_to`, and passes their keys to `on_failed`.
     pub(super) fn fail_reads(
         &mut self,
         failure: &Failure,
         after: u64,
         up_to: u64,
-        mut answered: impl FnMut(&[u8]),
+        mut on_failed: impl FnMut(&[u8]),
     ) {
         for (_, slot) in &mut self.slots {
             if let Slot::Read(read) = slot
                 && read.holds_ticket(after, up_to)
             {
-                answered(&read.range.key);
+                on_failed(&read.range.key);
                 *slot = Slot::Done(failed(failure.clone()));
             }
         }
@@ -112,7 +112,7 @@ impl Queue {
                 Slot::Write(pending, kind) => match Pin::new(pending).poll(task) {
                     Poll::Ready(reply) => {
                         view = None;
-                        written(reply, *kind)
+                        write_result(reply, *kind)
                     }
                     Poll::Pending if timer.has_passed(*deadline) => {
                         failed(Failure::TimedOut(Outcome::Unknown))
@@ -121,7 +121,7 @@ impl Queue {
                 },
                 Slot::Read(read) if reads.may_run(read) => {
                     reads.done(&read.range.key);
-                    answer(
+                    read_result(
                         context,
                         read,
                         view.get_or_insert_with(|| context.state.view()),
@@ -144,32 +144,32 @@ impl Queue {
     }
 }
 
-fn written(reply: Result<Reply, consensus::ProposeError>, kind: WriteKind) -> OperationResult {
+fn write_result(reply: Result<Reply, consensus::ProposeError>, kind: WriteKind) -> OperationResult {
     let reply = reply.map_err(Failure::from).and_then(Reply::permitted);
-    let answer = reply.and_then(|reply| match kind {
+    let outcome = reply.and_then(|reply| match kind {
         WriteKind::Set => translate::set_response(reply).map(Answer::Set),
         WriteKind::Delete => translate::delete_response(reply).map(Answer::Delete),
     });
-    result(answer)
+    result(outcome)
 }
 
-fn answer(context: &Context, read: &Read, view: &View) -> OperationResult {
+fn read_result(context: &Context, read: &Read, view: &View) -> OperationResult {
     let range = &read.range;
     let claim = context.claim(Asked::Range(&range.key, &range.range_end));
-    let judged = context
+    let authorized = context
         .check_integrity()
-        .and_then(|()| context.judge(&claim, view));
-    let answer = judged.and_then(|()| Ok(kv::range(view, range, usize::MAX)?));
-    result(answer.map(|range| match read.kind {
+        .and_then(|()| context.authorize_read(&claim, view));
+    let outcome = authorized.and_then(|()| Ok(kv::range(view, range, usize::MAX)?));
+    result(outcome.map(|range| match read.kind {
         ReadKind::Get => Answer::Get(translate::get_response(range)),
         ReadKind::Exists => Answer::Exists(translate::exists_response(range)),
     }))
 }
 
-fn result(answer: Result<Answer, Failure>) -> OperationResult {
-    match answer {
-        Ok(answer) => OperationResult {
-            result: Some(answer),
+fn result(outcome: Result<Answer, Failure>) -> OperationResult {
+    match outcome {
+        Ok(outcome) => OperationResult {
+            result: Some(outcome),
         },
         Err(failure) => failed(failure),
     }
@@ -180,7 +180,7 @@ pub(super) fn failed(failure: Failure) -> OperationResult {
     let row = failure.row();
     let outcome = match row.outcome {
         Outcome::NotApplied => pb::Outcome::NotApplied,
-        // No operation of a stream ends this way; if one did, reading first would be right.
+        // `Applied` cannot occur in a pipeline; `Unknown` would be the safe report for it.
         Outcome::Unknown | Outcome::Applied => pb::Outcome::Unknown,
     };
     let error = OperationError {

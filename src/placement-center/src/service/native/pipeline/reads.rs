@@ -1,7 +1,7 @@
-//! The reads of a stream: which wait for a barrier, and which keys they concern.
+//! Tracks the pending reads of a pipeline: their read barriers and their keys.
 //!
-//! One barrier serves all reads that arrived before it began. It runs while the stream's earlier writes are
-//! still in flight; a read is carried out when both are done.
+//! One barrier serves all reads that arrived before it began. It runs while the stream's earlier writes are still in
+//! flight; a read executes when both are done.
 
 use super::queue::{Queue, ReadKind};
 use crate::machine::Reply;
@@ -15,27 +15,27 @@ use std::task::{Context, Poll};
 
 type Barrier = Pin<Box<dyn Future<Output = Result<(), ReadError>> + Send>>;
 
-/// A read that waits for its turn.
+/// A pending read.
 pub(super) struct Read {
     pub(super) range: RangeRequest,
     pub(super) kind: ReadKind,
-    /// Number of the read among those that need a barrier; 0 for one that needs none.
+    /// Sequence number among the reads that need a barrier; 0 for a serializable read.
     ticket: u64,
 }
 
 #[derive(Default)]
 pub(super) struct Reads {
-    /// Highest ticket given out.
-    given: u64,
-    /// Reads up to this ticket are behind a barrier.
+    /// The highest ticket issued.
+    issued: u64,
+    /// Reads up to this ticket have passed a barrier.
     passed: u64,
-    /// The barrier under way, and the last ticket it serves.
+    /// The barrier in progress, and the last ticket it serves.
     running: Option<(u64, Barrier)>,
     overloaded: bool,
     keys: Keys,
 }
 
-/// Keys of the reads that wait, with how many wait for each.
+/// The number of pending reads per key.
 #[derive(Default)]
 struct Keys(HashMap<Bytes, u32>);
 
@@ -68,8 +68,8 @@ impl Reads {
         let ticket = if range.serializable {
             0
         } else {
-            self.given += 1;
-            self.given
+            self.issued += 1;
+            self.issued
         };
         Read {
             range,
@@ -78,8 +78,8 @@ impl Reads {
         }
     }
 
-    /// Whether a read of `key` waits.
-    pub(super) fn concern(&self, key: &[u8]) -> bool {
+    /// Whether a read of `key` is pending.
+    pub(super) fn has_pending(&self, key: &[u8]) -> bool {
         !self.keys.0.is_empty() && self.keys.0.contains_key(key)
     }
 
@@ -87,17 +87,17 @@ impl Reads {
         read.ticket <= self.passed
     }
 
-    /// The read has been answered.
+    /// Records that a read of `key` has completed.
     pub(super) fn done(&mut self, key: &[u8]) {
         self.keys.remove(key);
     }
 
-    /// Whether a barrier found no room and is to be asked for again.
-    pub(super) fn want_retry(&self) -> bool {
+    /// Whether the last barrier was rejected as overloaded and must be retried.
+    pub(super) fn needs_retry(&self) -> bool {
         self.overloaded
     }
 
-    /// Drives the barrier, beginning one when reads wait for it.
+    /// Polls the barrier, starting one if reads are waiting.
     pub(super) fn poll_barrier(
         &mut self,
         handle: &Handle<Reply>,
@@ -105,11 +105,11 @@ impl Reads {
         task: &mut Context<'_>,
     ) {
         self.overloaded = false;
-        while self.passed < self.given {
-            let given = self.given;
+        while self.passed < self.issued {
+            let issued = self.issued;
             let (serves, barrier) = self.running.get_or_insert_with(|| {
                 let handle = handle.clone();
-                (given, Box::pin(async move { handle.read_barrier().await }))
+                (issued, Box::pin(async move { handle.read_barrier().await }))
             });
             let Poll::Ready(result) = barrier.as_mut().poll(task) else {
                 return;
@@ -124,8 +124,8 @@ impl Reads {
                 }
                 Err(error) => {
                     let keys = &mut self.keys;
-                    let answered = |key: &[u8]| keys.remove(key);
-                    queue.fail_reads(&Failure::from(error), self.passed, serves, answered);
+                    let on_failed = |key: &[u8]| keys.remove(key);
+                    queue.fail_reads(&Failure::from(error), self.passed, serves, on_failed);
                 }
             }
             self.passed = serves;

@@ -1,15 +1,15 @@
-//! The one timer of a stream. It is set again only when it must ring earlier, because setting a timer for
-//! each operation would cost more than the operation.
+//! A single timer per pipeline. It is reset only when it must fire earlier, because a timer per operation would cost
+//! more than the operation.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// Pause before a full queue is asked again. About the time of one sync, which is what makes room.
+/// Retry interval for a full queue: about the time of one fsync, which is what frees room.
 const RETRY_PAUSE: Duration = Duration::from_millis(1);
 
-/// When to ask a full queue again.
+/// When to retry a full queue.
 pub(super) fn retry_at() -> Instant {
     Instant::now() + RETRY_PAUSE
 }
@@ -17,17 +17,17 @@ pub(super) fn retry_at() -> Instant {
 #[derive(Default)]
 pub(super) struct Timer {
     sleep: Option<Pin<Box<Sleep>>>,
-    /// The clock when the timer rang last.
-    rang_at: Option<Instant>,
+    /// When the timer last fired.
+    fired_at: Option<Instant>,
 }
 
 impl Timer {
-    /// Whether `deadline` had passed when the timer rang last.
+    /// Whether `deadline` had passed when the timer last fired.
     pub(super) fn has_passed(&self, deadline: Instant) -> bool {
-        self.rang_at.is_some_and(|rang_at| deadline <= rang_at)
+        self.fired_at.is_some_and(|fired_at| deadline <= fired_at)
     }
 
-    /// Pending until `at`, or for ever when it is `None`.
+    /// Pending until `at`, or forever if it is `None`.
     pub(super) fn poll(&mut self, at: Option<Instant>, task: &mut Context<'_>) -> Poll<()> {
         let Some(at) = at else {
             return Poll::Pending;
@@ -38,12 +38,12 @@ impl Timer {
         }
         while sleep.as_mut().poll(task).is_ready() {
             let now = Instant::now();
-            self.rang_at = Some(now);
+            self.fired_at = Some(now);
             if at <= now {
                 self.sleep = None;
                 return Poll::Ready(());
             }
-            // It was set for something that has been answered since.
+            // It was set for an operation that has completed since.
             sleep.as_mut().reset(at);
         }
         Poll::Pending
@@ -56,7 +56,7 @@ mod tests {
     use std::future::poll_fn;
 
     #[tokio::test]
-    async fn it_rings_when_asked_and_not_when_it_was_set_for_what_is_gone() {
+    async fn fires_at_the_latest_requested_time_and_not_at_a_stale_one() {
         let start = Instant::now();
         let at = |millis| start + Duration::from_millis(millis);
         let mut timer = Timer::default();
@@ -66,7 +66,7 @@ mod tests {
         assert!(set(&mut timer, at(3_600_000)).is_pending());
         assert!(set(&mut timer, at(20)).is_pending());
         assert!(!timer.has_passed(start));
-        // What it was set for is gone; the later one must still wait its time.
+        // The 20 ms deadline is stale; the later one must still wait its full time.
         poll_fn(|task| timer.poll(Some(at(60)), task)).await;
         assert!(start.elapsed() >= Duration::from_millis(60));
         assert!(timer.has_passed(at(60)));

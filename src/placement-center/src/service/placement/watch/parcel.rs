@@ -1,7 +1,7 @@
-//! One `WatchClusterResponse`, encoded while it is filled.
+//! Builds a `WatchClusterResponse` directly in its wire format.
 //!
-//! A failover tells of hundreds of thousands of shards. Each goes from the model straight into the bytes, which costs a
-//! fraction of building, measuring and dropping its generated message. A test holds the two ways to the same result.
+//! A failover sends hundreds of thousands of shards. Encoding each straight from the placement state costs a fraction
+//! of building, measuring and dropping its generated message. A test checks that both produce the same bytes.
 
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, message};
@@ -9,29 +9,29 @@ use protocol::Encoded;
 use protocol::placement::v1::{Change, WatchClusterResponse, change};
 use scheduler::entity::{NodeId, Shard, ShardId};
 
-/// Bytes after which a message takes no more: settings have 1 MiB at most, and many clients take 4 MiB.
+/// A message is full at this size. A configuration adds at most 1 MiB, and many clients accept only 4 MiB.
 const BYTES_MAX: usize = 1024 * 1024;
 /// `WatchClusterResponse.changes`.
 const CHANGES: u32 = 4;
 /// `Change.shard`.
 const SHARD: u32 = 5;
 
-/// What goes into one message.
+/// A response under construction.
 #[derive(Debug, Default)]
-pub(super) struct Parcel {
-    /// The state begins anew.
+pub(super) struct ResponseBuilder {
+    /// Whether this message starts a new snapshot.
     pub(super) reset: bool,
-    /// The revision that the watcher knows with this message. `None`: more of it follows.
+    /// The revision that this message completes; `None` if more parts follow.
     pub(super) completes: Option<u64>,
     changes: Vec<u8>,
     room: usize,
 }
 
-impl Parcel {
-    pub(super) fn with_room(room: usize) -> Parcel {
-        Parcel {
+impl ResponseBuilder {
+    pub(super) fn with_room(room: usize) -> ResponseBuilder {
+        ResponseBuilder {
             room,
-            ..Parcel::default()
+            ..ResponseBuilder::default()
         }
     }
 
@@ -61,7 +61,7 @@ impl Parcel {
         self.room = self.room.saturating_sub(1);
     }
 
-    pub(super) fn seal(mut self) -> Encoded {
+    pub(super) fn finish(mut self) -> Encoded {
         let rest = WatchClusterResponse {
             revision: self.completes.unwrap_or(0),
             reset: self.reset,
@@ -113,7 +113,7 @@ fn nodes(field: u32, nodes: impl Iterator<Item = NodeId>, bytes: &mut Vec<u8>) {
     }
 }
 
-/// A field with its length before it, which is filled in afterwards. One byte nearly always holds it.
+/// Encodes a length-delimited field. The length is patched in afterwards and nearly always fits one byte.
 #[inline]
 fn delimited(field: u32, bytes: &mut Vec<u8>, fill: impl FnOnce(&mut Vec<u8>)) {
     encode_key(field, WireType::LengthDelimited, bytes);
@@ -139,7 +139,7 @@ mod tests {
     use scheduler::entity::GroupId;
     use serde_json::json;
 
-    /// Numbers of every length.
+    /// Numbers of every varint length.
     fn long() -> impl Strategy<Value = u64> {
         prop_oneof![
             Just(0),
@@ -185,14 +185,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn shards_are_the_bytes_of_their_generated_messages(shards in prop::collection::vec(shard(), 1..8)) {
-            let (mut direct, mut generated) = (Parcel::with_room(4), Parcel::with_room(4));
+        fn direct_encoding_matches_generated_messages(shards in prop::collection::vec(shard(), 1..8)) {
+            let (mut direct, mut generated) = (ResponseBuilder::with_room(4), ResponseBuilder::with_room(4));
             for (id, shard) in &shards {
                 direct.add_shard(*id, shard);
                 generated.add(change::Change::Shard(translate::shard(*id, shard)));
             }
             prop_assert_eq!(direct.room(), generated.room());
-            prop_assert_eq!(direct.seal(), generated.seal());
+            prop_assert_eq!(direct.finish(), generated.finish());
         }
     }
 }

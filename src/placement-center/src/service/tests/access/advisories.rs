@@ -1,4 +1,4 @@
-//! What was published about holes in etcd's access control, one test each, tried here.
+//! Regression tests for the published vulnerabilities in etcd's access control.
 
 use super::*;
 use prost_reflect::DescriptorPool;
@@ -11,15 +11,16 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::client::Grpc;
 use tonic_prost::ProstCodec;
 
-/// What may be had without a user. A list of its own, so that a row of the table cannot open a door unseen.
+/// The RPCs that need no user. Kept separately from the access table, so that a change there cannot open an RPC
+/// unnoticed.
 const PUBLIC: [&str; 2] = [
     "/etcdserverpb.Auth/Authenticate",
     "/etcdserverpb.Auth/AuthStatus",
 ];
 
-/// CVE-2026-33413: members, alarms and leases could be had by anybody.
+/// CVE-2026-33413: member, alarm and lease RPCs needed no authentication.
 #[tokio::test]
-async fn no_rpc_answers_nobody() {
+async fn every_rpc_rejects_anonymous_callers() {
     let guarded = Guarded::start().await;
     let mut client = Grpc::new(guarded.node.channel().await);
     let pool = DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET).expect("our descriptors");
@@ -34,18 +35,18 @@ async fn no_rpc_answers_nobody() {
         }
         let path: http::uri::PathAndQuery = path.parse().expect("a path");
         bounded(client.ready()).await.unwrap();
-        // An empty message is one of any kind.
+        // An empty message is valid for every RPC.
         let codec = ProstCodec::<(), ()>::default();
-        let answer = bounded(client.unary(Request::new(()), path.clone(), codec)).await;
-        assert_eq!(told(answer), nobody(), "{path}");
+        let response = bounded(client.unary(Request::new(()), path.clone(), codec)).await;
+        assert_eq!(error_of(response), user_missing(), "{path}");
         tried += 1;
     }
     assert!(tried > 40, "{tried} are not all");
 }
 
-/// CVE-2026-33343 and CVE-2026-44283: transactions within transactions, previous values and leases were not looked at.
+/// CVE-2026-33343 and CVE-2026-44283: nested transactions, previous values and leases were not authorized.
 #[tokio::test]
-async fn transactions_hide_nothing() {
+async fn nested_transaction_operations_are_authorized() {
     let guarded = Guarded::start().await;
     let mut kv = guarded.node.kv().await;
     let foreign = put("bob/k", "his");
@@ -70,18 +71,18 @@ async fn transactions_hide_nothing() {
     ] {
         let nested = txn(Operation::RequestTxn(txn(operation.clone())));
         for request in [txn(operation), nested] {
-            let answer = bounded(kv.txn(by(&guarded.ann, request.clone()))).await;
-            assert_eq!(told(answer), denied(), "{request:?}");
+            let response = bounded(kv.txn(by(&guarded.ann, request.clone()))).await;
+            assert_eq!(error_of(response), denied(), "{request:?}");
         }
     }
     let kept = bounded(kv.range(by(&guarded.root, range("bob/k", "")))).await;
     assert_eq!(kept.unwrap().into_inner().kvs[0].value, "his");
 }
 
-/// CVE-2026-44283 from the other side: who may write a key and not read it learns nothing of it by writing, and who may
-/// not write the keys of a lease attaches nothing to it.
+/// Also CVE-2026-44283: write permission must not reveal a key's value, and attaching to a lease needs write permission
+/// on its keys.
 #[tokio::test]
-async fn writing_is_not_reading() {
+async fn write_permission_does_not_grant_reads() {
     let mut guarded = Guarded::start().await;
     let (mut kv, mut lease) = (guarded.node.kv().await, guarded.node.lease().await);
     let write = grant("ann", Type::Write, "box", "");
@@ -123,12 +124,12 @@ async fn writing_is_not_reading() {
             }],
             ..TxnRequest::default()
         };
-        let answer = bounded(kv.txn(by(&guarded.ann, request))).await;
-        assert_eq!(told(answer), denied(), "{operation:?}");
+        let response = bounded(kv.txn(by(&guarded.ann, request))).await;
+        assert_eq!(error_of(response), denied(), "{operation:?}");
     }
 }
 
-/// A stream of watches on behalf of a user.
+/// Opens a watch stream as ann.
 async fn watching(
     guarded: &Guarded,
     creates: Vec<WatchCreateRequest>,
@@ -152,9 +153,9 @@ fn create(key: &'static str, range_end: &'static str) -> WatchCreateRequest {
     }
 }
 
-/// GHSA-xg4h-6gfc-h4m8: who could read one key could watch all behind it.
+/// GHSA-xg4h-6gfc-h4m8: permission on one key allowed watching all keys after it.
 #[tokio::test]
-async fn one_key_is_not_all_behind_it() {
+async fn single_key_permission_does_not_allow_range_watches() {
     let mut guarded = Guarded::start().await;
     let one = grant("ann", Type::Read, "one", "");
     let granting = guarded.auth.role_grant_permission(by(&guarded.root, one));
@@ -179,7 +180,7 @@ async fn one_key_is_not_all_behind_it() {
     assert!(created.created && !created.canceled);
 }
 
-/// etcd asks once, when the watch is created; what is revoked later goes on flowing.
+/// etcd authorizes a watch only on creation, so events keep flowing after a revocation.
 #[tokio::test]
 async fn a_watch_ends_with_the_permission() {
     let mut guarded = Guarded::start().await;
@@ -210,9 +211,9 @@ async fn a_watch_ends_with_the_permission() {
     );
 }
 
-/// PR 22386: a store without space forgot to ask who is asking, so whoever filled it could let everybody in.
+/// PR 22386: a full store skipped authorization, so any user who filled it could disable authentication.
 #[tokio::test]
-async fn a_full_store_still_asks_who_it_is() {
+async fn full_store_still_authorizes_requests() {
     let mut guarded = Guarded::start_with(Options {
         quota_bytes: 1,
         ..Options::default()
@@ -225,17 +226,20 @@ async fn a_full_store_still_asks_who_it_is() {
     let disable = || AuthDisableRequest {};
     let auth = &mut guarded.auth;
     assert_eq!(
-        told(bounded(auth.auth_disable(by(&guarded.ann, disable()))).await),
+        error_of(bounded(auth.auth_disable(by(&guarded.ann, disable()))).await),
         denied()
     );
-    assert_eq!(told(bounded(auth.auth_disable(disable())).await), nobody());
+    assert_eq!(
+        error_of(bounded(auth.auth_disable(disable())).await),
+        user_missing()
+    );
     let delete = DeleteRangeRequest {
         key: "bob/k".into(),
         ..DeleteRangeRequest::default()
     };
     let refused = bounded(kv.delete_range(by(&guarded.ann, delete.clone()))).await;
-    assert_eq!(told(refused), denied());
-    // Administrators go on, or nobody could ever make space.
+    assert_eq!(error_of(refused), denied());
+    // Administration must keep working, or space could never be freed.
     bounded(auth.user_add(by(&guarded.root, user("new", "new"))))
         .await
         .unwrap();
@@ -244,9 +248,9 @@ async fn a_full_store_still_asks_who_it_is() {
         .unwrap();
 }
 
-/// Leases of others can neither be listed, looked into, renewed nor revoked.
+/// Another user's leases cannot be listed, inspected, renewed or revoked.
 #[tokio::test]
-async fn leases_of_others_are_their_own() {
+async fn leases_of_other_users_are_inaccessible() {
     let guarded = Guarded::start().await;
     let (mut kv, mut lease) = (guarded.node.kv().await, guarded.node.lease().await);
     let (root, ann) = (&guarded.root, &guarded.ann);
@@ -265,32 +269,32 @@ async fn leases_of_others_are_their_own() {
     assert_eq!(all.unwrap().into_inner().leases.len(), 2);
     let keys_of = |id| LeaseTimeToLiveRequest { id, keys: true };
     assert_eq!(
-        told(bounded(lease.lease_time_to_live(by(ann, keys_of(1)))).await),
+        error_of(bounded(lease.lease_time_to_live(by(ann, keys_of(1)))).await),
         denied()
     );
     let own = bounded(lease.lease_time_to_live(by(ann, keys_of(2)))).await;
     assert_eq!(own.unwrap().into_inner().keys, ["ann/k"]);
     let revoke = |id| LeaseRevokeRequest { id };
     assert_eq!(
-        told(bounded(lease.lease_revoke(by(ann, revoke(1)))).await),
+        error_of(bounded(lease.lease_revoke(by(ann, revoke(1)))).await),
         denied()
     );
-    // Renewals go together, and each has an answer of its own: to her there is no lease 1.
+    // Batched renewals get individual responses; to ann, lease 1 looks missing.
     let renewals = [1, 2, 1].map(|id| LeaseKeepAliveRequest { id });
     let renewals = by(ann, tokio_stream::iter(renewals));
-    let answers = bounded(lease.lease_keep_alive(renewals)).await.unwrap();
-    let mut answers = answers.into_inner();
-    let mut told = Vec::new();
-    while let Some(answer) = bounded(answers.message()).await.unwrap() {
-        told.push((answer.id, answer.ttl));
+    let responses = bounded(lease.lease_keep_alive(renewals)).await.unwrap();
+    let mut responses = responses.into_inner();
+    let mut received = Vec::new();
+    while let Some(response) = bounded(responses.message()).await.unwrap() {
+        received.push((response.id, response.ttl));
     }
-    told.sort_unstable();
-    assert_eq!(told, [(1, 0), (1, 0), (2, 600)]);
+    received.sort_unstable();
+    assert_eq!(received, [(1, 0), (1, 0), (2, 600)]);
 }
 
-/// The native API leads to the same store, and a stream goes on after its call was let in.
+/// The native API reaches the same store, and a stream outlives the admission of its call.
 #[tokio::test]
-async fn a_pipeline_is_judged_operation_by_operation() {
+async fn pipeline_authorizes_each_operation() {
     let guarded = Guarded::start().await;
     let mut native = guarded.node.native().await;
     let set = |key: &'static str| {
@@ -313,13 +317,13 @@ async fn a_pipeline_is_judged_operation_by_operation() {
         operations: operations.to_vec(),
     };
     let request = by(&guarded.ann, tokio_stream::iter([request]));
-    let mut answers = bounded(native.pipeline(request))
+    let mut responses = bounded(native.pipeline(request))
         .await
         .unwrap()
         .into_inner();
     let mut results = Vec::new();
-    while let Some(answer) = bounded(answers.message()).await.unwrap() {
-        results.extend(answer.results);
+    while let Some(response) = bounded(responses.message()).await.unwrap() {
+        results.extend(response.results);
     }
     let was_denied = results.iter().map(|result| match &result.result {
         Some(Answer::Error(error)) => error.code == Code::PermissionDenied as i32,

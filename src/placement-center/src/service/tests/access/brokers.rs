@@ -1,4 +1,4 @@
-//! Who may speak for brokers while access is restricted.
+//! Authorization of broker RPCs.
 
 use super::*;
 use protocol::placement::v1::*;
@@ -20,7 +20,7 @@ fn registration(node: u32) -> RegisterNodeRequest {
     }
 }
 
-/// Gives ann the role of brokers.
+/// Grants ann the broker role.
 async fn make_broker(guarded: &mut Guarded) {
     let role = || "broker".to_owned();
     let add = by(&guarded.root, AuthRoleAddRequest { name: role() });
@@ -34,19 +34,19 @@ async fn make_broker(guarded: &mut Guarded) {
 }
 
 #[tokio::test]
-async fn only_users_with_a_role_for_it_speak_for_brokers() {
+async fn broker_rpcs_require_the_broker_role() {
     let mut guarded = Guarded::start().await;
     let (root, ann) = (guarded.root.clone(), guarded.ann.clone());
     let mut client = guarded.node.placement().await;
     let refused = bounded(client.register_node(by(&ann, registration(1)))).await;
-    assert_eq!(told(refused).0, Code::PermissionDenied);
+    assert_eq!(error_of(refused).0, Code::PermissionDenied);
     let done = bounded(client.register_node(by(&root, registration(1)))).await;
     assert_eq!(done.unwrap().into_inner().state(), NodeState::Registered);
     make_broker(&mut guarded).await;
     let ann = log_in(&mut guarded.auth, "ann", "ann").await.unwrap();
     let done = bounded(client.register_node(by(&ann, registration(2)))).await;
     assert_eq!(done.unwrap().into_inner().state(), NodeState::Registered);
-    // Everybody may look, and brokers are no administrators.
+    // Any user may read, and the broker role does not allow administration.
     let list = bounded(client.list_clusters(by(&ann, ListClustersRequest {}))).await;
     assert_eq!(list.unwrap().into_inner().clusters.len(), 1);
     let remove = UnregisterNodeRequest {
@@ -55,11 +55,11 @@ async fn only_users_with_a_role_for_it_speak_for_brokers() {
         force: true,
     };
     let refused = bounded(client.unregister_node(by(&ann, remove))).await;
-    assert_eq!(told(refused).0, Code::PermissionDenied);
+    assert_eq!(error_of(refused).0, Code::PermissionDenied);
 }
 
 #[tokio::test]
-async fn heartbeats_end_with_the_role() {
+async fn heartbeats_end_when_the_role_is_revoked() {
     let mut guarded = Guarded::start().await;
     make_broker(&mut guarded).await;
     let mut client = guarded.node.placement().await;
@@ -77,10 +77,10 @@ async fn heartbeats_end_with_the_role() {
     let (beats_tx, beats_rx) = tokio::sync::mpsc::channel(1);
     let beats = by(&guarded.ann, ReceiverStream::new(beats_rx));
     beats_tx.send(beat(1)).await.unwrap();
-    let answers = bounded(client.heartbeat(beats)).await.unwrap();
-    let mut answers = answers.into_inner();
-    let answer = bounded(answers.message()).await.unwrap().unwrap();
-    assert_eq!(answer.sequence, 1);
+    let responses = bounded(client.heartbeat(beats)).await.unwrap();
+    let mut responses = responses.into_inner();
+    let response = bounded(responses.message()).await.unwrap().unwrap();
+    assert_eq!(response.sequence, 1);
     let revoke = AuthUserRevokeRoleRequest {
         name: "ann".to_owned(),
         role: "broker".to_owned(),
@@ -90,31 +90,33 @@ async fn heartbeats_end_with_the_role() {
         .await
         .unwrap();
     beats_tx.send(beat(2)).await.unwrap();
-    let refused = bounded(answers.message()).await;
-    assert_eq!(told(refused).0, Code::PermissionDenied);
+    let refused = bounded(responses.message()).await;
+    assert_eq!(error_of(refused).0, Code::PermissionDenied);
 }
 
 #[tokio::test]
-async fn what_happens_in_a_cluster_is_not_for_former_users() {
+async fn watches_end_when_the_user_is_deleted() {
     let mut guarded = Guarded::start().await;
     let (root, ann) = (guarded.root.clone(), guarded.ann.clone());
     let mut client = guarded.node.placement().await;
     bounded(client.register_node(by(&root, registration(1))))
         .await
         .unwrap();
-    let wish = WatchClusterRequest {
+    let request = WatchClusterRequest {
         cluster: cluster(),
         ..WatchClusterRequest::default()
     };
-    let news = bounded(client.watch_cluster(by(&ann, wish))).await.unwrap();
-    let mut news = news.into_inner();
-    while !bounded(news.message()).await.unwrap().unwrap().complete {}
-    let wish = WatchRegistryRequest {
+    let updates = bounded(client.watch_cluster(by(&ann, request)))
+        .await
+        .unwrap();
+    let mut updates = updates.into_inner();
+    while !bounded(updates.message()).await.unwrap().unwrap().complete {}
+    let request = WatchRegistryRequest {
         cluster: cluster(),
         ..WatchRegistryRequest::default()
     };
     let mut registry = guarded.node.coordination().await;
-    let registry = bounded(registry.watch_registry(by(&ann, wish))).await;
+    let registry = bounded(registry.watch_registry(by(&ann, request))).await;
     let mut registry = registry.unwrap().into_inner();
     while !bounded(registry.message()).await.unwrap().unwrap().complete {}
 
@@ -124,8 +126,8 @@ async fn what_happens_in_a_cluster_is_not_for_former_users() {
     bounded(client.register_node(by(&root, registration(2))))
         .await
         .unwrap();
-    let refused = bounded(news.message()).await;
-    assert_eq!(told(refused).0, Code::PermissionDenied);
+    let refused = bounded(updates.message()).await;
+    assert_eq!(error_of(refused).0, Code::PermissionDenied);
     let refused = bounded(registry.message()).await;
-    assert_eq!(told(refused).0, Code::PermissionDenied);
+    assert_eq!(error_of(refused).0, Code::PermissionDenied);
 }

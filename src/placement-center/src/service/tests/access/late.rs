@@ -1,4 +1,4 @@
-//! Requests of which the head came in time and the message late: what counts is who may ask once all is here.
+//! Requests whose message arrives long after their headers are authorized again when it does.
 
 use super::*;
 use tokio::sync::mpsc;
@@ -8,7 +8,7 @@ use tonic::Status;
 use tonic::client::Grpc;
 use tonic_prost::ProstCodec;
 
-/// For administrators, of each service that has something for them.
+/// One `root` RPC of each service that has any.
 const ROOT: [&str; 5] = [
     "/etcdserverpb.Maintenance/Snapshot",
     "/etcdserverpb.Cluster/MemberRemove",
@@ -16,22 +16,22 @@ const ROOT: [&str; 5] = [
     "/placement.v1.PlacementService/CreateCluster",
     "/placement.v1.CoordinationService/StartRestart",
 ];
-/// For every user.
+/// RPCs for any user.
 const USER: [&str; 3] = [
     "/etcdserverpb.Lease/LeaseLeases",
     "/etcdserverpb.KV/Range",
     "/placement.v1.KvService/ListPrefix",
 ];
 
-/// A call whose message is still to come.
-struct Opened {
+/// A call that has sent its headers but not its message.
+struct PendingCall {
     path: &'static str,
     message_tx: mpsc::Sender<()>,
-    answer: JoinSet<Result<(), Status>>,
+    response: JoinSet<Result<(), Status>>,
 }
 
-impl Opened {
-    fn open(channel: &Channel, path: &'static str, token: Option<&str>) -> Opened {
+impl PendingCall {
+    fn open(channel: &Channel, path: &'static str, token: Option<&str>) -> PendingCall {
         let (message_tx, message_rx) = mpsc::channel(1);
         let messages = ReceiverStream::new(message_rx);
         let request = match token {
@@ -39,38 +39,38 @@ impl Opened {
             None => Request::new(messages),
         };
         let mut client = Grpc::new(channel.clone());
-        let mut answer = JoinSet::new();
-        answer.spawn(async move {
+        let mut response = JoinSet::new();
+        response.spawn(async move {
             client.ready().await.unwrap();
-            // An empty message is one of any kind.
+            // An empty message is valid for every RPC.
             let codec = ProstCodec::<(), ()>::default();
             let path = http::uri::PathAndQuery::from_static(path);
             client.client_streaming(request, path, codec).await?;
             Ok(())
         });
-        Opened {
+        PendingCall {
             path,
             message_tx,
-            answer,
+            response,
         }
     }
 
-    /// Sends the message, and tells what the server says.
+    /// Sends the message and returns the result.
     async fn finish(mut self) -> Result<(), Status> {
         self.message_tx.send(()).await.unwrap();
         drop(self.message_tx);
-        bounded(self.answer.join_next()).await.unwrap().unwrap()
+        bounded(self.response.join_next()).await.unwrap().unwrap()
     }
 }
 
-/// Calls of all services, let in by the time this returns: what goes over one connection goes in its order.
+/// Opens calls to `paths`. They are admitted on return, because later requests on the same connection have completed.
 async fn open_all(
     channel: &Channel,
     paths: impl IntoIterator<Item = &'static str>,
     token: Option<&str>,
-) -> Vec<Opened> {
+) -> Vec<PendingCall> {
     let opened = paths.into_iter();
-    let opened = opened.map(|path| Opened::open(channel, path, token));
+    let opened = opened.map(|path| PendingCall::open(channel, path, token));
     let opened = opened.collect();
     let mut auth = AuthClient::new(channel.clone());
     for _ in 0..3 {
@@ -82,7 +82,7 @@ async fn open_all(
 }
 
 #[tokio::test]
-async fn a_call_from_before_the_restriction_needs_a_user_when_its_message_comes() {
+async fn call_opened_before_auth_was_enabled_needs_a_user() {
     let mut guarded = Guarded::start().await;
     let disable = by(&guarded.root, AuthDisableRequest {});
     bounded(guarded.auth.auth_disable(disable)).await.unwrap();
@@ -92,12 +92,12 @@ async fn a_call_from_before_the_restriction_needs_a_user_when_its_message_comes(
     bounded(enable).await.unwrap();
     for call in opened {
         let path = call.path;
-        assert_eq!(told(call.finish().await), nobody(), "{path}");
+        assert_eq!(error_of(call.finish().await), user_missing(), "{path}");
     }
 }
 
 #[tokio::test]
-async fn a_call_of_a_former_administrator_is_refused_when_its_message_comes() {
+async fn call_opened_before_root_was_revoked_is_denied() {
     let mut guarded = Guarded::start().await;
     let role = |name: &str| AuthUserGrantRoleRequest {
         user: "ann".to_owned(),
@@ -117,6 +117,6 @@ async fn a_call_of_a_former_administrator_is_refused_when_its_message_comes() {
         .unwrap();
     for call in opened {
         let path = call.path;
-        assert_eq!(told(call.finish().await), denied(), "{path}");
+        assert_eq!(error_of(call.finish().await), denied(), "{path}");
     }
 }

@@ -1,4 +1,4 @@
-//! Brokers and leases belong to the users who registered them: others do not act in their name.
+//! Brokers and leases belong to the user who created them; other users cannot act for them.
 
 use super::*;
 use protocol::placement::v1::*;
@@ -62,7 +62,7 @@ fn leave() -> UnregisterInstanceRequest {
 }
 
 #[tokio::test]
-async fn nobody_but_root_acts_for_the_owner_of_another_user() {
+async fn only_root_acts_for_another_users_owner() {
     let mut guarded = Guarded::start().await;
     let (root, ann) = (guarded.root.clone(), guarded.ann.clone());
     let add = by(&root, user("bob", "bob"));
@@ -79,37 +79,41 @@ async fn nobody_but_root_acts_for_the_owner_of_another_user() {
 
     let mut client = guarded.node.coordination().await;
     let refused = Code::PermissionDenied;
-    let told = bounded(client.acquire(by(&bob, acquire()))).await;
-    assert_eq!(told.unwrap_err().code(), refused);
-    let told = bounded(client.acquire(by(&ann, acquire()))).await;
-    assert!(told.unwrap().into_inner().acquired);
-    let told = bounded(client.release(by(&bob, release()))).await;
-    assert_eq!(told.unwrap_err().code(), refused);
+    let received = bounded(client.acquire(by(&bob, acquire()))).await;
+    assert_eq!(received.unwrap_err().code(), refused);
+    let received = bounded(client.acquire(by(&ann, acquire()))).await;
+    assert!(received.unwrap().into_inner().acquired);
+    let received = bounded(client.release(by(&bob, release()))).await;
+    assert_eq!(received.unwrap_err().code(), refused);
     let revoke = LeaseRevokeRequest { id: 7 };
-    let told = bounded(leases.lease_revoke(by(&bob, revoke))).await;
-    assert_eq!(told.unwrap_err().code(), refused, "the name would go, too");
-    let told = bounded(client.register_instance(by(&bob, join()))).await;
-    assert_eq!(told.unwrap_err().code(), refused);
+    let received = bounded(leases.lease_revoke(by(&bob, revoke))).await;
+    assert_eq!(
+        received.unwrap_err().code(),
+        refused,
+        "the name would go, too"
+    );
+    let received = bounded(client.register_instance(by(&bob, join()))).await;
+    assert_eq!(received.unwrap_err().code(), refused);
     bounded(client.register_instance(by(&ann, join())))
         .await
         .unwrap();
-    let told = bounded(client.unregister_instance(by(&bob, leave()))).await;
-    assert_eq!(told.unwrap_err().code(), refused);
+    let received = bounded(client.unregister_instance(by(&bob, leave()))).await;
+    assert_eq!(received.unwrap_err().code(), refused);
 
-    // An administrator takes it from whoever has it.
-    let told = bounded(client.release(by(&root, release()))).await;
-    assert!(told.unwrap().into_inner().released);
+    // An administrator can release any holder's claim.
+    let received = bounded(client.release(by(&root, release()))).await;
+    assert!(received.unwrap().into_inner().released);
     bounded(client.unregister_instance(by(&root, leave())))
         .await
         .unwrap();
-    // As at etcd: nobody's lease but for what it is good for here.
+    // As in etcd, any user may revoke a lease that holds nothing.
     bounded(leases.lease_revoke(by(&bob, revoke)))
         .await
         .unwrap();
 }
 
 #[tokio::test]
-async fn nobody_attaches_keys_to_the_lease_by_which_another_user_holds_something() {
+async fn keys_cannot_be_attached_to_a_lease_holding_another_users_claim() {
     let mut guarded = Guarded::start().await;
     let (root, ann) = (guarded.root.clone(), guarded.ann.clone());
     let auth = &mut guarded.auth;
@@ -149,7 +153,7 @@ async fn nobody_attaches_keys_to_the_lease_by_which_another_user_holds_something
     };
     let mut kv = guarded.node.kv().await;
     let refused = bounded(kv.put(by(&bob, attached("bob/k")))).await;
-    assert_eq!(told(refused), denied());
+    assert_eq!(error_of(refused), denied());
     let txn = |operation| TxnRequest {
         failure: vec![RequestOp {
             request: Some(operation),
@@ -159,7 +163,7 @@ async fn nobody_attaches_keys_to_the_lease_by_which_another_user_holds_something
     let inner = txn(request_op::Request::RequestPut(attached("bob/k")));
     let outer = txn(request_op::Request::RequestTxn(inner));
     let refused = bounded(kv.txn(by(&bob, outer))).await;
-    assert_eq!(told(refused), denied());
+    assert_eq!(error_of(refused), denied());
     bounded(kv.put(by(&ann, attached("ann/k")))).await.unwrap();
     bounded(kv.put(by(&root, attached("k")))).await.unwrap();
 }

@@ -1,4 +1,4 @@
-//! Two tenants on one store: whatever one asks for, by whichever API, no byte of the other comes back.
+//! Tenant isolation: no request of one tenant, on any API, returns another's data.
 
 use super::*;
 use protocol::etcdserverpb::request_op::Request as Operation;
@@ -7,15 +7,15 @@ use protocol::placement::v1::ListPrefixRequest;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// Stands in every key and value of the other tenant, and in nothing else.
+/// Appears in every key and value of the other tenant, and nowhere else.
 const FOREIGN: &str = "bob-secret";
 const ROUNDS: usize = 400;
 
-/// The same random requests in every run.
-struct Dice(u64);
+/// A deterministic request generator.
+struct Rng(u64);
 
-impl Dice {
-    fn roll(&mut self, sides: usize) -> usize {
+impl Rng {
+    fn below(&mut self, sides: usize) -> usize {
         // Xorshift: good enough to choose from a short list.
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -24,10 +24,10 @@ impl Dice {
     }
 
     fn flip(&mut self) -> bool {
-        self.roll(2) == 0
+        self.below(2) == 0
     }
 
-    /// Keys around the borders of what is granted.
+    /// A key near the boundaries of the granted range.
     fn key(&mut self) -> Bytes {
         const KEYS: [&str; 9] = [
             "ann/",
@@ -40,28 +40,28 @@ impl Dice {
             "\0",
             "zoe",
         ];
-        KEYS[self.roll(KEYS.len())].into()
+        KEYS[self.below(KEYS.len())].into()
     }
 
     fn end(&mut self) -> Bytes {
         const ENDS: [&str; 7] = ["", "\0", "ann0", "ann/b", "ann0\0", "bob-secret/9", "c"];
-        ENDS[self.roll(ENDS.len())].into()
+        ENDS[self.below(ENDS.len())].into()
     }
 
     fn range(&mut self) -> RangeRequest {
         RangeRequest {
             key: self.key(),
             range_end: self.end(),
-            revision: [0, 0, 0, 3][self.roll(4)],
+            revision: [0, 0, 0, 3][self.below(4)],
             serializable: self.flip(),
             keys_only: self.flip(),
-            sort_target: i32::try_from(self.roll(5)).expect("few"),
+            sort_target: i32::try_from(self.below(5)).expect("few"),
             ..RangeRequest::default()
         }
     }
 
     fn operation(&mut self, depth: usize) -> Operation {
-        match self.roll(if depth == 0 { 3 } else { 5 }) {
+        match self.below(if depth == 0 { 3 } else { 5 }) {
             0 => Operation::RequestRange(self.range()),
             1 => Operation::RequestPut(PutRequest {
                 prev_kv: self.flip(),
@@ -92,52 +92,54 @@ impl Dice {
 }
 
 #[tokio::test]
-async fn no_byte_of_another_tenant_comes_back() {
+async fn no_response_contains_another_tenants_data() {
     let guarded = Guarded::start().await;
     let mut kv = guarded.node.kv().await;
     let mut native = guarded.node.native().await;
-    let mut dice = Dice(0x9e37_79b9_7f4a_7c15);
-    let mut events = watch_everywhere(&guarded, &mut dice).await;
+    let mut rng = Rng(0x9e37_79b9_7f4a_7c15);
+    let mut events = watch_everywhere(&guarded, &mut rng).await;
     let (mut answered, mut refused) = (0, 0);
     for round in 0..ROUNDS {
-        // The other one works on his keys meanwhile.
+        // The other tenant writes concurrently.
         let his = put(
             format!("{FOREIGN}/{}", round % 5),
             format!("{FOREIGN}{round}"),
         );
         bounded(kv.put(by(&guarded.root, his))).await.unwrap();
-        let answer = match dice.roll(4) {
+        let response = match rng.below(4) {
             0 => {
-                let asked = by(&guarded.ann, dice.range());
-                bounded(kv.range(asked))
+                let request = by(&guarded.ann, rng.range());
+                bounded(kv.range(request))
                     .await
-                    .map(|told| format!("{told:?}"))
+                    .map(|received| format!("{received:?}"))
             }
             1 => {
-                let asked = by(
+                let request = by(
                     &guarded.ann,
                     ListPrefixRequest {
-                        prefix: dice.key(),
+                        prefix: rng.key(),
                         ..ListPrefixRequest::default()
                     },
                 );
-                bounded(native.list_prefix(asked))
+                bounded(native.list_prefix(request))
                     .await
-                    .map(|told| format!("{told:?}"))
+                    .map(|received| format!("{received:?}"))
             }
             2 => {
-                let asked = by(&guarded.ann, dice.range());
-                match bounded(kv.range_stream(asked)).await {
+                let request = by(&guarded.ann, rng.range());
+                match bounded(kv.range_stream(request)).await {
                     Ok(stream) => first(stream.into_inner()).await,
                     Err(status) => Err(status),
                 }
             }
             _ => {
-                let asked = by(&guarded.ann, dice.txn(2));
-                bounded(kv.txn(asked)).await.map(|told| format!("{told:?}"))
+                let request = by(&guarded.ann, rng.txn(2));
+                bounded(kv.txn(request))
+                    .await
+                    .map(|received| format!("{received:?}"))
             }
         };
-        match answer {
+        match response {
             Ok(text) => {
                 assert!(!text.contains(FOREIGN), "round {round}: {text}");
                 answered += 1;
@@ -150,13 +152,13 @@ async fn no_byte_of_another_tenant_comes_back() {
     }
     println!("{answered} answers, {refused} refusals");
     assert!(answered > 20 && refused > 20, "{answered}, {refused}");
-    // Its own last event shows that what came before was delivered too.
+    // Seeing this last event shows that all earlier ones were delivered.
     bounded(kv.put(by(&guarded.ann, put("ann/last", "last"))))
         .await
         .unwrap();
     let seen = bounded(events.join_next()).await.unwrap().unwrap();
     assert!(seen.contains("last") && !seen.contains(FOREIGN));
-    // He kept all: nothing of his was written or deleted either.
+    // None of the other tenant's keys was overwritten or deleted.
     let kept = bounded(kv.range(by(&guarded.root, range(FOREIGN, "bob-secret0")))).await;
     let kept = kept.unwrap().into_inner();
     assert_eq!(kept.count, 5);
@@ -175,8 +177,8 @@ async fn first(mut stream: tonic::Streaming<RangeStreamResponse>) -> Result<Stri
     Ok(all)
 }
 
-/// Asks to watch all kinds of ranges; gives everything that was told, up to the tenant's own last event.
-async fn watch_everywhere(guarded: &Guarded, dice: &mut Dice) -> JoinSet<String> {
+/// Watches many random ranges, and collects everything received up to ann's last event.
+async fn watch_everywhere(guarded: &Guarded, rng: &mut Rng) -> JoinSet<String> {
     let (requests_tx, requests_rx) = tokio::sync::mpsc::channel(64);
     let mut creates = vec![WatchCreateRequest {
         key: "ann/".into(),
@@ -185,10 +187,10 @@ async fn watch_everywhere(guarded: &Guarded, dice: &mut Dice) -> JoinSet<String>
         ..WatchCreateRequest::default()
     }];
     creates.extend((0..40).map(|_| WatchCreateRequest {
-        key: dice.key(),
-        range_end: dice.end(),
-        prev_kv: dice.flip(),
-        start_revision: [0, 1][dice.roll(2)],
+        key: rng.key(),
+        range_end: rng.end(),
+        prev_kv: rng.flip(),
+        start_revision: [0, 1][rng.below(2)],
         ..WatchCreateRequest::default()
     }));
     for create in creates {
@@ -208,7 +210,7 @@ async fn watch_everywhere(guarded: &Guarded, dice: &mut Dice) -> JoinSet<String>
         while !seen.contains("ann/last") {
             let response = responses.message().await.unwrap().unwrap();
             let events = response.events.iter();
-            // Events travel encoded; keys and values stand in them as they are.
+            // Events are still encoded, and contain keys and values verbatim.
             seen.extend(events.map(|event| String::from_utf8_lossy(event).into_owned()));
             seen += &response.cancel_reason;
         }

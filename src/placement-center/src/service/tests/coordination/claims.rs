@@ -24,14 +24,17 @@ async fn a_lock_passes_on_when_its_holder_is_fenced() {
         .unwrap()
         .into_inner();
     assert!(first.acquired && !refused.acquired);
-    assert_eq!(refused.claim, first.claim, "a no tells who has it");
+    assert_eq!(
+        refused.claim, first.claim,
+        "a failed attempt reports the holder"
+    );
     let mut waiting = JoinSet::new();
     let request = lock(rig.owner(2), 3_600_000);
     waiting.spawn(async move { client.acquire(request).await });
     rig.kill(1).await;
     let second = bounded(waiting.join_next()).await.expect("one waits");
     let second = second.unwrap().unwrap().into_inner();
-    let token = |answer: &AcquireResponse| answer.claim.as_ref().expect("a claim").token;
+    let token = |response: &AcquireResponse| response.claim.as_ref().expect("a claim").token;
     assert!(second.acquired && token(&second) > token(&first));
     let stale = rig
         .coordination()
@@ -42,7 +45,7 @@ async fn a_lock_passes_on_when_its_holder_is_fenced() {
 }
 
 #[tokio::test]
-async fn what_a_lease_holds_is_free_when_it_is_revoked() {
+async fn revoking_a_lease_releases_its_claims() {
     let mut rig = Rig::start().await;
     rig.broker(1).await;
     let mut leases = rig.fixture.lease().await;
@@ -74,19 +77,19 @@ async fn what_a_lease_holds_is_free_when_it_is_revoked() {
 }
 
 #[tokio::test]
-async fn who_is_told_no_does_not_wait_any_more() {
+async fn timed_out_waiter_leaves_the_queue() {
     let mut rig = Rig::start().await;
     for node in 1..=2 {
         rig.broker(node).await;
     }
     let mut client = rig.coordination().await;
     client.acquire(lock(rig.owner(1), 0)).await.unwrap();
-    let answer = bounded(client.acquire(lock(rig.owner(2), 20)))
+    let response = bounded(client.acquire(lock(rig.owner(2), 20)))
         .await
         .unwrap()
         .into_inner();
-    let claim = answer.claim.expect("somebody has it");
-    assert!(!answer.acquired && claim.waiting.is_empty(), "{claim:?}");
+    let claim = response.claim.expect("somebody has it");
+    assert!(!response.acquired && claim.waiting.is_empty(), "{claim:?}");
     let release = ReleaseRequest {
         cluster: cluster(),
         kind: Kind::Lock.into(),
@@ -100,7 +103,7 @@ async fn who_is_told_no_does_not_wait_any_more() {
     assert_eq!(rig.entries(Kind::Lock).await, []);
 }
 
-/// Whether a run of a process waits for something.
+/// Whether an incarnation is waiting for any claim.
 fn waits(state: &registry::State, run: u128) -> bool {
     state.entries().any(|(_, entry)| match &**entry {
         registry::entity::Entry::Claim(claim) => {
@@ -112,7 +115,7 @@ fn waits(state: &registry::State, run: u128) -> bool {
 }
 
 #[tokio::test]
-async fn of_two_processes_in_one_place_of_a_queue_the_later_one_has_its_turn() {
+async fn later_incarnation_replaces_the_earlier_one_in_the_queue() {
     let mut rig = Rig::start().await;
     rig.broker(1).await;
     let mut leases = rig.fixture.lease().await;
@@ -142,9 +145,9 @@ async fn of_two_processes_in_one_place_of_a_queue_the_later_one_has_its_turn() {
     };
     client.release(release).await.unwrap();
     let mut acquired = Vec::new();
-    while let Some(answer) = bounded(waiting.join_next()).await {
-        let (run, answer) = answer.unwrap();
-        if answer.unwrap().into_inner().acquired {
+    while let Some(response) = bounded(waiting.join_next()).await {
+        let (run, response) = response.unwrap();
+        if response.unwrap().into_inner().acquired {
             acquired.push(run);
         }
     }
@@ -152,7 +155,7 @@ async fn of_two_processes_in_one_place_of_a_queue_the_later_one_has_its_turn() {
 }
 
 #[tokio::test]
-async fn nonsense_is_refused() {
+async fn invalid_requests_are_rejected() {
     let mut rig = Rig::start().await;
     rig.broker(1).await;
     let good = lock(rig.owner(1), 0);

@@ -1,4 +1,4 @@
-//! Broadcasts and restarts, with brokers that do as they are told.
+//! Broadcasts and rolling restarts, with cooperating brokers.
 
 use super::*;
 use crate::service::testing::until;
@@ -6,7 +6,7 @@ use registry::entity::NodeId;
 use std::sync::Arc;
 
 #[tokio::test]
-async fn a_broadcast_says_who_has_done_it() {
+async fn broadcast_records_each_brokers_receipt() {
     let mut rig = Rig::start().await;
     for node in 1..=2 {
         rig.broker(node).await;
@@ -40,7 +40,7 @@ async fn a_broadcast_says_who_has_done_it() {
 }
 
 #[tokio::test]
-async fn a_restart_goes_from_node_to_node() {
+async fn restart_proceeds_one_broker_at_a_time() {
     let mut rig = Rig::start().await;
     for node in 1..=3 {
         rig.broker(node).await;
@@ -58,7 +58,7 @@ async fn a_restart_goes_from_node_to_node() {
     for node in [2, 1] {
         let expected = Some((NodeId(node), rig.sessions[&node].epoch));
         until(|| turn() == expected).await;
-        rig.again(node).await;
+        rig.restart(node).await;
     }
     until(|| turn().is_none()).await;
     let entries = rig.entries(Kind::Restart).await;

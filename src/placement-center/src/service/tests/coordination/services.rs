@@ -1,4 +1,4 @@
-//! Services whose instances the center checks.
+//! Health checks of service instances.
 
 use super::*;
 use crate::service::testing::until;
@@ -6,7 +6,7 @@ use registry::entity::{Entry, Health};
 use tokio::net::TcpListener;
 
 impl Rig {
-    /// Waits until an instance is found to be so.
+    /// Waits until an instance has this health.
     async fn becomes(&self, health: Health) {
         let registry = self.fixture.context.coordination();
         let is_so =
@@ -16,7 +16,7 @@ impl Rig {
 }
 
 #[tokio::test]
-async fn an_instance_is_as_well_as_its_port() {
+async fn tcp_check_follows_the_port() {
     let mut rig = Rig::start().await;
     rig.broker(1).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -1,4 +1,4 @@
-//! What administrators change over gRPC is in the audit log, as by any other way.
+//! Administrative changes over gRPC are audited, like those over HTTP.
 
 use super::super::super::testing::bounded;
 use super::rig::Rig;
@@ -7,7 +7,7 @@ use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use protocol::placement::v1::*;
 use tonic::transport::Channel;
 
-/// There is no such cluster: a line tells of what was refused, too.
+/// This cluster does not exist: rejected requests are audited too.
 fn cluster() -> Option<ClusterName> {
     Some(ClusterName {
         kind: "log".to_owned(),
@@ -100,7 +100,7 @@ async fn change_plans(client: &mut PlacementServiceClient<Channel>) {
 }
 
 #[tokio::test]
-async fn each_change_of_an_administrator_is_in_the_audit_log() {
+async fn administrative_changes_are_audited() {
     record();
     let rig = Rig::start().await;
     let mut client = rig.client().await;

@@ -1,5 +1,4 @@
-//! One client writes as fast as it can. Others who write are refused now and then; those who keep the cluster
-//! together are not.
+//! During a write flood, ordinary writes may be rejected, but administration, leases and brokers keep working.
 
 use super::rig::{Rig, registration};
 use crate::config::LimitsConfig;
@@ -13,13 +12,13 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::task::JoinSet;
 use tonic::Code;
 
-/// So few that the writers fill the queue all the time.
+/// Small enough that the writers keep the queue full.
 const PROPOSALS_MAX: usize = 32;
 const WRITERS: usize = 200;
-/// Refusals during one round show that the queue was full meanwhile.
+/// Each round waits for rejections, which show that the queue is full.
 const ROUNDS: usize = 50;
 
-/// Writes without end. Answers how often it was refused.
+/// Starts writers that never stop. Returns their count of rejections.
 async fn flood(node: &Fixture, writers: &mut JoinSet<()>) -> Arc<AtomicUsize> {
     let refused = Arc::new(AtomicUsize::new(0));
     let kv = node.kv().await;
@@ -40,10 +39,10 @@ async fn flood(node: &Fixture, writers: &mut JoinSet<()>) -> Arc<AtomicUsize> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_of_writes_starves_nobody_who_keeps_the_cluster_together() {
+async fn write_flood_does_not_starve_control_traffic() {
     let limits = LimitsConfig {
         proposals_count_max: PROPOSALS_MAX,
-        request_timeout: PATIENCE,
+        request_timeout: TEST_TIMEOUT,
         ..LimitsConfig::default()
     };
     let mut rig = Rig::start_with(Options {
@@ -87,7 +86,7 @@ async fn a_flood_of_writes_starves_nobody_who_keeps_the_cluster_together() {
         let renewed = bounded(renewed.into_inner().message()).await.unwrap();
         assert_eq!(renewed.expect("an answer").ttl, 60);
     }
-    // What nobody renews ends, and the broker that sends heartbeats still serves.
+    // The unrenewed lease expires, and the heartbeating broker still serves.
     until(|| node.context.lease_ids() == [2]).await;
     let mut heartbeats = rig.heartbeats(1, rig.sessions[&1].epoch).await;
     heartbeats.beat(0).await.expect("it serves");

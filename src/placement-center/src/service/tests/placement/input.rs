@@ -1,6 +1,6 @@
-//! What is wrong, huge, empty or hostile is refused with what is wrong about it, and changes nothing.
+//! Invalid, oversized and empty input is rejected with a specific error and changes nothing.
 
-use super::super::super::testing::{not_applied, told};
+use super::super::super::testing::{error_of, not_applied};
 use super::rig::{Rig, cluster, group, registration};
 use protocol::placement::v1::*;
 use tonic::Code;
@@ -14,14 +14,14 @@ fn named(kind: &str, name: &str) -> Option<ClusterName> {
 async fn registrations_are_checked() {
     let rig = Rig::start().await;
     let mut client = rig.client().await;
-    let kind = "the kind of a cluster has 1 to 64 characters of a-z, 0-9 and -";
+    let kind = "cluster kind must be 1 to 64 characters of a-z, 0-9 and -";
     let cases = [
         (
             RegisterNodeRequest {
                 cluster: None,
                 ..registration(1, 1)
             },
-            "no cluster is named",
+            "cluster is required",
         ),
         (
             RegisterNodeRequest {
@@ -42,22 +42,22 @@ async fn registrations_are_checked() {
                 cluster: named("mqtt", ""),
                 ..registration(1, 1)
             },
-            "a cluster has a name",
+            "cluster name is required",
         ),
-        (registration(0, 1), "the numbers of nodes begin with 1"),
+        (registration(0, 1), "node ids start at 1"),
         (
             RegisterNodeRequest {
                 incarnation: "short".into(),
                 ..registration(1, 1)
             },
-            "an incarnation has 16 bytes",
+            "incarnation must be 16 bytes",
         ),
         (
             RegisterNodeRequest {
                 weight: u32::MAX,
                 ..registration(1, 1)
             },
-            "invalid: a weight is from 1 to 1000000",
+            "invalid: weight must be from 1 to 1000000",
         ),
         (
             RegisterNodeRequest {
@@ -69,7 +69,7 @@ async fn registrations_are_checked() {
     ];
     for (request, text) in cases {
         let refused = client.register_node(request).await;
-        assert_eq!(told(refused), not_applied(Code::InvalidArgument, text));
+        assert_eq!(error_of(refused), not_applied(Code::InvalidArgument, text));
     }
 }
 
@@ -100,7 +100,7 @@ async fn groups_are_checked() {
                 ..Policy::default()
             }),
             invalid,
-            "copies and priorities are at most 255",
+            "replicas, min_isr and priority must be at most 255",
         ),
         (
             with(Policy {
@@ -108,7 +108,7 @@ async fn groups_are_checked() {
                 ..Policy::default()
             }),
             invalid,
-            "copies are spread over an unknown domain",
+            "unknown failure domain",
         ),
         (
             with(Policy {
@@ -116,7 +116,7 @@ async fn groups_are_checked() {
                 ..Policy::default()
             }),
             invalid,
-            "the choice for incomplete copies is unknown",
+            "unknown unclean election policy",
         ),
         (
             with(Policy {
@@ -135,7 +135,7 @@ async fn groups_are_checked() {
     ];
     for (request, code, text) in cases {
         assert_eq!(
-            told(client.create_group(request).await),
+            error_of(client.create_group(request).await),
             not_applied(code, text)
         );
     }
@@ -145,7 +145,7 @@ async fn groups_are_checked() {
     };
     let text = "there is no group \"a\"";
     assert_eq!(
-        told(client.get_group(get).await),
+        error_of(client.get_group(get).await),
         not_applied(Code::NotFound, text)
     );
     let list = ListShardsRequest {
@@ -153,9 +153,9 @@ async fn groups_are_checked() {
         limit: 10_001,
         ..ListShardsRequest::default()
     };
-    let text = "a page has at most 10000 entries";
+    let text = "limit must be at most 10000";
     assert_eq!(
-        told(client.list_shards(list).await),
+        error_of(client.list_shards(list).await),
         not_applied(invalid, text)
     );
     let list = ListGroupsRequest {
@@ -164,13 +164,13 @@ async fn groups_are_checked() {
     };
     let text = "there is no cluster log/other";
     assert_eq!(
-        told(client.list_groups(list).await),
+        error_of(client.list_groups(list).await),
         not_applied(Code::NotFound, text)
     );
 }
 
 #[tokio::test]
-async fn a_page_may_begin_behind_any_shard() {
+async fn shard_page_can_start_after_any_id() {
     let mut rig = Rig::start().await;
     rig.broker(1).await;
     let mut client = rig.client().await;
@@ -197,21 +197,21 @@ async fn a_page_may_begin_behind_any_shard() {
 }
 
 #[tokio::test]
-async fn a_heartbeat_names_who_sends_it() {
+async fn heartbeat_needs_a_known_session() {
     let rig = Rig::start().await;
     let mut client = rig.client().await;
     let nameless = tokio_stream::iter([HeartbeatRequest::default()]);
-    let mut answers = client.heartbeat(nameless).await.unwrap().into_inner();
-    let text = "the first heartbeat of a stream names the session";
+    let mut responses = client.heartbeat(nameless).await.unwrap().into_inner();
+    let text = "the first heartbeat of a stream must name the session";
     assert_eq!(
-        told(answers.message().await),
+        error_of(responses.message().await),
         not_applied(Code::InvalidArgument, text)
     );
     client.register_node(registration(1, 1)).await.unwrap();
-    let mut stranger = rig.heartbeats(2, 7).await;
+    let mut unregistered = rig.heartbeats(2, 7).await;
     let text = "node 2 is not registered";
     assert_eq!(
-        told(stranger.beat(0).await),
+        error_of(unregistered.beat(0).await),
         not_applied(Code::NotFound, text)
     );
 }

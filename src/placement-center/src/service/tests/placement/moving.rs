@@ -1,12 +1,12 @@
-//! Copies that administrators move.
+//! Manual replica moves.
 
-use super::super::super::testing::{not_applied, told};
+use super::super::super::testing::{error_of, not_applied};
 use super::rig::{Rig, cluster, group};
 use protocol::placement::v1::*;
 use tonic::Code;
 
 #[tokio::test]
-async fn a_copy_is_moved_unless_something_stands_in_the_way() {
+async fn replica_move_starts_unless_a_constraint_forbids_it() {
     let mut rig = Rig::start().await;
     for node in 1..=4 {
         rig.broker(node).await;
@@ -16,7 +16,7 @@ async fn a_copy_is_moved_unless_something_stands_in_the_way() {
     let shard = rig.shards("orders").await.remove(0);
     let free = (1..=4).find(|node| !shard.replicas.contains(node));
     let (from, other, free) = (shard.replicas[0], shard.replicas[1], free.unwrap());
-    let wish = |from, to| MoveReplicaRequest {
+    let request = |from, to| MoveReplicaRequest {
         cluster: cluster(),
         group: "orders".to_owned(),
         number: 0,
@@ -24,27 +24,27 @@ async fn a_copy_is_moved_unless_something_stands_in_the_way() {
         to,
         expected_shard_epoch: Some(shard.shard_epoch),
     };
-    for (from, to, obstacle) in [
+    for (from, to, reason) in [
         (free, from, format!("node {free}: has no copy that counts")),
         (from, other, format!("node {other}: has a copy")),
         (from, 9, "node 9: unknown".to_owned()),
     ] {
-        let refused = told(client.move_replica(wish(from, to)).await);
-        assert_eq!(refused, not_applied(Code::FailedPrecondition, &obstacle));
+        let refused = error_of(client.move_replica(request(from, to)).await);
+        assert_eq!(refused, not_applied(Code::FailedPrecondition, &reason));
     }
-    let begun = client.move_replica(wish(from, free)).await.unwrap();
+    let started = client.move_replica(request(from, free)).await.unwrap();
     let listed = ListOperatorsRequest {
         cluster: cluster(),
         ..ListOperatorsRequest::default()
     };
     let listed = client.list_operators(listed).await.unwrap().into_inner();
     let operator = &listed.operators[0];
-    assert_eq!(operator.id, begun.into_inner().operator);
+    assert_eq!(operator.id, started.into_inner().operator);
     assert_eq!(
         (operator.kind.as_str(), operator.from, operator.to),
         ("manual", from, free)
     );
-    let late = told(client.move_replica(wish(from, free)).await);
+    let late = error_of(client.move_replica(request(from, free)).await);
     let text = format!("the shard is at epoch {} by now", shard.shard_epoch + 1);
     assert_eq!(late, not_applied(Code::Aborted, &text));
 }

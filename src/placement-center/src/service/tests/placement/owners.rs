@@ -1,11 +1,11 @@
-//! Who owns keys that have no shards.
+//! Ownership of keys without shards.
 
-use super::super::super::testing::{not_applied, told};
+use super::super::super::testing::{error_of, not_applied};
 use super::rig::{Rig, cluster};
 use protocol::placement::v1::*;
 use tonic::Code;
 
-fn asked(keys: u32) -> LocateOwnerRequest {
+fn locate_request(keys: u32) -> LocateOwnerRequest {
     LocateOwnerRequest {
         cluster: cluster(),
         keys: (0..keys).map(|key| key.to_string().into()).collect(),
@@ -14,13 +14,17 @@ fn asked(keys: u32) -> LocateOwnerRequest {
 }
 
 #[tokio::test]
-async fn the_keys_of_a_broker_that_goes_move_and_no_others() {
+async fn draining_a_broker_moves_only_its_keys() {
     let mut rig = Rig::start().await;
     for node in 1..=3 {
         rig.broker(node).await;
     }
     let mut client = rig.client().await;
-    let before = client.locate_owner(asked(100)).await.unwrap().into_inner();
+    let before = client
+        .locate_owner(locate_request(100))
+        .await
+        .unwrap()
+        .into_inner();
     let named: Vec<u32> = before.nodes.iter().map(|node| node.id).collect();
     assert_eq!((before.owners.len(), named), (100, vec![1, 2, 3]));
     let drain = UpdateNodeRequest {
@@ -30,7 +34,11 @@ async fn the_keys_of_a_broker_that_goes_move_and_no_others() {
         ..UpdateNodeRequest::default()
     };
     let drained = client.update_node(drain).await.unwrap().into_inner();
-    let after = client.locate_owner(asked(100)).await.unwrap().into_inner();
+    let after = client
+        .locate_owner(locate_request(100))
+        .await
+        .unwrap()
+        .into_inner();
     assert!(after.revision >= drained.revision);
     for (old, new) in before.owners.iter().zip(&after.owners) {
         match old.nodes[..] {
@@ -40,7 +48,7 @@ async fn the_keys_of_a_broker_that_goes_move_and_no_others() {
     }
     let parted = LocateOwnerRequest {
         partitions: 10,
-        ..asked(100)
+        ..locate_request(100)
     };
     let parted = client.locate_owner(parted).await.unwrap().into_inner();
     for owners in parted.owners {
@@ -49,7 +57,7 @@ async fn the_keys_of_a_broker_that_goes_move_and_no_others() {
 }
 
 #[tokio::test]
-async fn nobody_owns_anything_where_no_broker_serves() {
+async fn keys_have_no_owner_without_serving_brokers() {
     let rig = Rig::start().await;
     let mut client = rig.client().await;
     let made = CreateClusterRequest { cluster: cluster() };
@@ -57,7 +65,7 @@ async fn nobody_owns_anything_where_no_broker_serves() {
     for partitions in [0, 10] {
         let request = LocateOwnerRequest {
             partitions,
-            ..asked(2)
+            ..locate_request(2)
         };
         let located = client.locate_owner(request).await.unwrap().into_inner();
         assert_eq!(located.owners.len(), 2);
@@ -66,7 +74,7 @@ async fn nobody_owns_anything_where_no_broker_serves() {
 }
 
 #[tokio::test]
-async fn no_request_asks_for_too_much() {
+async fn request_limits_are_enforced() {
     let rig = Rig::start().await;
     let mut client = rig.client().await;
     let made = CreateClusterRequest { cluster: cluster() };
@@ -74,21 +82,21 @@ async fn no_request_asks_for_too_much() {
     let with = |owners, partitions| LocateOwnerRequest {
         owners,
         partitions,
-        ..asked(1)
+        ..locate_request(1)
     };
     let long = LocateOwnerRequest {
         keys: vec![vec![0; 4097].into()],
-        ..asked(0)
+        ..locate_request(0)
     };
     for (request, text) in [
-        (asked(0), "1 to 100 keys are looked up at once"),
-        (asked(101), "1 to 100 keys are looked up at once"),
+        (locate_request(0), "a request must have 1 to 100 keys"),
+        (locate_request(101), "a request must have 1 to 100 keys"),
         (long, "a key has at most 4096 bytes"),
         (with(17, 0), "a key has at most 16 owners"),
         (with(0, 4097), "there are at most 4096 partitions"),
         (with(2, 10), "a partition has one owner"),
     ] {
-        let refused = told(client.locate_owner(request).await);
+        let refused = error_of(client.locate_owner(request).await);
         assert_eq!(refused, not_applied(Code::InvalidArgument, text));
     }
 }

@@ -1,11 +1,11 @@
-//! Plans from the first look to the way back, with brokers that copy nothing.
+//! The lifecycle of plans, from creation to revert, with brokers that replicate nothing.
 
-use super::super::super::testing::{bounded, not_applied, told};
+use super::super::super::testing::{bounded, error_of, not_applied};
 use super::rig::{Rig, cluster, group};
 use protocol::placement::v1::*;
 use tonic::Code;
 
-/// Three brokers with nine shards of one copy each, and a fourth that has nothing.
+/// Three brokers with nine single-replica shards, and an empty fourth broker.
 async fn uneven() -> Rig {
     let mut rig = Rig::start().await;
     for node in 1..=3 {
@@ -32,7 +32,7 @@ fn make() -> MakePlanRequest {
 }
 
 #[tokio::test]
-async fn a_plan_is_made_looked_at_approved_and_ended() {
+async fn plan_is_created_read_approved_and_cancelled() {
     let rig = uneven().await;
     let mut client = rig.client().await;
     let made = client.make_plan(make()).await.unwrap().into_inner();
@@ -54,8 +54,8 @@ async fn a_plan_is_made_looked_at_approved_and_ended() {
     };
     client.approve_plan(approve(plan.id)).await.unwrap();
     let refused = client.approve_plan(approve(other.plan.unwrap().id)).await;
-    let refused = told(refused);
-    // Which of the two is told depends on whether a move has begun.
+    let refused = error_of(refused);
+    // The code depends on whether a move has started.
     assert!(
         matches!(refused.0, Code::Aborted | Code::FailedPrecondition),
         "{refused:?}"
@@ -66,14 +66,14 @@ async fn a_plan_is_made_looked_at_approved_and_ended() {
     };
     client.cancel_plan(cancel.clone()).await.unwrap();
     let text = "it has ended already";
-    let again = told(client.cancel_plan(cancel).await);
+    let again = error_of(client.cancel_plan(cancel).await);
     assert_eq!(again, not_applied(Code::FailedPrecondition, text));
     let revert = RevertPlanRequest {
         cluster: cluster(),
         id: plan.id,
     };
     let text = "the center balances the cluster by itself: make its balance manual first";
-    let back = told(client.revert_plan(revert.clone()).await);
+    let back = error_of(client.revert_plan(revert.clone()).await);
     assert_eq!(back, not_applied(Code::FailedPrecondition, text));
     let manual = SetBalanceRequest {
         cluster: cluster(),
@@ -81,7 +81,7 @@ async fn a_plan_is_made_looked_at_approved_and_ended() {
     };
     client.set_balance(manual).await.unwrap();
     let text = "invalid: nothing that the plan has moved can be brought back";
-    let back = told(client.revert_plan(revert).await);
+    let back = error_of(client.revert_plan(revert).await);
     assert_eq!(back, not_applied(Code::InvalidArgument, text));
     let list = ListPlansRequest { cluster: cluster() };
     let plans = client.list_plans(list).await.unwrap().into_inner().plans;
@@ -90,7 +90,7 @@ async fn a_plan_is_made_looked_at_approved_and_ended() {
 }
 
 #[tokio::test]
-async fn a_plan_for_what_was_is_refused() {
+async fn stale_plan_is_rejected() {
     let mut rig = uneven().await;
     let mut client = rig.client().await;
     let made = client.make_plan(make()).await.unwrap().into_inner();
@@ -100,7 +100,7 @@ async fn a_plan_for_what_was_is_refused() {
         cluster: cluster(),
         id: plan.id,
     };
-    let refused = told(client.approve_plan(approve).await);
+    let refused = error_of(client.approve_plan(approve).await);
     assert_eq!(refused.0, Code::Aborted);
     let text = format!(
         "the plan was made on revision {}, the cluster is at ",
@@ -113,34 +113,34 @@ async fn a_plan_for_what_was_is_refused() {
             id,
         };
         let text = format!("there is no plan {id}");
-        let refused = told(client.get_plan(unknown).await);
+        let refused = error_of(client.get_plan(unknown).await);
         assert_eq!(refused, not_applied(Code::NotFound, &text));
     }
 }
 
 #[tokio::test]
-async fn it_is_told_what_would_happen_and_why_things_are_as_they_are() {
+async fn simulate_and_explain_describe_the_cluster() {
     let rig = uneven().await;
     let mut client = rig.client().await;
-    let question = |event| SimulateRequest {
+    let request = |event| SimulateRequest {
         cluster: cluster(),
         events: vec![WhatIf { event: Some(event) }],
         ..SimulateRequest::default()
     };
     let added = NewNode::default();
-    let answer = client.simulate(question(what_if::Event::AddNode(added)));
-    let answer = bounded(answer).await.unwrap().into_inner();
-    let nodes: Vec<u32> = answer.nodes.iter().map(|node| node.node).collect();
+    let response = client.simulate(request(what_if::Event::AddNode(added)));
+    let response = bounded(response).await.unwrap().into_inner();
+    let nodes: Vec<u32> = response.nodes.iter().map(|node| node.node).collect();
     assert_eq!(nodes, [1, 2, 3, 4, 0]);
-    assert!(answer.nodes[4].replicas >= 1 && answer.outcome.unwrap().copies >= 3);
-    let lost = told(client.simulate(question(what_if::Event::LoseNode(9))).await);
+    assert!(response.nodes[4].replicas >= 1 && response.outcome.unwrap().copies >= 3);
+    let lost = error_of(client.simulate(request(what_if::Event::LoseNode(9))).await);
     assert_eq!(lost, not_applied(Code::NotFound, "there is no node 9"));
     let nothing = SimulateRequest {
         cluster: cluster(),
         events: vec![WhatIf { event: None }],
         ..SimulateRequest::default()
     };
-    let refused = told(client.simulate(nothing).await);
+    let refused = error_of(client.simulate(nothing).await);
     assert_eq!(
         refused,
         not_applied(Code::InvalidArgument, "an event is empty")
@@ -151,9 +151,9 @@ async fn it_is_told_what_would_happen_and_why_things_are_as_they_are() {
         group: "orders".to_owned(),
         number,
     };
-    let told_why = client.explain_shard(explain(0)).await.unwrap().into_inner();
-    let leader = told_why.shard.unwrap().leader;
-    for node in told_why.nodes {
+    let explanation = client.explain_shard(explain(0)).await.unwrap().into_inner();
+    let leader = explanation.shard.unwrap().leader;
+    for node in explanation.nodes {
         let words = if node.node == leader {
             "leads, as is preferred; the only copy"
         } else {
@@ -164,13 +164,13 @@ async fn it_is_told_what_would_happen_and_why_things_are_as_they_are() {
             (words, node.node == leader)
         );
     }
-    let unknown = told(client.explain_shard(explain(9)).await);
+    let unknown = error_of(client.explain_shard(explain(9)).await);
     let text = "group \"orders\" has no shard 9";
     assert_eq!(unknown, not_applied(Code::NotFound, text));
 }
 
 #[tokio::test]
-async fn a_policy_changes_only_as_it_was_known() {
+async fn policy_update_checks_the_expected_policy() {
     let rig = uneven().await;
     let mut client = rig.client().await;
     let policy = |priority| {
@@ -190,7 +190,7 @@ async fn a_policy_changes_only_as_it_was_known() {
     };
     client.update_group(update(0, 5)).await.unwrap();
     let text = "the policy of the group has changed since";
-    let refused = told(client.update_group(update(0, 6)).await);
+    let refused = error_of(client.update_group(update(0, 6)).await);
     assert_eq!(refused, not_applied(Code::Aborted, text));
     client.update_group(update(5, 6)).await.unwrap();
 }

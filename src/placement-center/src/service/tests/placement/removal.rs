@@ -1,4 +1,4 @@
-//! Brokers that administrators remove although they live.
+//! Forced removal of live brokers.
 
 use super::super::super::testing::bounded;
 use super::rig::{self, Rig, cluster};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 #[tokio::test]
-async fn the_shards_of_a_broker_removed_by_force_wait_for_the_end_of_its_lease() {
+async fn failover_after_forced_removal_waits_for_the_lease() {
     for returns in [false, true] {
         let mut rig = Rig::start().await;
         for node in 1..=3 {
@@ -18,8 +18,8 @@ async fn the_shards_of_a_broker_removed_by_force_wait_for_the_end_of_its_lease()
         let session = rig.sessions[&1].clone();
         let mut heartbeats = rig.heartbeats(1, session.epoch).await;
         let sent = Instant::now();
-        let answer = heartbeats.beat(session.epoch).await.unwrap();
-        assert!(answer.lease_ms > 0);
+        let response = heartbeats.beat(session.epoch).await.unwrap();
+        assert!(response.lease_ms > 0);
         let removal = UnregisterNodeRequest {
             cluster: cluster(),
             node: 1,
@@ -35,7 +35,7 @@ async fn the_shards_of_a_broker_removed_by_force_wait_for_the_end_of_its_lease()
             while rig.shards("orders").await.iter().any(waits) {}
         })
         .await;
-        let lease = Duration::from_millis(answer.lease_ms.into());
+        let lease = Duration::from_millis(response.lease_ms.into());
         assert!(
             sent.elapsed() >= lease,
             "another leads after {:?}",

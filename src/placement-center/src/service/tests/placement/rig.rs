@@ -1,4 +1,4 @@
-//! Brokers that do nothing but register, follow their cluster and send heartbeats.
+//! Fake brokers that only register, watch their cluster and send heartbeats.
 
 use super::super::super::testing::{Fixture, Options, bounded};
 use crate::config::PlacementConfig;
@@ -23,7 +23,7 @@ pub(in crate::service::tests) struct Rig {
 pub(in crate::service::tests) struct Heartbeats {
     session: Session,
     requests_tx: mpsc::Sender<HeartbeatRequest>,
-    answers: Streaming<HeartbeatResponse>,
+    responses: Streaming<HeartbeatResponse>,
     sequence: u64,
 }
 
@@ -94,8 +94,8 @@ impl Rig {
         self.run(node, 1).await;
     }
 
-    /// Has a broker stop in order, and starts it again.
-    pub(in crate::service::tests) async fn again(&mut self, node: u32) {
+    /// Shuts a broker down gracefully and starts it again.
+    pub(in crate::service::tests) async fn restart(&mut self, node: u32) {
         let mut client = self.client().await;
         let session = Some(self.sessions[&node].clone());
         let request = RequestShutdownRequest { session };
@@ -118,12 +118,12 @@ impl Rig {
         let registered = client.register_node(registration(node, run)).await.unwrap();
         let epoch = registered.into_inner().epoch;
         let mut heartbeats = self.heartbeats(node, epoch).await;
-        let wish = WatchClusterRequest {
+        let request = WatchClusterRequest {
             cluster: cluster(),
             after_revision: 0,
             only_node: node,
         };
-        let mut news = client.watch_cluster(wish).await.unwrap().into_inner();
+        let mut updates = client.watch_cluster(request).await.unwrap().into_inner();
         let (serves_tx, mut serves_rx) = mpsc::channel(1);
         let running = async move {
             let mut beat = tokio::time::interval(Duration::from_millis(100));
@@ -131,13 +131,13 @@ impl Rig {
             loop {
                 tokio::select! {
                     _ = beat.tick() => {
-                        let Ok(answer) = heartbeats.beat(revision).await else { return };
-                        if answer.state() == NodeState::Serving {
+                        let Ok(response) = heartbeats.beat(revision).await else { return };
+                        if response.state() == NodeState::Serving {
                             let _ = serves_tx.try_send(());
                         }
                     }
-                    told = news.message() => match told {
-                        Ok(Some(told)) => revision = told.revision.max(revision),
+                    received = updates.message() => match received {
+                        Ok(Some(received)) => revision = received.revision.max(revision),
                         _ => return,
                     },
                 }
@@ -155,7 +155,7 @@ impl Rig {
         bounded(serves_rx.recv()).await.expect("the broker runs");
     }
 
-    /// Ends a broker without a word.
+    /// Stops a broker abruptly.
     pub(in crate::service::tests) async fn kill(&mut self, node: u32) {
         self.handles[&node].abort();
     }
@@ -177,11 +177,11 @@ impl Heartbeats {
         session: Session,
     ) -> Heartbeats {
         let (requests_tx, requests_rx) = mpsc::channel(1);
-        let answers = client.heartbeat(ReceiverStream::new(requests_rx)).await;
+        let responses = client.heartbeat(ReceiverStream::new(requests_rx)).await;
         Heartbeats {
             session,
             requests_tx,
-            answers: answers.unwrap().into_inner(),
+            responses: responses.unwrap().into_inner(),
             sequence: 0,
         }
     }
@@ -201,11 +201,11 @@ impl Heartbeats {
                 ..Load::default()
             }),
         };
-        // A stream that ended says why in its answers.
+        // If the stream has ended, its response carries the reason.
         let _ = self.requests_tx.send(request).await;
-        let answer = bounded(self.answers.message()).await?;
-        let answer = answer.ok_or_else(|| Status::cancelled("the stream ended"))?;
-        assert_eq!(answer.sequence, self.sequence);
-        Ok(answer)
+        let response = bounded(self.responses.message()).await?;
+        let response = response.ok_or_else(|| Status::cancelled("the stream ended"))?;
+        assert_eq!(response.sequence, self.sequence);
+        Ok(response)
     }
 }

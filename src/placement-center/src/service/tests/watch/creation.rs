@@ -1,4 +1,4 @@
-//! Creating and cancelling watchers: ids, refusals, limits.
+//! Creating and cancelling watchers: ids, rejections and limits.
 
 use super::*;
 use crate::config::LimitsConfig;
@@ -7,15 +7,15 @@ use crate::config::LimitsConfig;
 async fn ids_are_counted_from_zero_and_given_ones_are_kept() {
     let node = Fixture::start().await;
     let mut stream = Stream::open(&node).await;
-    let asked = |watch_id| WatchCreateRequest {
+    let request = |watch_id| WatchCreateRequest {
         watch_id,
         ..key("a")
     };
     for (asked_id, expected) in [(0, 0), (1, 1), (0, 2), (7, 7), (-5, -5), (0, 3)] {
-        let (watch_id, revision) = stream.create(asked(asked_id)).await;
+        let (watch_id, revision) = stream.create(request(asked_id)).await;
         assert_eq!((watch_id, revision), (expected, 1));
     }
-    stream.ask_create(asked(7)).await;
+    stream.send_create(request(7)).await;
     let refused = stream.next().await;
     assert!(refused.created && refused.canceled);
     assert_eq!(refused.watch_id, -1);
@@ -27,11 +27,11 @@ async fn ids_are_counted_from_zero_and_given_ones_are_kept() {
     // An id is free again once its watcher is gone.
     stream.cancel(7).await;
     assert!(stream.next().await.canceled);
-    assert_eq!(stream.create(asked(7)).await.0, 7);
+    assert_eq!(stream.create(request(7)).await.0, 7);
 }
 
 #[tokio::test]
-async fn a_cancelled_watcher_is_told_so_and_nothing_more() {
+async fn cancelled_watcher_gets_a_confirmation_and_no_events() {
     let node = Fixture::start().await;
     let mut stream = Stream::open(&node).await;
     stream.create(key("a")).await;
@@ -47,9 +47,9 @@ async fn a_cancelled_watcher_is_told_so_and_nothing_more() {
 }
 
 #[tokio::test]
-async fn refusals_have_etcds_shape_and_texts() {
+async fn rejections_have_etcd_shape_and_texts() {
     let limits = LimitsConfig {
-        request_timeout: PATIENCE,
+        request_timeout: TEST_TIMEOUT,
         watchers_per_stream_max: 2,
         watchers_max: 3,
         watch_key_bytes_max: 10,
@@ -82,21 +82,21 @@ async fn refusals_have_etcds_shape_and_texts() {
         ),
     ];
     for (create, text) in refusals {
-        stream.ask_create(create).await;
+        stream.send_create(create).await;
         let refused = stream.next().await;
         assert_eq!((refused.watch_id, &refused.cancel_reason[..]), (-1, text));
         assert!(refused.created && refused.canceled);
     }
     stream.create(key("a")).await;
     stream.create(key("a")).await;
-    stream.ask_create(key("a")).await;
+    stream.send_create(key("a")).await;
     assert_eq!(
         stream.next().await.cancel_reason,
         "too many watchers on this stream: limits.watchers_per_stream_max is 2"
     );
     let mut other = Stream::open(&node).await;
     other.create(key("a")).await;
-    other.ask_create(key("a")).await;
+    other.send_create(key("a")).await;
     assert_eq!(
         other.next().await.cancel_reason,
         "too many watchers on this node: limits.watchers_max is 3"
@@ -109,14 +109,14 @@ async fn refusals_have_etcds_shape_and_texts() {
 }
 
 #[tokio::test]
-async fn ranges_are_read_as_etcd_reads_them() {
+async fn key_ranges_match_etcd() {
     let node = Fixture::start().await;
     let mut stream = Stream::open(&node).await;
     let creates = [
         key("b"),
         keys("b", "c"),
         keys("b", "\0"),
-        // No key stands for the lowest.
+        // An empty key means the smallest key.
         keys("", "\0"),
         keys("", "b"),
         key(""),
@@ -124,16 +124,16 @@ async fn ranges_are_read_as_etcd_reads_them() {
     for create in creates {
         stream.create(create).await;
     }
-    let mut told = Vec::new();
+    let mut received = Vec::new();
     for written in ["\0", "a", "b", "b1", "c"] {
         write(&node, written, "v").await;
     }
     for _ in 0..13 {
         let response = stream.next().await;
         let (_, key, _, _) = brief(&events(&response)[0]);
-        told.push((response.watch_id, key));
+        received.push((response.watch_id, key));
     }
-    told.sort();
+    received.sort();
     let expected = [
         (0, "b"),
         (1, "b"),
@@ -152,10 +152,10 @@ async fn ranges_are_read_as_etcd_reads_them() {
     let expected = expected.map(|(watch_id, key)| (watch_id, key.to_owned()));
     // The last watcher has one key, the lowest; its event is still to come.
     let rest = stream.next().await;
-    told.push((rest.watch_id, brief(&events(&rest)[0]).1));
-    told.sort();
+    received.push((rest.watch_id, brief(&events(&rest)[0]).1));
+    received.sort();
     let mut all = expected.to_vec();
     all.push((5, "\0".to_owned()));
     all.sort();
-    assert_eq!(told, all);
+    assert_eq!(received, all);
 }

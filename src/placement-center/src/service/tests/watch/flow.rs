@@ -1,4 +1,4 @@
-//! What is told as it happens: batches, filters, progress, fragments, slow readers, the end.
+//! Live events: batches, filters, progress, fragments, slow readers and shutdown.
 
 use super::*;
 use crate::config::LimitsConfig;
@@ -22,7 +22,7 @@ async fn run(node: &Fixture, operations: Vec<RequestOp>) {
 }
 
 #[tokio::test]
-async fn a_revision_is_one_answer_to_each_watcher() {
+async fn revision_is_one_response_per_watcher() {
     let node = Fixture::start().await;
     write(&node, "c", "1").await;
     let mut stream = Stream::open(&node).await;
@@ -38,21 +38,21 @@ async fn a_revision_is_one_answer_to_each_watcher() {
         op(Op::RequestPut(put("a", "1"))),
     ];
     run(&node, operations).await;
-    let mut answers = [stream.next().await, stream.next().await];
-    answers.sort_by_key(|answer| answer.watch_id);
-    assert!(answers.iter().all(|answer| revision(answer) == 3));
+    let mut responses = [stream.next().await, stream.next().await];
+    responses.sort_by_key(|response| response.watch_id);
+    assert!(responses.iter().all(|response| revision(response) == 3));
     assert_eq!(
-        briefs(&events(&answers[0])),
+        briefs(&events(&responses[0])),
         [put_of("b", "1", 3), delete_of("c", 3), put_of("a", "1", 3)]
     );
-    assert_eq!(briefs(&events(&answers[1])), [put_of("b", "1", 3)]);
+    assert_eq!(briefs(&events(&responses[1])), [put_of("b", "1", 3)]);
 }
 
 #[tokio::test]
 async fn filters_leave_kinds_out() {
     let node = Fixture::start().await;
     let mut stream = Stream::open(&node).await;
-    // Unknown filters are passed over.
+    // Unknown filters are ignored.
     for filters in [vec![0], vec![1], vec![0, 1], vec![7]] {
         let create = WatchCreateRequest {
             filters,
@@ -62,56 +62,60 @@ async fn filters_leave_kinds_out() {
     }
     write(&node, "a", "1").await;
     delete(&node, "a", "").await;
-    let mut told = Vec::new();
+    let mut received = Vec::new();
     for _ in 0..4 {
         let response = stream.next().await;
-        told.push((response.watch_id, brief(&events(&response)[0]).0));
+        received.push((response.watch_id, brief(&events(&response)[0]).0));
     }
-    told.sort_unstable();
-    assert_eq!(told, [(0, true), (1, false), (3, false), (3, true)]);
+    received.sort_unstable();
+    assert_eq!(received, [(0, true), (1, false), (3, false), (3, true)]);
 }
 
 #[tokio::test]
-async fn progress_is_told_on_request_and_never_ahead_of_events() {
+async fn requested_progress_never_overtakes_events() {
     let node = Fixture::start().await;
     let mut stream = Stream::open(&node).await;
-    stream.ask_progress().await;
+    stream.request_progress().await;
     let answer = stream.next().await;
     assert_eq!((answer.watch_id, revision(&answer)), (-1, 1));
     stream.create(key("a")).await;
     let mut kv = node.kv().await;
-    let mut told = 1;
+    let mut received = 1;
     for number in 0..200 {
         let reply = bounded(kv.put(put("a", "v"))).await.unwrap().into_inner();
         if number % 5 == 0 {
-            stream.ask_progress().await;
+            stream.request_progress().await;
         }
         if number % 20 != 19 {
             continue;
         }
         let written = reply.header.unwrap().revision;
         let mut progress = 0;
-        while told < written || progress < 4 {
+        while received < written || progress < 4 {
             let response = stream.next().await;
             if response.watch_id == -1 {
                 assert!(response.events.is_empty() && !response.canceled);
-                assert_eq!(revision(&response), told, "all up to it was told");
+                assert_eq!(
+                    revision(&response),
+                    received,
+                    "all earlier events were delivered"
+                );
                 progress += 1;
             } else {
-                told = brief(&events(&response)[0]).3;
+                received = brief(&events(&response)[0]).3;
             }
-            if told == written && progress < 4 {
-                // Requests that meet in the hub are answered together: ask until enough came.
-                stream.ask_progress().await;
+            if received == written && progress < 4 {
+                // The hub coalesces concurrent progress requests, so repeat until enough responses arrive.
+                stream.request_progress().await;
             }
         }
     }
 }
 
 #[tokio::test]
-async fn a_quiet_watcher_that_wants_it_is_told_how_far_it_has_seen() {
+async fn progress_notify_reaches_only_watchers_that_want_it() {
     let limits = LimitsConfig {
-        request_timeout: PATIENCE,
+        request_timeout: TEST_TIMEOUT,
         watch_progress_interval: Duration::from_millis(100),
         ..LimitsConfig::default()
     };
@@ -139,9 +143,9 @@ async fn a_quiet_watcher_that_wants_it_is_told_how_far_it_has_seen() {
 }
 
 #[tokio::test]
-async fn a_long_revision_is_split_for_those_who_can_put_it_together() {
+async fn large_revision_is_fragmented_only_on_request() {
     let limits = LimitsConfig {
-        request_timeout: PATIENCE,
+        request_timeout: TEST_TIMEOUT,
         request_bytes_max: 4096,
         ..LimitsConfig::default()
     };
@@ -179,7 +183,7 @@ async fn a_long_revision_is_split_for_those_who_can_put_it_together() {
 }
 
 #[tokio::test]
-async fn a_client_that_has_said_everything_is_still_told() {
+async fn half_closed_stream_still_gets_events() {
     let node = Fixture::start().await;
     let mut stream = Stream::open(&node).await;
     stream.create(key("a")).await;
@@ -189,23 +193,23 @@ async fn a_client_that_has_said_everything_is_still_told() {
 }
 
 #[tokio::test]
-async fn streams_of_a_server_that_stops_end_so_that_clients_go_on_at_another() {
+async fn shutdown_ends_streams_with_unavailable() {
     let mut node = Fixture::start().await;
     let mut stream = Stream::open(&node).await;
     stream.create(key("a")).await;
     node.stop.cancel();
-    // Clients of etcd give all their watches up on any other code.
+    // On other codes, etcd clients drop all their watches.
     let stopped = not_applied(Code::Unavailable, "etcdserver: server stopped");
-    assert_eq!(told::<()>(Err(stream.end().await)), stopped);
+    assert_eq!(error_of::<()>(Err(stream.end().await)), stopped);
     node.stopped().await;
 }
 
-/// More than fits between a server and a client that does not read.
+/// More than the buffers hold for a client that does not read.
 const FLOOD_EVENTS: usize = 400;
 const FLOOD_VALUE_BYTES: usize = 32 * 1024;
 
 #[tokio::test]
-async fn a_slow_reader_delays_nobody_and_misses_nothing() {
+async fn slow_reader_delays_no_others_and_misses_nothing() {
     let node = Fixture::start().await;
     let mut slow = Stream::open(&node).await;
     slow.create(keys("k", "l")).await;
@@ -216,25 +220,25 @@ async fn a_slow_reader_delays_nobody_and_misses_nothing() {
     for number in 0..FLOOD_EVENTS {
         let request = put(format!("k{number}"), value.clone());
         bounded(kv.put(request)).await.unwrap();
-        let told = quick.events(0).await;
-        assert_eq!(brief(&told[0]).3, number as i64 + 2, "at once");
+        let received = quick.events(0).await;
+        assert_eq!(brief(&received[0]).3, number as i64 + 2, "at once");
     }
     let figures = node.context.watches().figures();
     let load =
         |counter: &std::sync::atomic::AtomicU64| counter.load(std::sync::atomic::Ordering::Relaxed);
     assert!(load(&figures.fell_behind) > 0, "the outbox was full");
-    let mut told = 0;
-    while told < FLOOD_EVENTS {
+    let mut received = 0;
+    while received < FLOOD_EVENTS {
         for event in slow.events(0).await {
-            assert_eq!(brief(&event).3, told as i64 + 2);
-            told += 1;
+            assert_eq!(brief(&event).3, received as i64 + 2);
+            received += 1;
         }
     }
     until(|| load(&figures.slow) == 0).await;
 }
 
 #[tokio::test]
-async fn parts_of_the_node_watch_without_a_client() {
+async fn internal_watches_work_without_a_client() {
     let node = Fixture::start().await;
     write(&node, "a", "1").await;
     let hub = node.context.watches();

@@ -1,4 +1,4 @@
-//! Watching from a revision: of the past, at a compaction, of the future.
+//! Watching from a start revision: in the past, at a compaction or in the future.
 
 use super::*;
 
@@ -10,7 +10,7 @@ fn from(start_revision: i64, create: WatchCreateRequest) -> WatchCreateRequest {
 }
 
 #[tokio::test]
-async fn the_past_is_told_from_the_store_then_the_present_as_it_comes() {
+async fn history_is_replayed_before_live_events() {
     let node = Fixture::start().await;
     write(&node, "a", "1").await;
     write(&node, "b", "x").await;
@@ -24,12 +24,12 @@ async fn the_past_is_told_from_the_store_then_the_present_as_it_comes() {
     assert_eq!(stream.create(create).await, (0, 5));
     let past = stream.next().await;
     assert_eq!(revision(&past), 5, "the store's revision");
-    let told = events(&past);
+    let received = events(&past);
     assert_eq!(
-        briefs(&told),
+        briefs(&received),
         [put_of("a", "1", 2), put_of("a", "2", 4), delete_of("a", 5)]
     );
-    let previous: Vec<Option<(i64, &[u8])>> = told
+    let previous: Vec<Option<(i64, &[u8])>> = received
         .iter()
         .map(|event| {
             let previous = event.prev_kv.as_ref();
@@ -37,7 +37,7 @@ async fn the_past_is_told_from_the_store_then_the_present_as_it_comes() {
         })
         .collect();
     assert_eq!(previous, [None, Some((2, &b"1"[..])), Some((4, &b"2"[..]))]);
-    let gone = told[2].kv.as_ref().unwrap();
+    let gone = received[2].kv.as_ref().unwrap();
     assert_eq!((gone.create_revision, gone.version), (0, 0));
     write(&node, "a", "3").await;
     let now = stream.next().await;
@@ -59,20 +59,23 @@ async fn a_compacted_start_is_created_and_then_cancelled() {
     assert_eq!((canceled.watch_id, canceled.canceled), (0, true));
     assert_eq!((canceled.compact_revision, revision(&canceled)), (3, 0));
     assert!(!canceled.created && canceled.cancel_reason.is_empty());
-    // At the compacted revision itself nothing is missing but the version before it.
+    // At the compacted revision itself, only the previous value is missing.
     let create = WatchCreateRequest {
         prev_kv: true,
         ..from(3, key("a"))
     };
     let (watch_id, _) = stream.create(create).await;
-    let told = stream.events(watch_id).await;
-    assert_eq!(briefs(&told), [put_of("a", "2", 3), put_of("a", "3", 4)]);
-    assert_eq!(told[0].prev_kv, None, "compacted");
-    assert_eq!(told[1].prev_kv.as_ref().unwrap().mod_revision, 3);
+    let received = stream.events(watch_id).await;
+    assert_eq!(
+        briefs(&received),
+        [put_of("a", "2", 3), put_of("a", "3", 4)]
+    );
+    assert_eq!(received[0].prev_kv, None, "compacted");
+    assert_eq!(received[1].prev_kv.as_ref().unwrap().mod_revision, 3);
 }
 
 #[tokio::test]
-async fn a_tombstone_at_the_compacted_revision_is_told() {
+async fn tombstone_at_the_compacted_revision_is_delivered() {
     let node = Fixture::start().await;
     write(&node, "a", "1").await;
     let deleted = delete(&node, "a", "").await;
@@ -83,26 +86,26 @@ async fn a_tombstone_at_the_compacted_revision_is_told() {
 }
 
 #[tokio::test]
-async fn nothing_is_told_before_a_start_in_the_future() {
+async fn nothing_is_sent_before_a_future_start_revision() {
     let node = Fixture::start().await;
     let mut stream = Stream::open(&node).await;
     assert_eq!(stream.create(from(4, key("a"))).await, (0, 1));
-    stream.ask_progress().await;
+    stream.request_progress().await;
     for value in ["1", "2", "3", "4"] {
         write(&node, "a", value).await;
     }
-    // Neither events nor progress of what lies before; then both, in order.
+    // No events or progress before the start revision; then both, in order.
     let first = stream.next().await;
     assert_eq!(briefs(&events(&first)), [put_of("a", "3", 4)]);
-    let mut answers = [stream.next().await, stream.next().await];
-    answers.sort_by_key(|answer| answer.watch_id);
-    assert_eq!(answers[0].watch_id, -1, "the progress");
-    assert!(revision(&answers[0]) >= 4);
-    assert_eq!(briefs(&events(&answers[1])), [put_of("a", "4", 5)]);
+    let mut responses = [stream.next().await, stream.next().await];
+    responses.sort_by_key(|response| response.watch_id);
+    assert_eq!(responses[0].watch_id, -1, "the progress");
+    assert!(revision(&responses[0]) >= 4);
+    assert_eq!(briefs(&events(&responses[1])), [put_of("a", "4", 5)]);
 }
 
 #[tokio::test]
-async fn a_long_past_comes_whole_and_in_order() {
+async fn long_history_arrives_complete_and_in_order() {
     let node = Fixture::start().await;
     node.fill("k", 2500, 10).await;
     let mut stream = Stream::open(&node).await;

@@ -1,4 +1,4 @@
-//! Looks at servers that are well, ill, silent and malicious.
+//! Checks against healthy, unhealthy, unresponsive and misbehaving servers.
 
 use super::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -22,70 +22,70 @@ fn http(path: &str) -> Check {
     })
 }
 
-/// Looks at a server that answers one connection with `answer`, whatever it is asked. Returns what it was asked, too.
-async fn answered(check: &Check, answer: &[u8]) -> (Seen, String) {
+/// Checks a server that responds to one connection with `response`. Also returns the request it received.
+async fn check_against(check: &Check, response: &[u8]) -> (CheckResult, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback");
     let address = listener.local_addr().expect("bound").to_string();
-    let answer = answer.to_vec();
+    let response = response.to_vec();
     let mut server = JoinSet::new();
     server.spawn(async move {
         let (mut stream, _) = listener.accept().await.expect("a connection");
-        let mut asked = vec![0; 4096];
-        let count = stream.read(&mut asked).await.unwrap_or(0);
-        // Whoever looks may have seen enough before the end.
-        let _: std::io::Result<()> = stream.write_all(&answer).await;
-        String::from_utf8_lossy(&asked[..count]).into_owned()
+        let mut request = vec![0; 4096];
+        let count = stream.read(&mut request).await.unwrap_or(0);
+        // The checker may disconnect before the end.
+        let _: std::io::Result<()> = stream.write_all(&response).await;
+        String::from_utf8_lossy(&request[..count]).into_owned()
     });
-    let seen = look(&address, check).await;
-    let asked = server.join_next().await.expect("it runs").expect("it ends");
-    (seen, asked)
+    let result = run(&address, check).await;
+    let request = server.join_next().await.expect("it runs").expect("it ends");
+    (result, request)
 }
 
 #[tokio::test]
-async fn an_open_port_is_well_and_a_closed_one_is_not() {
+async fn tcp_check_passes_only_on_an_open_port() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback");
     let address = listener.local_addr().expect("bound").to_string();
     let tcp = check(Probe::Tcp);
-    assert!(look(&address, &tcp).await.is_good);
+    assert!(run(&address, &tcp).await.passed);
     drop(listener);
-    let seen = look(&address, &tcp).await;
+    let result = run(&address, &tcp).await;
     assert!(
-        !seen.is_good && seen.what.starts_with("connect: "),
-        "{seen:?}"
+        !result.passed && result.detail.starts_with("connect: "),
+        "{result:?}"
     );
 }
 
 #[tokio::test]
 async fn the_status_decides_and_redirects_are_not_followed() {
-    let (seen, asked) = answered(
+    let (result, request) = check_against(
         &http("/health?deep=1"),
         b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n",
     )
     .await;
-    assert!(seen.is_good, "{seen:?}");
+    assert!(result.passed, "{result:?}");
     assert!(
-        asked.starts_with("GET /health?deep=1 HTTP/1.1\r\n"),
-        "{asked}"
+        request.starts_with("GET /health?deep=1 HTTP/1.1\r\n"),
+        "{request}"
     );
     let moved = b"HTTP/1.1 302 Found\r\nlocation: http://127.0.0.1:1/\r\ncontent-length: 0\r\n\r\n";
-    let (seen, _) = answered(&http("/"), moved).await;
+    let (result, _) = check_against(&http("/"), moved).await;
     assert_eq!(
-        (seen.is_good, seen.what.as_str()),
+        (result.passed, result.detail.as_str()),
         (false, "GET /: 302, not 200")
     );
 }
 
 #[tokio::test]
-async fn nonsense_is_not_well() {
+async fn malformed_http_response_fails_the_check() {
     let endless = [b"HTTP/1.1 200 OK\r\nx: ".to_vec(), vec![b'a'; 1 << 20]].concat();
-    for answer in [&b""[..], b"hello\r\n\r\n", &endless] {
-        let (seen, _) = answered(&http("/"), answer).await;
-        assert!(!seen.is_good, "{seen:?}");
+    for response in [&b""[..], b"hello\r\n\r\n", &endless] {
+        let (result, _) = check_against(&http("/"), response).await;
+        assert!(!result.passed, "{result:?}");
     }
 }
 
 #[tokio::test]
-async fn who_is_silent_is_given_up_on() {
+async fn unresponsive_server_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback");
     let address = listener.local_addr().expect("bound").to_string();
     for probe in [
@@ -98,16 +98,16 @@ async fn who_is_silent_is_given_up_on() {
             timeout: 50,
             ..check(probe)
         };
-        let seen = look(&address, &impatient).await;
+        let result = run(&address, &impatient).await;
         assert_eq!(
-            (seen.is_good, seen.what.as_str()),
+            (result.passed, result.detail.as_str()),
             (false, "no answer within 50 ms")
         );
     }
 }
 
 #[tokio::test]
-async fn a_health_service_is_asked() {
+async fn grpc_check_uses_the_health_service() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback");
     let address = listener.local_addr().expect("bound").to_string();
     let (reporter, service) = tonic_health::server::health_reporter();
@@ -125,13 +125,16 @@ async fn a_health_service_is_asked() {
             service: service.to_owned(),
         })
     };
-    let seen = look(&address, &ask("")).await;
-    assert!(seen.is_good, "{seen:?}");
-    let seen = look(&address, &ask("ill")).await;
+    let result = run(&address, &ask("")).await;
+    assert!(result.passed, "{result:?}");
+    let result = run(&address, &ask("ill")).await;
     assert_eq!(
-        (seen.is_good, seen.what.as_str()),
+        (result.passed, result.detail.as_str()),
         (false, "health: NOT_SERVING")
     );
-    let seen = look(&address, &ask("unknown")).await;
-    assert!(!seen.is_good && seen.what.contains("NotFound"), "{seen:?}");
+    let result = run(&address, &ask("unknown")).await;
+    assert!(
+        !result.passed && result.detail.contains("NotFound"),
+        "{result:?}"
+    );
 }
