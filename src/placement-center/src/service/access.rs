@@ -5,13 +5,13 @@
 //! the store. A command carries its author and is authorized by every member on apply; this module only attaches the
 //! author.
 
-mod door;
+mod authenticate;
 mod presented;
 mod table;
 
-pub(super) use door::CallerBody;
+pub(super) use authenticate::CallerBody;
 #[cfg(any(test, feature = "fuzzing"))]
-pub(super) use door::fuzz_credentials;
+pub(super) use authenticate::fuzz_credentials;
 pub(super) use table::is_read_only;
 
 pub(crate) use crate::auth::Rule;

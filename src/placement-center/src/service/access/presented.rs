@@ -21,7 +21,7 @@ fn presented(caller: &Caller, metadata: &MetadataMap) -> Option<String> {
     if let Some(author) = &caller.author {
         return Some(author.user.clone());
     }
-    let Some(token) = metadata.get(super::door::TOKEN) else {
+    let Some(token) = metadata.get(super::authenticate::TOKEN) else {
         return Some(caller.client.certificate_name.as_ref()?.as_str().to_owned());
     };
     let digits = token.to_str().ok()?.strip_prefix(PLACEHOLDER)?;

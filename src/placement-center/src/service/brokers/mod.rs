@@ -13,16 +13,16 @@
 //! on the center does not delay it.
 
 mod balancing;
+mod controller;
 mod forwarded;
-mod pace;
 mod probe;
 mod proof;
-mod steering;
+mod throttle;
 
 pub use balancing::balance;
+pub use controller::steer;
 pub(super) use forwarded::{BrokerRequest, BrokerResponse};
 pub use proof::keep_proof;
-pub use steering::steer;
 
 use crate::config::PlacementConfig;
 use crate::machine::Reply;

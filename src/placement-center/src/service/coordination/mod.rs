@@ -1,11 +1,11 @@
 //! `placement.v1.CoordinationService`: claims, service discovery, counters, broadcasts and rolling restarts.
 
+mod audit;
 mod calls;
 mod claims;
 mod filter;
 mod translate;
 mod watch;
-mod words;
 
 use super::call::Call;
 use super::feed::Feed;
@@ -14,6 +14,7 @@ use super::{Context, Deadline, Failure};
 use crate::admin::{Line, noted};
 use crate::coordination::{Answered, Published};
 use crate::machine::{self, Reply};
+use audit::Audited;
 use filter::Filter;
 use protocol::placement::v1::coordination_service_server::CoordinationService as Service;
 use protocol::placement::v1::*;
@@ -21,7 +22,6 @@ use registry::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
-use words::Audited;
 
 /// The service.
 #[derive(Clone)]

@@ -1,7 +1,7 @@
 //! Reads request bodies, with limits on the size of each, on their total size and on time.
 
 use super::SHORT_BYTES_MAX;
-use super::refusal::ErrorResponse;
+use super::error::ErrorResponse;
 use crate::config::LimitsConfig;
 use crate::service::Deadline;
 use bytes::BytesMut;

@@ -1,7 +1,7 @@
 //! Fuzz target for gateway request bodies.
 
 use super::message::{read_all, read_one};
-use super::printing::JsonPrinter;
+use super::printer::JsonPrinter;
 use super::routes::Routes;
 use std::sync::OnceLock;
 

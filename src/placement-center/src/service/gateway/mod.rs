@@ -5,13 +5,13 @@
 //! `/health`, `/version` and `/metrics` are served by a router from the HTTP API.
 
 mod body;
+mod chunked;
+mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 mod fuzzing;
 mod headers;
 mod message;
-mod pieces;
-mod printing;
-mod refusal;
+mod printer;
 mod replies;
 mod routes;
 mod stream;
@@ -25,11 +25,11 @@ use super::{Context, Deadline};
 use axum::Router;
 use body::{BodyBudget, BufferedBody};
 use bytes::{Bytes, BytesMut};
+use error::{ErrorResponse, json_response};
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
-use printing::{JsonPrinter, PrintError};
+use printer::{JsonPrinter, PrintError};
 use prost_reflect::{DescriptorError, MessageDescriptor};
-use refusal::{ErrorResponse, json_response};
 use replies::{Replies, frame};
 use routes::{Messages, Route, Routes};
 use std::sync::Arc;
@@ -202,7 +202,7 @@ async fn unary_response(
     };
     let output = route.messages.output.clone();
     if reply.len() > SHORT_BYTES_MAX {
-        return Ok(pieces::respond(JsonPrinter::new(reply, output)));
+        return Ok(chunked::respond(JsonPrinter::new(reply, output)));
     }
     Ok(json_response(printed(reply, output).await?.into()))
 }

@@ -1,7 +1,7 @@
 //! The response of a server-streaming RPC: one JSON object per line, each sent immediately.
 
+use super::error::{ErrorResponse, JSON};
 use super::printed;
-use super::refusal::{ErrorResponse, JSON};
 use super::replies::Replies;
 use bytes::Bytes;
 use futures::stream;

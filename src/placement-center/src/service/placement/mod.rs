@@ -1,10 +1,11 @@
 //! `placement.v1.PlacementService`: shard placement, for brokers and their administrators.
 
+mod audit;
 mod clusters;
+mod expired;
 mod groups;
 mod heartbeats;
 mod identity;
-mod lapses;
 mod moves;
 pub(super) mod names;
 mod nodes;
@@ -17,15 +18,15 @@ mod recovery;
 mod shards;
 mod translate;
 mod watch;
-mod words;
 
 use super::call::Call;
 use super::feed::Feed;
 use super::metrics::Rpc;
 use super::{Context, Deadline, Failure};
 use crate::admin::noted;
+pub(crate) use audit::accepted_loss;
+pub(crate) use expired::Lapses;
 use heartbeats::Heartbeats;
-pub(crate) use lapses::Lapses;
 use names::cluster;
 use protocol::Encoded;
 use protocol::placement::v1::placement_service_server::PlacementService as Service;
@@ -33,7 +34,6 @@ use protocol::placement::v1::*;
 use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
 use watch::WatchOptions;
-pub(crate) use words::accepted_loss;
 
 /// The service.
 #[derive(Clone)]
@@ -147,7 +147,7 @@ impl Service for PlacementService {
         &self,
         request: Request<SetLimitsRequest>,
     ) -> Result<Response<SetLimitsResponse>, Status> {
-        let what = words::limits(request.get_ref());
+        let what = audit::limits(request.get_ref());
         let context = &self.context;
         let work = |request, deadline| context.set_limits(request, deadline);
         self.audited(Rpc::SetLimits, (request, what), work).await
@@ -198,7 +198,7 @@ impl Service for PlacementService {
         &self,
         request: Request<UpdateNodeRequest>,
     ) -> Result<Response<UpdateNodeResponse>, Status> {
-        let what = words::node(request.get_ref());
+        let what = audit::node(request.get_ref());
         let context = &self.context;
         let work = |request, deadline| context.update_node(request, deadline);
         self.audited(Rpc::UpdateNode, (request, what), work).await
@@ -316,7 +316,7 @@ impl Service for PlacementService {
         &self,
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
-        let what = words::transfer(request.get_ref());
+        let what = audit::transfer(request.get_ref());
         let context = &self.context;
         let work = |request, deadline| context.transfer_leader(request, deadline);
         self.audited(Rpc::TransferLeader, (request, what), work)
@@ -344,7 +344,7 @@ impl Service for PlacementService {
         &self,
         request: Request<RecoverShardRequest>,
     ) -> Result<Response<RecoverShardResponse>, Status> {
-        let what = words::recovery(request.get_ref());
+        let what = audit::recovery(request.get_ref());
         let context = &self.context;
         let work = |request, deadline| context.recover_shard(request, deadline);
         self.audited(Rpc::RecoverShard, (request, what), work).await
@@ -393,7 +393,7 @@ impl Service for PlacementService {
         &self,
         request: Request<SetBalanceRequest>,
     ) -> Result<Response<SetBalanceResponse>, Status> {
-        let what = words::balance(request.get_ref());
+        let what = audit::balance(request.get_ref());
         let context = &self.context;
         let work = |request, deadline| context.set_balance(request, deadline);
         self.audited(Rpc::SetBalance, (request, what), work).await
@@ -491,7 +491,7 @@ impl Service for PlacementService {
         &self,
         request: Request<SetConfigRequest>,
     ) -> Result<Response<SetConfigResponse>, Status> {
-        let what = words::settings(request.get_ref());
+        let what = audit::settings(request.get_ref());
         let context = &self.context;
         let work = |request, deadline| context.set_config(request, deadline);
         self.audited(Rpc::SetConfig, (request, what), work).await

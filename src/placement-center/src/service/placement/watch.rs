@@ -4,16 +4,16 @@
 //! connection can send, so a slow watcher delays no others and gets repeated changes coalesced. One that falls too far
 //! behind gets a new snapshot.
 
-mod parcel;
+mod response;
 
 use super::translate;
 use crate::placement::{Delta, Interest, Scan, Subject};
 use crate::service::Context;
 use crate::service::call::Call;
 use crate::service::feed::{Feed, Source, feed};
-use parcel::ResponseBuilder;
 use protocol::Encoded;
 use protocol::placement::v1::change::Change;
+use response::ResponseBuilder;
 use scheduler::State;
 use scheduler::entity::{ClusterId, ConfigScope, GroupId, NodeId, NodeKey, Shard};
 use std::collections::VecDeque;

@@ -6,9 +6,9 @@
 //! returns with its old create revision, so stale state can only prolong a wait. Before reporting success, the waiter
 //! confirms its own lease and entry with the leader.
 
+mod cleanup;
 mod entry;
 mod error;
-mod remedy;
 
 pub(super) use entry::{conditional_delete, conditional_put, has_create_revision, prefix_range};
 pub(super) use error::QueueError;
@@ -17,11 +17,11 @@ use super::{Context, Deadline, Failure, Outcome};
 use crate::lease::Life;
 use crate::watch::{Keys, Spec, Watch, WatchError};
 use bytes::Bytes;
+use cleanup::CleanupGuard;
 use consensus::ProposeError;
 use entry::Entry;
 use protocol::etcdserverpb::response_op::Response;
 use protocol::etcdserverpb::{LeaseGrantRequest, RangeResponse, TxnRequest, TxnResponse};
-use remedy::CleanupGuard;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 mod creation;
 mod flow;
-mod past;
+mod history;
 
 use crate::service::testing::*;
 use bytes::Bytes;

@@ -1,7 +1,7 @@
 //! Tests of the conversion between JSON and protobuf.
 
 use super::*;
-use crate::service::gateway::printing::JsonPrinter;
+use crate::service::gateway::printer::JsonPrinter;
 use prost_reflect::DescriptorPool;
 use protocol::etcdserverpb::{
     Compare, Member, MemberListResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,

@@ -3,7 +3,7 @@
 //!
 //! Every pass starts from the current state, so a new leader continues where the old one stopped.
 
-use super::pace::ElectionThrottle;
+use super::throttle::ElectionThrottle;
 use super::{Brokers, probe};
 use crate::machine::{self, Reply};
 use crate::placement::{Census, LogEnds, Verdict};

@@ -1,7 +1,7 @@
 //! Streams a large response, converting it as it is sent so that only one chunk of JSON is in memory.
 
-use super::printing::{JsonPrinter, PrintError};
-use super::refusal::JSON;
+use super::error::JSON;
+use super::printer::{JsonPrinter, PrintError};
 use super::{log_print_error, off_thread};
 use bytes::Bytes;
 use futures::stream;
