@@ -1,4 +1,4 @@
-//! The services as clients see them, over real sockets, on a real node.
+//! Tests of the services over real sockets, against an in-process member.
 
 mod access;
 mod cluster;
@@ -6,6 +6,7 @@ mod coordination;
 mod election;
 mod etcd;
 mod gateway;
+mod idle_connections;
 mod lease;
 mod lock;
 mod maintenance;
@@ -14,6 +15,5 @@ mod pipeline;
 mod placement;
 mod range_stream;
 mod server;
-mod vanished;
 mod waits;
 mod watch;
