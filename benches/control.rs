@@ -1,31 +1,31 @@
-//! Measures cluster control against its own figures: the shards of a dead broker get leaders that everybody knows, and
-//! heartbeats are answered while clients write. Prints a Markdown table.
+//! Placement benchmarks: time until every broker knows the new leaders of a dead broker's shards, and heartbeat latency
+//! under write load. Prints a Markdown table.
 //!
-//! `cargo bench --bench control` takes about a minute. The planner has a bench of its own.
+//! `cargo bench --bench control` takes about a minute. The planner has its own benchmark.
 
 use std::time::Duration;
 
 use anyhow::Result;
 use clap::Parser;
-use harness::control::{self, Times};
+use harness::control::{self, Latencies};
 
-/// The brokers share the cores with the center: what they spend shows in its figures.
+/// The simulated brokers share the CPUs with the server, so their allocator affects the results.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// What to measure.
 #[derive(Clone, Debug, Parser)]
 struct Flags {
-    /// Shards that the broker leads which dies; 0 leaves this part out
+    /// Shards led by the failing broker; 0 skips the failover benchmark
     #[arg(long, default_value_t = 100_000)]
     shards: u32,
-    /// Brokers that have to be told
+    /// Brokers that must learn the new leaders
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(4..=1000))]
     brokers: u32,
-    /// Brokers that send a heartbeat a second; 0 leaves this part out
+    /// Brokers that each send one heartbeat per second; 0 skips the heartbeat benchmark
     #[arg(long, default_value_t = 10_000)]
     heartbeats: u64,
-    /// Given by cargo
+    /// Passed by cargo; ignored
     #[arg(long, hide = true)]
     bench: bool,
 }
@@ -34,7 +34,7 @@ fn millis(time: Duration) -> String {
     format!("{:.1} ms", time.as_secs_f64() * 1000.0)
 }
 
-fn spread(times: &Times) -> String {
+fn spread(times: &Latencies) -> String {
     let [median, p99] = [50, 99].map(|percent| millis(times.percentile(percent)));
     format!("{median} / {p99}")
 }
@@ -46,17 +46,17 @@ async fn main() -> Result<()> {
     println!("|---|--:|");
     if flags.shards > 0 {
         let (shards, brokers) = (flags.shards, flags.brokers);
-        let failover = control::fail_over(shards, brokers).await?;
+        let failover = control::measure_failover(shards, brokers).await?;
         let known = millis(failover.known_after);
         println!(
             "| fence to the last of {brokers} brokers that knows {shards} new leaders | {known} |"
         );
-        let (calm, meanwhile) = (spread(&failover.calm), spread(&failover.meanwhile));
-        println!("| write of a key before, median / p99 | {calm} |");
-        println!("| write of a key during the elections, median / p99 | {meanwhile} |");
+        let (baseline, during) = (spread(&failover.baseline), spread(&failover.during));
+        println!("| write of a key before, median / p99 | {baseline} |");
+        println!("| write of a key during the elections, median / p99 | {during} |");
     }
     if flags.heartbeats > 0 {
-        let [idle, busy] = control::beat(flags.heartbeats).await?;
+        let [idle, busy] = control::measure_heartbeats(flags.heartbeats).await?;
         let brokers = flags.heartbeats;
         for (when, measured) in [("idle", idle), ("saturated with writes", busy)] {
             let (times, cores) = (spread(&measured.times), measured.cores);

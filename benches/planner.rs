@@ -1,7 +1,7 @@
-//! Measures the planner: how many replicas it moves against the fewest possible, how even the result is, and
-//! how long it takes. Prints a Markdown table.
+//! Planner benchmark: replica moves compared with the lower bound, resulting balance, and planning time. Prints a
+//! Markdown table.
 //!
-//! `cargo bench --bench planner` plans for a hundred thousand shards; with `-- --large` also for a million.
+//! `cargo bench --bench planner` plans for 100,000 shards; with `-- --large` also for a million.
 
 use std::time::Instant;
 
@@ -16,20 +16,20 @@ struct Flags {
     /// Also plan for a million shards
     #[arg(long)]
     large: bool,
-    /// Plans of each line; the median time is printed
+    /// Runs per row; the median time is printed
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Given by cargo
+    /// Passed by cargo; ignored
     #[arg(long, hide = true)]
     bench: bool,
 }
 
-/// Shards of one group.
+/// Shards per group.
 const GROUP: u32 = 100;
-/// Replicas of one shard.
+/// Replicas per shard.
 const REPLICAS: u32 = 3;
 
-/// A fleet before anything happens to it.
+/// The initial shape of a fleet.
 struct Fleet {
     name: &'static str,
     shards: u32,
@@ -70,7 +70,7 @@ const FLEETS: [Fleet; 4] = [
 ];
 
 impl Fleet {
-    /// All groups placed one after the other.
+    /// The fleet with all groups placed in sequence.
     fn problem(&self) -> Problem {
         let node = |at| Node::new((self.weight)(at), at / self.per_rack);
         let nodes: Vec<Node> = (0..self.racks * self.per_rack).map(node).collect();
@@ -129,14 +129,14 @@ fn line(name: &str, event: &str, problem: &Problem, rounds: usize) {
     let mut planned = None;
     for _ in 0..rounds.max(1) {
         let start = Instant::now();
-        let made = plan(problem).expect("the problem makes sense");
+        let made = plan(problem).expect("the problem is valid");
         times.push(start.elapsed());
         planned = Some(made);
     }
     times.sort_unstable();
     let planned = planned.expect("there was a round");
     let after = planned.apply(problem).expect("made for this problem");
-    let again = plan(&after).expect("the problem still makes sense");
+    let again = plan(&after).expect("the problem is still valid");
     let off = planned.after.replicas.over + planned.after.replicas.under;
     println!(
         "| {name} | {event} | {} | {} | {} | {off} | {} | {:.2} | {} | {:.0} |",

@@ -1,4 +1,4 @@
-//! Backups of a running server, by our tool and by etcd's, and a server that goes on with one.
+//! Backup of a running server with placement-ctl and etcdctl, and restore into a new server.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -20,7 +20,7 @@ fn ctl(server: &Server, arguments: &[&str]) -> Result<Output> {
         .context("run placement-ctl")
 }
 
-fn done(output: &Output) -> Result<()> {
+fn ensure_success(output: &Output) -> Result<()> {
     ensure!(output.status.success(), "{output:?}");
     Ok(())
 }
@@ -36,7 +36,7 @@ fn text(path: &Path) -> Result<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_server_goes_on_with_the_backup_of_a_running_one() -> Result<()> {
+async fn new_server_restores_backup_of_running_server() -> Result<()> {
     let server = Server::center()?;
     let mut kv = client::kv(&server.url()).await?;
     for number in 0..500 {
@@ -44,21 +44,21 @@ async fn a_new_server_goes_on_with_the_backup_of_a_running_one() -> Result<()> {
             .await?;
     }
     let expected = hash(&server).await?;
-    let folder = tempfile::TempDir::new_in(binary::scratch()?)?;
-    let file = folder.path().join("backup.snap");
-    done(&ctl(&server, &["snapshot", "save", text(&file)?])?)?;
+    let dir = tempfile::TempDir::new_in(binary::scratch()?)?;
+    let file = dir.path().join("backup.snap");
+    ensure_success(&ctl(&server, &["snapshot", "save", text(&file)?])?)?;
     ensure!(fs::metadata(&file)?.permissions().mode() & 0o777 == 0o600);
     let again = ctl(&server, &["snapshot", "save", text(&file)?])?;
     ensure!(again.status.code() == Some(1), "a backup was replaced");
 
     if let Some(etcdctl) = Etcdctl::if_installed(&server.endpoint()) {
-        let theirs = folder.path().join("theirs.snap");
-        done(&etcdctl.run(&["snapshot", "save", text(&theirs)?], "")?)?;
+        let theirs = dir.path().join("theirs.snap");
+        ensure_success(&etcdctl.run(&["snapshot", "save", text(&theirs)?], "")?)?;
         ensure!(fs::metadata(&theirs)?.permissions().mode() & 0o777 == 0o600);
-        done(&ctl(&server, &["snapshot", "status", text(&theirs)?])?)?;
+        ensure_success(&ctl(&server, &["snapshot", "status", text(&theirs)?])?)?;
     }
 
-    let restored = folder.path().join("restored");
+    let restored = dir.path().join("restored");
     fs::create_dir(&restored)?;
     let data = restored.join("data");
     let restore = [
@@ -73,31 +73,31 @@ async fn a_new_server_goes_on_with_the_backup_of_a_running_one() -> Result<()> {
         &["--cluster-name", "test", "--bump-revision", "0"],
     ]
     .concat();
-    done(&ctl(&server, &restore)?)?;
+    ensure_success(&ctl(&server, &restore)?)?;
     let occupied = ctl(&server, &restore)?;
     ensure!(
         occupied.status.code() == Some(1),
         "a data directory was replaced"
     );
     let options = Options {
-        folder: Some(restored),
+        dir: Some(restored),
         ..Options::default()
     };
     let new = Server::start(Kind::Center, options)?;
-    ensure!(hash(&new).await? == expected, "it holds something else");
+    ensure!(hash(&new).await? == expected, "the restored state differs");
     let mut kv = client::kv(&new.url()).await?;
-    let answer = kv.put(client::put("k", "new")).await?.into_inner();
-    ensure!(answer.header.context("a header")?.revision == expected.1 + 1);
+    let response = kv.put(client::put("k", "new")).await?.into_inner();
+    ensure!(response.header.context("a header")?.revision == expected.1 + 1);
 
     let mut bytes = fs::read(&file)?;
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(&file, &bytes)?;
     let damaged = ctl(&server, &["snapshot", "status", text(&file)?])?;
-    let said = String::from_utf8_lossy(&damaged.stderr).into_owned();
+    let stderr = String::from_utf8_lossy(&damaged.stderr).into_owned();
     ensure!(
-        damaged.status.code() == Some(1) && said.contains("damaged"),
-        "{said}"
+        damaged.status.code() == Some(1) && stderr.contains("damaged"),
+        "{stderr}"
     );
     Ok(())
 }

@@ -1,7 +1,7 @@
-//! Cluster control end to end: example brokers in three racks under three placement centers, while records are
-//! written, brokers come, go and die, and the leader of the center is killed in the middle of it.
+//! End-to-end placement tests: example brokers in three racks and three members, under write load, while brokers join,
+//! leave and crash and the Raft leader is killed.
 //!
-//! `BROKERS_SHARDS` sets the size of the group.
+//! `BROKERS_SHARDS` sets the number of shards.
 
 use std::time::{Duration, Instant};
 
@@ -14,11 +14,11 @@ use protocol::placement::v1::{
     Unclean, UpdateGroupRequest, UpdateNodeRequest,
 };
 
-/// Longest that anything may take on a busy machine.
+/// Timeout for any step on a busy machine.
 const DEADLINE: Duration = Duration::from_secs(180);
 /// Longest from the fence of a broker until its shards have other leaders.
 const ELECTION: Duration = Duration::from_millis(500);
-/// Clients that write at once.
+/// Concurrent writers.
 const CLIENTS: usize = 16;
 const GROUP: &str = "orders";
 
@@ -27,7 +27,7 @@ fn shards() -> u32 {
     wanted.and_then(|shards| shards.parse().ok()).unwrap_or(60)
 }
 
-/// Six brokers in three racks and a group of shards, all of them whole.
+/// Starts six brokers in three racks and waits until a new shard group is fully replicated.
 async fn start(center: &Cluster) -> Result<(Brokers, View)> {
     let mut brokers = Brokers::under(center)?;
     for (node, rack) in (1..).zip(["a", "b", "c", "a", "b", "c"]) {
@@ -35,37 +35,37 @@ async fn start(center: &Cluster) -> Result<(Brokers, View)> {
     }
     brokers.create_group(GROUP, shards())?;
     let mut view = View::new(center.urls());
-    whole(&mut view).await?;
+    wait_fully_replicated(&mut view).await?;
     Ok((brokers, view))
 }
 
-async fn whole(view: &mut View) -> Result<()> {
+async fn wait_fully_replicated(view: &mut View) -> Result<()> {
     let all = shards() as usize;
-    let found = view.until("every shard whole", DEADLINE, |view| {
-        (view.whole() == all).then_some(())
+    let found = view.until("every shard fully replicated", DEADLINE, |view| {
+        (view.fully_replicated() == all).then_some(())
     });
     found.await.map(drop)
 }
 
-/// Kills the leader of the center and starts it again.
-fn shake(center: &mut Cluster) -> Result<()> {
+/// Kills and restarts the Raft leader.
+fn bounce_leader(center: &mut Cluster) -> Result<()> {
     let leader = center.leader(DEADLINE)?;
     center.kill(leader)?;
     center.respawn(leader)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_shards_of_a_killed_broker_are_led_by_others_and_lose_nothing() -> Result<()> {
+async fn killed_broker_fails_over_without_data_loss() -> Result<()> {
     let mut center = Cluster::three()?;
     let (mut brokers, mut view) = start(&center).await?;
     let load = brokers.load(GROUP, CLIENTS)?;
-    for (victim, shaken) in [(3, false), (4, true)] {
+    for (victim, bounce) in [(3, false), (4, true)] {
         let led = view.led_by(victim);
         ensure!(led > 0, "broker {victim} leads nothing");
         let killed = Instant::now();
         brokers.kill(victim)?;
-        if shaken {
-            shake(&mut center)?;
+        if bounce {
+            bounce_leader(&mut center)?;
         }
         let fenced = |view: &View| {
             let node = view.nodes.get(&victim)?;
@@ -82,7 +82,7 @@ async fn the_shards_of_a_killed_broker_are_led_by_others_and_lose_nothing() -> R
         );
         ensure!(election <= ELECTION, "{election:?} for {led} elections");
         brokers.start(victim)?;
-        whole(&mut view).await?;
+        wait_fully_replicated(&mut view).await?;
     }
     println!("{}", load.finish()?);
     Ok(())
@@ -98,25 +98,29 @@ async fn newest_plan(view: &mut View) -> Result<Option<Plan>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_brokers_get_their_share_with_the_fewest_moves() -> Result<()> {
+async fn new_brokers_are_balanced_with_minimal_moves() -> Result<()> {
     let mut center = Cluster::three()?;
     let (mut brokers, mut view) = start(&center).await?;
     let load = brokers.load(GROUP, CLIENTS)?;
     for (node, rack) in [(7, "a"), (8, "b")] {
         brokers.add(node, rack)?;
     }
-    // The center sees by itself that they are empty.
-    let begun = |view: &View| (view.copies_on(7) + view.copies_on(8) > 0).then_some(());
-    view.until("the first move", DEADLINE, begun).await?;
+    // The controller rebalances onto the empty brokers automatically.
+    let started = |view: &View| (view.replicas_on(7) + view.replicas_on(8) > 0).then_some(());
+    view.until("the first move", DEADLINE, started).await?;
     let plan = newest_plan(&mut view).await?.context("a plan")?;
-    println!("plan {}: {} copies have to move", plan.id, plan.lower_bound);
+    println!(
+        "plan {}: {} replicas have to move",
+        plan.id, plan.lower_bound
+    );
     let wanted = usize::try_from(plan.lower_bound)?;
-    let half = |view: &View| (view.copies_on(7) + view.copies_on(8) >= wanted / 2).then_some(());
+    let half =
+        |view: &View| (view.replicas_on(7) + view.replicas_on(8) >= wanted / 2).then_some(());
     view.until("half of the moves", DEADLINE, half).await?;
-    shake(&mut center)?;
-    let all = |view: &View| (view.copies_on(7) + view.copies_on(8) >= wanted).then_some(());
+    bounce_leader(&mut center)?;
+    let all = |view: &View| (view.replicas_on(7) + view.replicas_on(8) >= wanted).then_some(());
     view.until("the last move", DEADLINE, all).await?;
-    whole(&mut view).await?;
+    wait_fully_replicated(&mut view).await?;
 
     let request = ListOperatorsRequest {
         cluster: placement::cluster(),
@@ -131,7 +135,7 @@ async fn new_brokers_get_their_share_with_the_fewest_moves() -> Result<()> {
     ensure!(unplanned.is_none(), "{unplanned:?}");
     ensure!(
         operators.len() == wanted,
-        "{} copies moved, {wanted} would have done",
+        "{} replicas moved, {wanted} would have sufficed",
         operators.len()
     );
     let request = MakePlanRequest {
@@ -140,13 +144,13 @@ async fn new_brokers_get_their_share_with_the_fewest_moves() -> Result<()> {
     };
     let again = view.client().await?.make_plan(request).await?.into_inner();
     let copies = again.outcome.context("an outcome")?.copies;
-    ensure!(copies == 0, "{copies} copies are still in the wrong place");
+    ensure!(copies == 0, "{copies} replicas are still misplaced");
     println!("{}", load.finish()?);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drained_broker_ends_empty_and_one_that_stops_in_order_is_not_missed() -> Result<()> {
+async fn drain_empties_broker_and_controlled_shutdown_loses_nothing() -> Result<()> {
     let mut center = Cluster::three()?;
     let (mut brokers, mut view) = start(&center).await?;
     let load = brokers.load(GROUP, CLIENTS)?;
@@ -161,7 +165,7 @@ async fn a_drained_broker_ends_empty_and_one_that_stops_in_order_is_not_missed()
     view.until("eight brokers", DEADLINE, serving).await?;
 
     let drained = 1;
-    let copies = view.copies_on(drained);
+    let copies = view.replicas_on(drained);
     let request = UpdateNodeRequest {
         cluster: placement::cluster(),
         node: drained,
@@ -174,14 +178,14 @@ async fn a_drained_broker_ends_empty_and_one_that_stops_in_order_is_not_missed()
         .await
         .context("drain")?;
     let begin = Instant::now();
-    let half = |view: &View| (view.copies_on(drained) <= copies / 2).then_some(());
-    view.until("half of the copies gone", DEADLINE, half)
+    let half = |view: &View| (view.replicas_on(drained) <= copies / 2).then_some(());
+    view.until("half of the replicas moved", DEADLINE, half)
         .await?;
-    shake(&mut center)?;
-    let empty = |view: &View| (view.copies_on(drained) == 0).then_some(());
+    bounce_leader(&mut center)?;
+    let empty = |view: &View| (view.replicas_on(drained) == 0).then_some(());
     let ((), end) = view.until("an empty broker", DEADLINE, empty).await?;
-    println!("{copies} copies moved away in {:?}", end - begin);
-    whole(&mut view).await?;
+    println!("{copies} replicas moved away in {:?}", end - begin);
+    wait_fully_replicated(&mut view).await?;
 
     let status = brokers.stop(2, DEADLINE)?;
     ensure!(status.success(), "broker 2: {status}");
@@ -190,15 +194,15 @@ async fn a_drained_broker_ends_empty_and_one_that_stops_in_order_is_not_missed()
     })
     .await?;
     brokers.start(2)?;
-    whole(&mut view).await?;
+    wait_fully_replicated(&mut view).await?;
     println!("{}", load.finish()?);
     Ok(())
 }
 
-/// All three brokers of the shards are killed, and one never returns: what only that one has is given up, by the policy
-/// of the group and nobody's word.
+/// All three replicas are killed and one never returns. The group's policy allows unclean election, so the shards
+/// recover without an operator, giving up what only that replica held.
 #[tokio::test(flavor = "multi_thread")]
-async fn where_the_group_allows_it_shards_go_on_without_their_complete_copies() -> Result<()> {
+async fn unclean_election_recovers_shards_when_policy_allows() -> Result<()> {
     let center = Cluster::start(Founding {
         config: "[placement]\nfence_percent = 100\nunclean_wait_ms = 1000".to_owned(),
         ..Founding::default()
@@ -210,7 +214,7 @@ async fn where_the_group_allows_it_shards_go_on_without_their_complete_copies() 
     }
     brokers.create_group(GROUP, shards())?;
     let mut view = View::new(center.urls());
-    whole(&mut view).await?;
+    wait_fully_replicated(&mut view).await?;
     let all = shards() as usize;
     let policy = Policy {
         replicas: 3,
@@ -237,6 +241,6 @@ async fn where_the_group_allows_it_shards_go_on_without_their_complete_copies() 
         let serves = |shard: &Shard| shard.leader != 0 && !shard.recovering && shard.isr.len() == 2;
         shards.all(serves).then_some(())
     };
-    view.until("two copies in sync", DEADLINE, serve).await?;
+    view.until("two replicas in sync", DEADLINE, serve).await?;
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! Very many leases that end at once, and very many watchers of which one reads slowly: what that costs the server, and
-//! what others notice. `SUITE_LEASES` and `SUITE_WATCHERS` set the sizes; the acceptance run has 100,000 and 10,000.
+//! Scale tests: mass lease expiry, and many watchers with one slow reader. `SUITE_LEASES` and `SUITE_WATCHERS` set the
+//! sizes; an acceptance run uses 100,000 and 10,000.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,9 +26,9 @@ use tonic::transport::{Channel, Endpoint};
 
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// What a hundred thousand leases may take.
+/// Memory budget for 100,000 leases.
 const LEASES_BYTES_MAX: u64 = 150 << 20;
-/// Grants under way at once.
+/// Concurrent grants.
 const GRANTS_AT_ONCE: i64 = 256;
 /// Keys attached by one transaction.
 const KEYS_AT_ONCE: i64 = 100;
@@ -42,16 +42,20 @@ impl Latencies {
         Latencies(all)
     }
 
-    fn share(&self, percent: usize) -> Duration {
-        let place = self.0.len() * percent / 100;
+    fn percentile(&self, percent: usize) -> Duration {
+        let index = self.0.len() * percent / 100;
         let last = self.0.len().saturating_sub(1);
-        self.0.get(place.min(last)).copied().unwrap_or_default()
+        self.0.get(index.min(last)).copied().unwrap_or_default()
     }
 }
 
 impl std::fmt::Display for Latencies {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (half, most, worst) = (self.share(50), self.share(99), self.share(100));
+        let (half, most, worst) = (
+            self.percentile(50),
+            self.percentile(99),
+            self.percentile(100),
+        );
         write!(
             f,
             "p50 {half:?}, p99 {most:?}, worst {worst:?} of {}",
@@ -60,20 +64,20 @@ impl std::fmt::Display for Latencies {
     }
 }
 
-/// Writes one key at a steady pace until told to stop, at most so often.
+/// Writes one key at a fixed rate until `stop` is cancelled or `writes` is reached.
 async fn write_until(stop: CancellationToken, writes: usize, mut kv: Kv) -> Result<Latencies> {
-    let mut pace = tokio::time::interval(Duration::from_millis(5));
+    let mut ticker = tokio::time::interval(Duration::from_millis(5));
     let mut latencies = Vec::new();
     while !stop.is_cancelled() && latencies.len() < writes {
-        pace.tick().await;
-        let begin = Instant::now();
+        ticker.tick().await;
+        let start = Instant::now();
         kv.put(client::put("other", "work")).await?;
-        latencies.push(begin.elapsed());
+        latencies.push(start.elapsed());
     }
     Ok(Latencies::of(latencies))
 }
 
-/// The same so often.
+/// Writes one key `writes` times at a fixed rate.
 async fn write(writes: usize, kv: &Kv) -> Result<Latencies> {
     write_until(CancellationToken::new(), writes, kv.clone()).await
 }
@@ -120,16 +124,16 @@ async fn attach(kv: &mut Kv, count: i64) -> Result<()> {
     Ok(())
 }
 
-/// Renews all leases over one stream, so that they end together.
+/// Renews all leases over one stream, so that they expire together.
 async fn renew(leases: &mut Leases, count: i64) -> Result<()> {
     let requests = (1..=count).map(|id| LeaseKeepAliveRequest { id });
-    let mut answers = leases
+    let mut responses = leases
         .lease_keep_alive(tokio_stream::iter(requests))
         .await?
         .into_inner();
     let mut renewed = 0;
-    while let Some(answer) = answers.message().await? {
-        ensure!(answer.ttl > 0, "lease {} has ended", answer.id);
+    while let Some(response) = responses.message().await? {
+        ensure!(response.ttl > 0, "lease {} has ended", response.id);
         renewed += 1;
     }
     ensure!(renewed == count, "{renewed} of {count} were renewed");
@@ -146,9 +150,9 @@ async fn leased_keys(kv: &mut Kv) -> Result<i64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn very_many_leases_end_at_once_and_writes_go_on() -> Result<()> {
+async fn writes_continue_during_mass_lease_expiry() -> Result<()> {
     let count = count_from("SUITE_LEASES", 2000) as i64;
-    // Long enough to get them all ready, at a thousand a second.
+    // Long enough to set up all leases at 1,000 per second.
     let ttl = 5 + count / 1000;
     let server = Server::center()?;
     let mut kv = client::kv(&server.url()).await?;
@@ -156,17 +160,17 @@ async fn very_many_leases_end_at_once_and_writes_go_on() -> Result<()> {
     let mut leases = LeaseClient::new(channel);
     write(200, &kv).await?;
     let before = Usage::of(server.pid())?.resident_bytes;
-    let begin = Instant::now();
+    let start = Instant::now();
     grant(&leases, count, ttl).await?;
-    let granted = begin.elapsed();
+    let granted = start.elapsed();
     let held = Usage::of(server.pid())?
         .resident_bytes
         .saturating_sub(before);
     attach(&mut kv, count).await?;
-    let begin = Instant::now();
+    let start = Instant::now();
     renew(&mut leases, count).await?;
-    let renewed = begin.elapsed();
-    let calm = write(400, &kv).await?;
+    let renewed = start.elapsed();
+    let baseline = write(400, &kv).await?;
     ensure!(leased_keys(&mut kv).await? == count, "some ended early");
     let stop = CancellationToken::new();
     let writing = tokio::spawn(write_until(stop.clone(), usize::MAX, kv.clone()));
@@ -187,15 +191,15 @@ async fn very_many_leases_end_at_once_and_writes_go_on() -> Result<()> {
     tokio::time::timeout(deadline, ended).await??;
     let took = first.context("they have ended")?.elapsed();
     stop.cancel();
-    let stormy = writing.await??;
+    let during_expiry = writing.await??;
     println!(
         "{count} leases: granted in {granted:?}, {} KiB; renewed in {renewed:?}; ended in {took:?}\n\
-         writes before: {calm}\nwrites meanwhile: {stormy}",
+         writes before: {baseline}\nwrites meanwhile: {during_expiry}",
         held / 1024
     );
     ensure!(held <= LEASES_BYTES_MAX, "{held} bytes");
     ensure!(
-        stormy.share(99) < calm.share(99) + DISTURBANCE_MAX,
+        during_expiry.percentile(99) < baseline.percentile(99) + DISTURBANCE_MAX,
         "writes were disturbed"
     );
     Ok(())
@@ -204,25 +208,25 @@ async fn very_many_leases_end_at_once_and_writes_go_on() -> Result<()> {
 /// Far more than a machine that is busy with other tests adds, far less than a pile of a thousand entries would.
 const DISTURBANCE_MAX: Duration = Duration::from_millis(500);
 
-/// Watchers of one connection.
+/// Watchers per connection.
 const WATCHERS_PER_STREAM: u64 = 100;
-/// Long enough that what a slow reader has not read soon fills every buffer on the way to it.
+/// Large enough for a slow reader's backlog to fill every buffer quickly.
 const VALUE_BYTES: usize = 4096;
-/// Changes in each part of the test.
+/// Changes per phase.
 const CHANGES: u64 = 40;
-/// What all watchers together are told in a second: little enough for the machine that also runs the clients.
+/// Total event rate across all watchers; low enough for a machine that also runs the clients.
 const EVENTS_PER_SECOND: u64 = 10_000;
 
 /// A connection with many watchers of the same key.
-struct Audience {
+struct WatchStream {
     responses: Streaming<WatchResponse>,
     watchers: usize,
     _requests_tx: mpsc::Sender<WatchRequest>,
 }
 
-impl Audience {
-    async fn open(url: String, watchers: u64) -> Result<Audience> {
-        // Without a deadline: a watch lives as long as the test.
+impl WatchStream {
+    async fn open(url: String, watchers: u64) -> Result<WatchStream> {
+        // No call timeout: the watch lasts for the whole test.
         let channel = Endpoint::from_shared(url)?.connect().await?;
         let (requests_tx, requests_rx) = mpsc::channel(16);
         let requests = tokio_stream::wrappers::ReceiverStream::new(requests_rx);
@@ -235,26 +239,26 @@ impl Audience {
             };
             let request_union = Some(RequestUnion::CreateRequest(create));
             requests_tx.send(WatchRequest { request_union }).await?;
-            let created = responses.message().await?.context("an answer")?;
+            let created = responses.message().await?.context("a response")?;
             ensure!(created.created && !created.canceled, "{created:?}");
         }
-        Ok(Audience {
+        Ok(WatchStream {
             responses,
             watchers: watchers as usize,
             _requests_tx: requests_tx,
         })
     }
 
-    /// Reads until every watcher has seen the change of this number; gives how old each change was.
-    async fn read_to(&mut self, last: u64, began: Instant) -> Result<Vec<Duration>> {
+    /// Reads until every watcher has seen change `last`. Returns the latency of each event.
+    async fn read_to(&mut self, last: u64, started: Instant) -> Result<Vec<Duration>> {
         let (mut ages, mut done) = (Vec::new(), 0);
         while done < self.watchers {
             let response = self.responses.message().await?;
             let response = response.context("the stream ended")?;
             ensure!(!response.canceled, "{response:?}");
             for event in &response.events {
-                let (number, sent) = told(event)?;
-                ages.push(began.elapsed().saturating_sub(sent));
+                let (number, sent) = decode_change(event)?;
+                ages.push(started.elapsed().saturating_sub(sent));
                 done += usize::from(number == last);
             }
         }
@@ -262,8 +266,8 @@ impl Audience {
     }
 }
 
-/// A change says its number and when it was sent.
-fn news(number: u64, sent: Duration) -> Bytes {
+/// A value holding a sequence number and a send time.
+fn encode_change(number: u64, sent: Duration) -> Bytes {
     let mut value = [
         number.to_be_bytes(),
         (sent.as_micros() as u64).to_be_bytes(),
@@ -273,7 +277,7 @@ fn news(number: u64, sent: Duration) -> Bytes {
     value.into()
 }
 
-fn told(event: &Bytes) -> Result<(u64, Duration)> {
+fn decode_change(event: &Bytes) -> Result<(u64, Duration)> {
     let event = Event::decode(event.clone())?;
     let value = event.kv.context("a key")?.value;
     let number = |at: usize| -> Result<u64> {
@@ -283,60 +287,63 @@ fn told(event: &Bytes) -> Result<(u64, Duration)> {
     Ok((number(0)?, Duration::from_micros(number(8)?)))
 }
 
-/// Makes changes at a steady pace while all of the audiences read; gives how late they saw them.
-async fn perform(
+/// Writes changes at a fixed rate while all streams read. Returns the event latencies.
+async fn write_and_watch(
     kv: &mut Kv,
     numbers: std::ops::Range<u64>,
-    began: Instant,
-    audiences: &mut Vec<Audience>,
+    started: Instant,
+    streams: &mut Vec<WatchStream>,
 ) -> Result<Latencies> {
     let last = numbers.end - 1;
-    let watchers: usize = audiences.iter().map(|audience| audience.watchers).sum();
+    let watchers: usize = streams.iter().map(|stream| stream.watchers).sum();
     let mut reading = JoinSet::new();
-    for mut audience in audiences.drain(..) {
+    for mut stream in streams.drain(..) {
         reading.spawn(async move {
-            let ages = audience.read_to(last, began).await?;
-            anyhow::Ok((audience, ages))
+            let ages = stream.read_to(last, started).await?;
+            anyhow::Ok((stream, ages))
         });
     }
     let between = Duration::from_secs(1) * watchers as u32 / EVENTS_PER_SECOND as u32;
-    let mut pace = tokio::time::interval(between);
+    let mut ticker = tokio::time::interval(between);
     for number in numbers {
-        pace.tick().await;
-        kv.put(client::put("news", news(number, began.elapsed())))
-            .await?;
+        ticker.tick().await;
+        kv.put(client::put(
+            "news",
+            encode_change(number, started.elapsed()),
+        ))
+        .await?;
     }
     let mut all = Vec::new();
     while let Some(read) = tokio::time::timeout(DEADLINE, reading.join_next()).await? {
-        let (audience, ages) = read??;
-        audiences.push(audience);
+        let (stream, ages) = read??;
+        streams.push(stream);
         all.extend(ages);
     }
     Ok(Latencies::of(all))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_slow_reader_delays_no_other_watcher() -> Result<()> {
+async fn slow_reader_does_not_block_other_watchers() -> Result<()> {
     let count = count_from("SUITE_WATCHERS", 1000);
     let server = Arc::new(Server::center()?);
     let mut kv = client::kv(&server.url()).await?;
-    let mut audiences = Vec::new();
+    let mut streams = Vec::new();
     for _ in 0..(count / WATCHERS_PER_STREAM).max(2) {
-        audiences.push(Audience::open(server.url(), WATCHERS_PER_STREAM).await?);
+        streams.push(WatchStream::open(server.url(), WATCHERS_PER_STREAM).await?);
     }
     let before = Usage::of(server.pid())?.resident_bytes;
-    let began = Instant::now();
-    let calm = perform(&mut kv, 0..CHANGES, began, &mut audiences).await?;
-    let mut slow = audiences.pop().context("an audience")?;
-    let others = perform(&mut kv, CHANGES..2 * CHANGES, began, &mut audiences).await?;
+    let started = Instant::now();
+    let baseline = write_and_watch(&mut kv, 0..CHANGES, started, &mut streams).await?;
+    let mut slow = streams.pop().context("an audience")?;
+    let others = write_and_watch(&mut kv, CHANGES..2 * CHANGES, started, &mut streams).await?;
     let kept = Usage::of(server.pid())?
         .resident_bytes
         .saturating_sub(before);
     println!(
-        "{count} watchers\nall read: {calm}\none does not: {others}; {} KiB more",
+        "{count} watchers\nall read: {baseline}\none does not: {others}; {} KiB more",
         kept / 1024
     );
-    let late = slow.read_to(2 * CHANGES - 1, began);
+    let late = slow.read_to(2 * CHANGES - 1, started);
     let seen = tokio::time::timeout(DEADLINE, late).await??;
     let expected = CHANGES * WATCHERS_PER_STREAM;
     ensure!(
@@ -345,7 +352,7 @@ async fn one_slow_reader_delays_no_other_watcher() -> Result<()> {
         seen.len()
     );
     ensure!(
-        others.share(99) < 2 * calm.share(99) + DISTURBANCE_MAX,
+        others.percentile(99) < 2 * baseline.percentile(99) + DISTURBANCE_MAX,
         "others were delayed"
     );
     Ok(())

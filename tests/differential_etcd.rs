@@ -1,8 +1,7 @@
-//! Random operations on keys and leases against etcd and against us: every reply and every error must be equal, and
-//! so must what watches tell of them, and the hashes of the history that comes of them.
+//! Runs random key and lease operations against etcd and this server. Responses, errors, watch events and history
+//! hashes must be equal.
 //!
-//! `DIFFERENTIAL_OPS` sets the number of operations, `DIFFERENTIAL_SEED` repeats a run. Where etcd is
-//! not installed there is nothing to compare with, and the test says so.
+//! `DIFFERENTIAL_OPS` sets the number of operations and `DIFFERENTIAL_SEED` the seed.
 
 mod operations;
 
@@ -16,16 +15,16 @@ use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{HashKvRequest, TxnRequest};
 use tonic::transport::Channel;
 
-/// Enough to meet every kind of operation some hundred times within a few seconds.
+/// Enough to run every kind of operation a few hundred times within seconds.
 const OPS_DEFAULT: u64 = 3000;
 
 /// Operations between two comparisons of the hashes.
 const OPS_PER_HASH: u64 = 50;
 
-/// Of a longer transaction we count the whole, and etcd each transaction within by itself.
+/// Larger transactions are skipped: this server limits the total size, etcd each nested transaction separately.
 const TXN_PARTS_MAX: usize = 128;
 
-/// Comparisons and operations of a transaction with all those within.
+/// Number of comparisons and operations in a transaction, including nested ones.
 fn parts(txn: &TxnRequest) -> usize {
     let operations = txn.success.iter().chain(&txn.failure);
     let within = operations.map(|operation| match &operation.request {
@@ -36,7 +35,7 @@ fn parts(txn: &TxnRequest) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replies_and_errors_equal_those_of_etcd() -> Result<()> {
+async fn responses_and_errors_match_etcd() -> Result<()> {
     let Some(etcd) = Server::etcd_if_installed()? else {
         return Ok(());
     };
@@ -46,7 +45,7 @@ async fn replies_and_errors_equal_those_of_etcd() -> Result<()> {
     let random = Random::new(Random::seed_from("WATCH_SEED"));
     let mut watches = Watches::open([etcd.url(), center.url()], random).await?;
 
-    let mut hashed = Hashed {
+    let mut hashes = HashComparer {
         reference: MaintenanceClient::new(client::connect(&etcd.url()).await?),
         subject: MaintenanceClient::new(client::connect(&center.url()).await?),
         random: Random::new(Random::seed_from("HASH_SEED")),
@@ -64,20 +63,24 @@ async fn replies_and_errors_equal_those_of_etcd() -> Result<()> {
         let found = perform(&mut subject, &operation).await;
         ensure!(
             expected == found,
-            "operation {number} {operation:#?}\netcd answered {expected:#?}\nwe answered {found:#?}"
+            "operation {number} {operation:#?}\netcd returned {expected:#?}\nwe returned {found:#?}"
         );
         match expected {
             Outcome::Failed { .. } => errors += 1,
-            // Its header says where the store stands, not where it was compacted.
+            // The header holds the current revision, not the compacted one.
             Outcome::Compact(_) => {
                 if let Operation::Compact(request) = &operation {
                     watches.compacted = request.revision;
                 }
             }
-            other => newest = other.revision().context("etcd always tells the revision")?,
+            other => {
+                newest = other
+                    .revision()
+                    .context("etcd always reports the revision")?
+            }
         }
         if number % OPS_PER_HASH == 0 {
-            hashed.compare(newest).await?;
+            hashes.compare(newest).await?;
             watches.compare(newest).await?;
             let (key, range_end) = generator.keys();
             let compared = watches.compare_one(newest, key, range_end).await;
@@ -85,37 +88,37 @@ async fn replies_and_errors_equal_those_of_etcd() -> Result<()> {
         }
     }
     println!("{count} operations compared, {errors} of them errors, last revision {newest}");
-    // A generator that no longer meets errors or no longer writes would compare nothing.
+    // Guard against a generator that no longer produces errors or writes.
     ensure!(errors > count / 50 && newest > count as i64 / 10);
     Ok(())
 }
 
-/// The hashes of both.
-struct Hashed {
+/// Compares `HashKV` on both servers.
+struct HashComparer {
     reference: MaintenanceClient<Channel>,
     subject: MaintenanceClient<Channel>,
     random: Random,
 }
 
-/// What `HashKV` says: hash, compacted revision, revision; or its error.
-type Said = Result<(u32, i64, i64), String>;
+/// A `HashKV` result: hash, compacted revision and revision, or the error.
+type HashResult = Result<(u32, i64, i64), String>;
 
-impl Hashed {
-    /// Compares the hash of everything, and of everything up to some older revision.
+impl HashComparer {
+    /// Compares the hashes at the current revision and at a random older one.
     async fn compare(&mut self, newest: i64) -> Result<()> {
         let (_, compacted, _) = self.equal(0).await?.map_err(anyhow::Error::msg)?;
         let older = self.random.below(newest.unsigned_abs() + 2) as i64;
-        // At the compacted revision itself etcd 3.4 refuses, later ones do not.
+        // etcd 3.4 rejects the compacted revision itself; later versions accept it.
         if older != compacted && older > 0 {
-            // An error is an answer too.
-            let _: Said = self.equal(older).await?;
+            // Errors are compared too.
+            let _: HashResult = self.equal(older).await?;
         }
         Ok(())
     }
 
-    async fn equal(&mut self, revision: i64) -> Result<Said> {
-        let expected = said(&mut self.reference, revision).await;
-        let found = said(&mut self.subject, revision).await;
+    async fn equal(&mut self, revision: i64) -> Result<HashResult> {
+        let expected = hash_kv(&mut self.reference, revision).await;
+        let found = hash_kv(&mut self.subject, revision).await;
         ensure!(
             expected == found,
             "HashKV at {revision}: etcd said {expected:?}, we said {found:?}"
@@ -124,7 +127,7 @@ impl Hashed {
     }
 }
 
-async fn said(client: &mut MaintenanceClient<Channel>, revision: i64) -> Said {
+async fn hash_kv(client: &mut MaintenanceClient<Channel>, revision: i64) -> HashResult {
     let hash = client.hash_kv(HashKvRequest { revision }).await;
     let hash = hash.map_err(|status| format!("{:?}: {}", status.code(), status.message()))?;
     let hash = hash.into_inner();

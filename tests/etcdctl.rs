@@ -1,5 +1,4 @@
-//! One script of etcdctl commands against etcd and against us: what a user sees must be the same, but
-//! for ids, sizes, versions and times. Where etcd or etcdctl is not installed the test says so.
+//! Runs etcdctl scripts against etcd and this server. The output must match, apart from IDs, sizes, versions and times.
 
 use std::process::Output;
 
@@ -8,7 +7,7 @@ use harness::etcdctl::Etcdctl;
 use harness::{Server, binary};
 use serde_json::Value;
 
-/// Commands, one a line; words are split at blanks, `|` gives the standard input (`;` ends its lines).
+/// One command per line, split at spaces. Text after `|` is standard input, with `;` for newlines.
 const SCRIPT: &str = "
 put /app/one 1
 put /app/two 2
@@ -93,8 +92,8 @@ lock L echo held
 get L --prefix -w json
 ";
 
-/// Commands on members, as above. No list behind the update, with which etcd 3.4 forgets that a member is a
-/// learner. `ADDED` is the id of the member that the first one adds, `FIRST` that of the other.
+/// Membership commands. `ADDED` is the ID of the member added by the first line, `FIRST` that of the initial member.
+/// There is no listing after the update, because etcd 3.4 then forgets that the member is a learner.
 const MEMBERS: &str = "
 member add node --peer-urls=http://127.0.0.1:1 --learner
 member list
@@ -107,7 +106,7 @@ member remove ADDED
 member list
 ";
 
-/// The same with leases. `$L` stands for the id that the last grant printed.
+/// Lease commands. `$L` is the ID printed by the last grant.
 const LEASES: &str = "
 lease list
 lease grant 100
@@ -151,8 +150,8 @@ lease timetolive 7fffffffffffffff -w json
 get \"\" --from-key -w json
 ";
 
-/// Users, roles and denials. Without what etcd 3.4 gives to anybody, because its successors do not: leases, members
-/// and alarms without a user, compactions of any user, and an empty list of what the role root may do.
+/// Users, roles and denials. Omits etcd 3.4 behavior that later versions dropped: anonymous access to leases, members
+/// and alarms, compaction by any user, and an empty permission list for the root role.
 const USERS: &str = "
 role add app
 role add app
@@ -245,7 +244,7 @@ user get ann
 ";
 
 #[test]
-fn users_and_roles_are_as_with_etcd() -> Result<()> {
+fn auth_commands_match_etcd() -> Result<()> {
     if binary::installed("etcdctl").is_none() {
         println!("skipped: etcdctl is not installed here");
         return Ok(());
@@ -258,8 +257,8 @@ fn users_and_roles_are_as_with_etcd() -> Result<()> {
     let ours = Etcdctl::if_installed(&subject.endpoint()).context("etcdctl has gone")?;
     let mut compared = 0;
     for line in USERS.lines().filter(|line| !line.is_empty()) {
-        let expected = seen(&reference.run_line(line)?, &etcd.endpoint(), line)?;
-        let found = seen(&ours.run_line(line)?, &subject.endpoint(), line)?;
+        let expected = normalize(&reference.run_line(line)?, &etcd.endpoint(), line)?;
+        let found = normalize(&ours.run_line(line)?, &subject.endpoint(), line)?;
         ensure!(
             expected == found,
             "etcdctl {line}\netcd shows\n{expected}\nwe show\n{found}"
@@ -272,7 +271,7 @@ fn users_and_roles_are_as_with_etcd() -> Result<()> {
 }
 
 #[test]
-fn users_of_leases_see_the_same() -> Result<()> {
+fn lease_commands_match_etcd() -> Result<()> {
     if binary::installed("etcdctl").is_none() {
         println!("skipped: etcdctl is not installed here");
         return Ok(());
@@ -281,8 +280,8 @@ fn users_of_leases_see_the_same() -> Result<()> {
         return Ok(());
     };
     let subject = Server::subject()?;
-    let mut reference = LeaseUser::new(&etcd.endpoint())?;
-    let mut ours = LeaseUser::new(&subject.endpoint())?;
+    let mut reference = LeaseSession::new(&etcd.endpoint())?;
+    let mut ours = LeaseSession::new(&subject.endpoint())?;
     let mut compared = 0;
     for line in LEASES.lines().filter(|line| !line.is_empty()) {
         let (expected, found) = (reference.run(line)?, ours.run(line)?);
@@ -297,23 +296,23 @@ fn users_of_leases_see_the_same() -> Result<()> {
     Ok(())
 }
 
-/// Somebody who remembers the lease last granted.
-struct LeaseUser {
+/// An etcdctl session that remembers the last granted lease.
+struct LeaseSession {
     etcdctl: Etcdctl,
     endpoint: String,
     lease: String,
 }
 
-impl LeaseUser {
-    fn new(endpoint: &str) -> Result<LeaseUser> {
-        Ok(LeaseUser {
+impl LeaseSession {
+    fn new(endpoint: &str) -> Result<LeaseSession> {
+        Ok(LeaseSession {
             etcdctl: Etcdctl::if_installed(endpoint).context("etcdctl has gone")?,
             endpoint: endpoint.to_owned(),
             lease: "1".to_owned(),
         })
     }
 
-    /// What the user sees, without the id of the lease and what is left of it.
+    /// Runs a line and returns its output, with the lease ID and remaining TTL masked.
     fn run(&mut self, line: &str) -> Result<String> {
         let command = line.replace("$L", &self.lease);
         let output = self.etcdctl.run_line(&command)?;
@@ -322,7 +321,7 @@ impl LeaseUser {
         if let Some((id, _)) = granted.and_then(|rest| rest.split_once(" granted with TTL")) {
             self.lease = id.to_owned();
         }
-        let text = seen(&output, &self.endpoint, line)?;
+        let text = normalize(&output, &self.endpoint, line)?;
         let decimal = i64::from_str_radix(&self.lease, 16)?.to_string();
         let text = text
             .replace(&self.lease, "LEASE")
@@ -331,7 +330,7 @@ impl LeaseUser {
     }
 }
 
-/// etcd names the keys of a lease in no order.
+/// etcd lists the keys of a lease in arbitrary order.
 fn with_sorted_keys(text: &str) -> String {
     const BEFORE: &str = "attached keys([";
     let parts = text.split_once(BEFORE);
@@ -344,7 +343,7 @@ fn with_sorted_keys(text: &str) -> String {
     format!("{before}{BEFORE}{}]){after}", keys.join(" "))
 }
 
-/// Two servers are not asked in the same second.
+/// Masks the remaining TTL, because the two servers are queried at different times.
 fn without_remaining(text: &str) -> String {
     const BEFORE: &str = "remaining(";
     match text.split_once(BEFORE) {
@@ -357,7 +356,7 @@ fn without_remaining(text: &str) -> String {
 }
 
 #[test]
-fn users_of_etcdctl_see_the_same() -> Result<()> {
+fn kv_commands_match_etcd() -> Result<()> {
     if binary::installed("etcdctl").is_none() {
         println!("skipped: etcdctl is not installed here");
         return Ok(());
@@ -371,8 +370,8 @@ fn users_of_etcdctl_see_the_same() -> Result<()> {
 
     let mut compared = 0;
     for line in SCRIPT.lines().filter(|line| !line.is_empty()) {
-        let expected = seen(&reference.run_line(line)?, &etcd.endpoint(), line)?;
-        let found = seen(&ours.run_line(line)?, &subject.endpoint(), line)?;
+        let expected = normalize(&reference.run_line(line)?, &etcd.endpoint(), line)?;
+        let found = normalize(&ours.run_line(line)?, &subject.endpoint(), line)?;
         ensure!(
             expected == found,
             "etcdctl {line}\netcd shows\n{expected}\nwe show\n{found}"
@@ -384,9 +383,9 @@ fn users_of_etcdctl_see_the_same() -> Result<()> {
     Ok(())
 }
 
-/// The ids of two servers differ in length too, and with them the layout: words are compared, not columns.
+/// Member IDs differ in length, which shifts the layout, so words are compared rather than columns.
 #[test]
-fn members_are_managed_as_with_etcd() -> Result<()> {
+fn member_commands_match_etcd() -> Result<()> {
     if binary::installed("etcdctl").is_none() {
         println!("skipped: etcdctl is not installed here");
         return Ok(());
@@ -395,11 +394,11 @@ fn members_are_managed_as_with_etcd() -> Result<()> {
         return Ok(());
     };
     let subject = Server::subject()?;
-    let mut reference = Managed::new(&etcd)?;
-    let mut ours = Managed::new(&subject)?;
-    // The last member cannot be removed, with the same words and another code: see docs/etcd-compatibility.md.
+    let mut reference = MemberSession::new(&etcd)?;
+    let mut ours = MemberSession::new(&subject)?;
+    // Removing the last member fails with the same text but a different code: see docs/etcd-compatibility.md.
     for line in MEMBERS.lines().filter(|line| !line.is_empty()) {
-        let (expected, found) = (reference.see(line)?, ours.see(line)?);
+        let (expected, found) = (reference.run(line)?, ours.run(line)?);
         ensure!(
             expected == found,
             "etcdctl {line}\netcd shows\n{expected}\nwe show\n{found}"
@@ -408,19 +407,19 @@ fn members_are_managed_as_with_etcd() -> Result<()> {
     Ok(())
 }
 
-/// A server whose members are managed, with what it calls them.
-struct Managed {
+/// An etcdctl session for membership commands.
+struct MemberSession {
     etcdctl: Etcdctl,
     endpoint: String,
-    /// Name in the script, name at this server.
+    /// Script placeholders and their values on this server.
     names: Vec<(&'static str, String)>,
 }
 
-impl Managed {
-    fn new(server: &Server) -> Result<Managed> {
+impl MemberSession {
+    fn new(server: &Server) -> Result<MemberSession> {
         let endpoint = server.endpoint();
         let etcdctl = Etcdctl::if_installed(&endpoint).context("etcdctl has gone")?;
-        let mut managed = Managed {
+        let mut managed = MemberSession {
             etcdctl,
             endpoint,
             names: Vec::new(),
@@ -437,7 +436,7 @@ impl Managed {
         Ok(managed)
     }
 
-    /// The row of the member that was there first.
+    /// The row of the initial member.
     fn first_row(&self) -> Result<Vec<String>> {
         let output = self.etcdctl.run_line("member list")?;
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -445,26 +444,26 @@ impl Managed {
         Ok(row.split(", ").map(str::to_owned).collect())
     }
 
-    /// What a user sees of a line of the script, in its names.
-    fn see(&mut self, line: &str) -> Result<String> {
+    /// Runs a line and returns its output, with server-specific values replaced by placeholders.
+    fn run(&mut self, line: &str) -> Result<String> {
         let mut command = line.to_owned();
         for (name, here) in &self.names {
             command = command.replace(name, here);
         }
         let output = self.etcdctl.run_line(&command)?;
-        let text = seen(&output, &self.endpoint, line)?;
+        let text = normalize(&output, &self.endpoint, line)?;
         let words: Vec<&str> = text.split_whitespace().collect();
         if let ["Member", id, "added", "to", "cluster", cluster, ..] = words[..] {
             self.names.push(("ADDED", id.to_owned()));
             self.names.push(("CLUSTER", cluster.to_owned()));
         }
-        // Members come in the order of their ids, which is another one at each server.
+        // Members are listed by ID, so the order differs between servers.
         let mut lines: Vec<String> = text.lines().map(|line| self.named(line)).collect();
         lines.sort();
         Ok(lines.join("\n"))
     }
 
-    /// A line with the names of the script where it has those of this server.
+    /// Replaces this server's values with the script's placeholders.
     fn named(&self, line: &str) -> String {
         let mut words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
         for word in &mut words {
@@ -492,7 +491,7 @@ impl Managed {
     }
 }
 
-/// A line of the script as a command.
+/// Runs one line of a script.
 trait RunLine {
     fn run_line(&self, line: &str) -> Result<Output>;
 }
@@ -508,10 +507,10 @@ impl RunLine for Etcdctl {
     }
 }
 
-/// What a user sees of one command, without what names the server or the moment.
-fn seen(output: &Output, endpoint: &str, line: &str) -> Result<String> {
+/// The output of one command, without server-specific or time-dependent parts.
+fn normalize(output: &Output, endpoint: &str, line: &str) -> Result<String> {
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-    let complaints = String::from_utf8_lossy(&output.stderr).replace(endpoint, "ENDPOINT");
+    let stderr = String::from_utf8_lossy(&output.stderr).replace(endpoint, "ENDPOINT");
     let printed = match serde_json::from_str::<Value>(&printed) {
         Ok(mut value) if line.contains("json") => {
             strip(&mut value);
@@ -519,22 +518,22 @@ fn seen(output: &Output, endpoint: &str, line: &str) -> Result<String> {
         }
         _ => printed.replace(endpoint, "ENDPOINT"),
     };
-    let text = format!("{printed}{complaints}exit {:?}", output.status.code());
+    let text = format!("{printed}{stderr}exit {:?}", output.status.code());
     let kept = text
         .lines()
-        .filter(|line| !names_the_server(line))
+        .filter(|line| !is_id_field(line))
         .map(without_time);
     Ok(kept.collect::<Vec<_>>().join("\n"))
 }
 
 /// Lines of `--write-out=fields` that hold ids.
-fn names_the_server(line: &str) -> bool {
+fn is_id_field(line: &str) -> bool {
     ["\"ClusterID\"", "\"MemberID\"", "\"RaftTerm\""]
         .iter()
         .any(|name| line.starts_with(name))
 }
 
-/// `endpoint health` and log lines tell how long something took or when it was.
+/// Strips durations and timestamps from `endpoint health` and log lines.
 fn without_time(line: &str) -> String {
     if let Some((before, _)) = line.split_once("took = ") {
         return before.to_owned();
@@ -545,10 +544,10 @@ fn without_time(line: &str) -> String {
     }
 }
 
-/// Blanks what differs between any two servers, but keeps that it is there.
+/// Masks values that differ between any two servers, keeping their keys.
 fn strip(value: &mut Value) {
     const DIFFER: [&str; 15] = [
-        // What is left of a lease, in seconds.
+        // Remaining lease time in seconds.
         "ttl",
         "cluster_id",
         "member_id",
@@ -568,14 +567,14 @@ fn strip(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             for (name, inner) in fields.iter_mut() {
-                // A key's own version is data; the server's is a text.
+                // A key's version is a number and is compared; the server's version is a string.
                 let servers = name != "version" || inner.is_string();
                 match DIFFER.contains(&name.as_str()) && servers {
                     true => *inner = Value::from("*"),
                     false => strip(inner),
                 }
                 if let ("keys", Value::Array(keys)) = (name.as_str(), inner) {
-                    // Those of a lease, which etcd names in no order.
+                    // etcd lists the keys of a lease in arbitrary order.
                     keys.sort_by_cached_key(Value::to_string);
                 }
             }

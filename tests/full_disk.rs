@@ -1,5 +1,4 @@
-//! A state that is written faster than a full disk takes it. Needs root and loop devices; elsewhere it says why it is
-//! skipped.
+//! Writes to the state database on a full disk. Needs root and loop devices.
 
 use std::sync::mpsc::sync_channel;
 use std::thread;
@@ -13,13 +12,13 @@ use tempfile::TempDir;
 
 const KEYS: Family = Family("keys");
 
-/// Far more than it takes to fill what is left.
+/// Much longer than filling the disk takes.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// What is left for the state.
+/// Free space left for the state.
 const ROOM_BYTES: u64 = 24 << 20;
 
-/// Writes values that cannot be compressed until that fails, and returns why.
+/// Writes incompressible values until a write fails, and returns the error.
 fn write_all(stores: &mut Stores) -> storage::Error {
     let mut random = Random::new(1);
     let words = (0..1 << 15).map(|_| random.bits());
@@ -38,13 +37,13 @@ fn write_all(stores: &mut Stores) -> storage::Error {
 }
 
 #[test]
-fn a_write_that_waits_for_a_flush_on_a_full_disk_fails_in_the_end() -> Result<()> {
+fn write_stalled_on_full_disk_eventually_fails() -> Result<()> {
     if let Some(reason) = disk::unavailable() {
         println!("skipped: {reason}");
         return Ok(());
     }
-    let folder = TempDir::new_in(binary::scratch()?)?;
-    let disk = Disk::format(folder.path())?;
+    let dir = TempDir::new_in(binary::scratch()?)?;
+    let disk = Disk::format(dir.path())?;
     let options = OpenOptions {
         state_families: &[KEYS],
         block_cache_bytes: 1 << 20,
@@ -52,16 +51,16 @@ fn a_write_that_waits_for_a_flush_on_a_full_disk_fails_in_the_end() -> Result<()
     };
     let (_data, mut stores) = DataDir::open(&disk.path().join("data"), &options)?;
     disk.fill(ROOM_BYTES)?;
-    let (told_tx, told_rx) = sync_channel(1);
+    let (result_tx, result_rx) = sync_channel(1);
     let writing = thread::spawn(move || {
         let error = write_all(&mut stores);
-        told_tx.send(error.is_no_space().then_some(()).ok_or(error))
+        result_tx.send(error.is_no_space().then_some(()).ok_or(error))
     });
-    let told = told_rx.recv_timeout(DEADLINE);
-    // Without room the writer, and then the database, would wait for ever.
-    disk.relieve()?;
-    let told = told.context("the write waits")?;
-    ensure!(told.is_ok(), "{told:?}");
+    let result = result_rx.recv_timeout(DEADLINE);
+    // Free the space first, or the writer and the database could block forever.
+    disk.free_space()?;
+    let result = result.context("the write waits")?;
+    ensure!(result.is_ok(), "{result:?}");
     ensure!(writing.join().is_ok(), "the writer panicked");
     Ok(())
 }

@@ -1,7 +1,5 @@
-//! The JSON gateway against etcd's: the same bodies to both, the same answers but for ids and terms. Texts that
-//! say what is wrong with a body are each server's own; status and code are not.
-//!
-//! Where etcd is not installed there is nothing to compare with, and the test says so.
+//! Compares the JSON gateway with etcd's. Responses must match apart from IDs and terms. For malformed bodies only the
+//! status and code must match.
 
 use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
@@ -12,18 +10,18 @@ use harness::{Kind, Options, Server};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Requests of the random part by default.
+/// Default number of random requests.
 const REQUESTS_DEFAULT: u64 = 1500;
-/// Longest that any answer here takes, on the slowest machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Request timeout.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Bytes of a long body, below the limit.
+/// Size of a large body, below the limit.
 const JSON_BYTES: usize = 4_000_000;
-/// Keys of a long answer, and how many of them one transaction writes.
+/// Keys in a large response, and puts per transaction.
 const KEYS: usize = 64_000;
 const PUTS: usize = 128;
 
-/// Transactions within transactions of the random part.
+/// Nesting depth of random transactions.
 const TXN_DEPTH: u64 = 2;
 
 /// One server's gateway.
@@ -36,7 +34,7 @@ impl Gateway {
     fn of(server: &Server) -> Gateway {
         let config = ureq::Agent::config_builder()
             .http_status_as_error(false)
-            .timeout_global(Some(PATIENCE));
+            .timeout_global(Some(TIMEOUT));
         Gateway {
             agent: config.build().into(),
             url: server.url(),
@@ -60,8 +58,8 @@ impl Gateway {
         ))
     }
 
-    /// Status and what a client can rely on.
-    fn ask(&self, path: &str, body: &str) -> Result<(u16, Value)> {
+    /// Posts `body` and returns the status and the JSON without server-specific fields.
+    fn post_normalized(&self, path: &str, body: &str) -> Result<(u16, Value)> {
         let (status, text) = self.post(path, body)?;
         let mut json: Value = serde_json::from_str(&text)
             .with_context(|| format!("POST {path} {body:?} gave {text:?}"))?;
@@ -70,7 +68,7 @@ impl Gateway {
     }
 }
 
-/// Takes out ids and terms, wherever they are.
+/// Removes IDs and terms recursively.
 fn strip(json: &mut Value) {
     match json {
         Value::Object(fields) => {
@@ -92,7 +90,7 @@ fn pair() -> Result<Option<(Server, Server)>> {
     Ok(Some((etcd, center)))
 }
 
-/// Bodies in many forms, in an order that gives both servers the same history.
+/// Request bodies in many forms. The order gives both servers the same history.
 const BODIES: [(&str, &str); 41] = [
     ("/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#),
     (
@@ -186,24 +184,24 @@ const BODIES: [(&str, &str); 41] = [
 ];
 
 #[test]
-fn the_same_bodies_get_the_same_answers() -> Result<()> {
+fn responses_match_etcd() -> Result<()> {
     let Some((etcd, center)) = pair()? else {
         return Ok(());
     };
     let (etcd, center) = (Gateway::of(&etcd), Gateway::of(&center));
     for (path, body) in BODIES {
-        let expected = etcd.ask(path, body)?;
-        let found = center.ask(path, body)?;
+        let expected = etcd.post_normalized(path, body)?;
+        let found = center.post_normalized(path, body)?;
         ensure!(
             expected == found,
-            "POST {path} {body}\netcd answered {expected:#?}\nwe answered {found:#?}"
+            "POST {path} {body}\netcd returned {expected:#?}\nwe returned {found:#?}"
         );
     }
     Ok(())
 }
 
 #[test]
-fn wrong_bodies_and_paths_get_the_same_status() -> Result<()> {
+fn invalid_bodies_and_paths_get_same_status_as_etcd() -> Result<()> {
     let Some((etcd, center)) = pair()? else {
         return Ok(());
     };
@@ -227,7 +225,7 @@ fn wrong_bodies_and_paths_get_the_same_status() -> Result<()> {
     ];
     for body in bodies {
         let status = |gateway: &Gateway| -> Result<(u16, Value)> {
-            let (status, json) = gateway.ask("/v3/kv/range", body)?;
+            let (status, json) = gateway.post_normalized("/v3/kv/range", body)?;
             ensure!(
                 json["error"].is_string() && json["error"] == json["message"],
                 "{json}"
@@ -271,16 +269,16 @@ fn wrong_bodies_and_paths_get_the_same_status() -> Result<()> {
     Ok(())
 }
 
-/// The most memory that a server takes for a request beyond what it had.
-fn memory_for(server: &Server, ask: impl FnOnce() -> Result<()>) -> Result<u64> {
-    usage::forget_peak(server.pid())?;
+/// Peak additional server memory while `send` runs.
+fn memory_for(server: &Server, send: impl FnOnce() -> Result<()>) -> Result<u64> {
+    usage::reset_peak(server.pid())?;
     let before = Usage::of(server.pid())?.resident_bytes;
-    ask()?;
+    send()?;
     Ok(Usage::of(server.pid())?.peak_bytes.saturating_sub(before))
 }
 
 #[test]
-fn long_json_takes_no_more_than_some_times_its_length() -> Result<()> {
+fn large_json_uses_bounded_memory() -> Result<()> {
     let server = Server::center()?;
     let gateway = Gateway::of(&server);
     let item = r#"{"a":0},"#;
@@ -301,16 +299,16 @@ fn long_json_takes_no_more_than_some_times_its_length() -> Result<()> {
     }
     let all = format!(r#"{{"key":"{0}","range_end":"{0}"}}"#, BASE64.encode([0]));
     let taken = memory_for(&server, || {
-        let (status, answer) = gateway.post("/v3/kv/range", &all)?;
-        ensure!(status == 200 && answer.ends_with(&format!(r#""count":"{KEYS}"}}"#)));
+        let (status, response) = gateway.post("/v3/kv/range", &all)?;
+        ensure!(status == 200 && response.ends_with(&format!(r#""count":"{KEYS}"}}"#)));
         Ok(())
     })?;
-    ensure!(taken < 48 << 20, "a long answer took {taken} bytes");
+    ensure!(taken < 48 << 20, "a large response took {taken} bytes");
     Ok(())
 }
 
 #[test]
-fn random_requests_get_the_same_answers() -> Result<()> {
+fn random_requests_match_etcd() -> Result<()> {
     let Some((etcd, center)) = pair()? else {
         return Ok(());
     };
@@ -321,11 +319,11 @@ fn random_requests_get_the_same_answers() -> Result<()> {
     for number in 0..count {
         let (path, body) = request(&mut random);
         let body = body.to_string();
-        let expected = etcd.ask(path, &body)?;
-        let found = center.ask(path, &body)?;
+        let expected = etcd.post_normalized(path, &body)?;
+        let found = center.post_normalized(path, &body)?;
         ensure!(
             expected == found,
-            "request {number}: POST {path} {body}\netcd answered {expected:#?}\nwe answered {found:#?}"
+            "request {number}: POST {path} {body}\netcd returned {expected:#?}\nwe returned {found:#?}"
         );
         refused += u64::from(expected.0 != 200);
     }
@@ -334,7 +332,7 @@ fn random_requests_get_the_same_answers() -> Result<()> {
     Ok(())
 }
 
-/// A number as text or as it is: both are taken.
+/// A random number, as a JSON string or number; both are accepted.
 fn number(random: &mut Random, below: u64) -> Value {
     let number = random.below(below);
     match random.one_in(2) {
@@ -354,7 +352,7 @@ fn request(random: &mut Random) -> (&'static str, Value) {
         6 => ("/v3/kv/deleterange", delete(random)),
         7 | 8 => ("/v3/kv/txn", txn(random, TXN_DEPTH)),
         _ => {
-            // Mostly in the future or compacted already: errors are to be equal too.
+            // Mostly future or already compacted revisions: errors must match too.
             let revision = number(random, 400);
             ("/v3/kv/compaction", json!({ "revision": revision }))
         }
@@ -365,7 +363,7 @@ fn put(random: &mut Random) -> Value {
     json!({"key": key(random), "value": key(random), "prev_kv": random.one_in(2), "ignore_value": random.one_in(9)})
 }
 
-/// A target without an order sorts what is left after the limit in etcd, and everything here; none of that.
+/// Avoids a sort target without an order: etcd then sorts after applying the limit, this server before.
 fn range(random: &mut Random) -> Value {
     let order = *random.pick(&["NONE", "ASCEND", "DESCEND"]);
     let target = match order {
@@ -382,8 +380,8 @@ fn range(random: &mut Random) -> Value {
     })
 }
 
-/// Of deletes up to the end of all keys etcd forgets to check that they meet no put of their transaction, and
-/// changes a key twice in one revision; we refuse that as all others. So none of them here.
+/// Avoids open-ended deletes. etcd does not check them for overlap with a put in the same transaction and changes a key
+/// twice in one revision; this server rejects that.
 fn delete(random: &mut Random) -> Value {
     let end = match key(random) {
         end if random.one_in(2) && end != "AA==" => end,
@@ -392,7 +390,7 @@ fn delete(random: &mut Random) -> Value {
     json!({"key": key(random), "range_end": end, "prevKv": random.one_in(2)})
 }
 
-/// Deletes stand in the outermost branches alone: of those further in etcd overlooks some that meet a put.
+/// Deletes appear only in the outermost branches, because etcd misses some overlaps with puts in nested ones.
 fn txn(random: &mut Random, depth: u64) -> Value {
     let compare = match random.below(3) {
         0 => {

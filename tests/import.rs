@@ -1,4 +1,4 @@
-//! A running etcd whose keys and leases go to us, while it changes and while the import is interrupted.
+//! Imports keys and leases from a running etcd, with concurrent changes and interruptions.
 
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -17,12 +17,12 @@ use tokio::task::JoinSet;
 const DEADLINE: Duration = Duration::from_secs(60);
 /// More than a page.
 const KEYS: usize = 3000;
-/// Seconds of a lease that ends soon when nobody renews it.
+/// TTL in seconds of a lease that expires quickly unless renewed.
 const SHORT_TTL: i64 = 4;
-/// Longer than it lives by itself, and than the end of a lease takes.
+/// Longer than the short TTL plus the time to revoke the lease.
 const LONGER_THAN_SHORT: Duration = Duration::from_secs(9);
-/// Where the import says how far it is.
-const MARK: &str = "placement-center/import/etcd";
+/// The key that records the import's progress.
+const PROGRESS_KEY: &str = "placement-center/import/etcd";
 
 fn import(etcd: &Server, center: &Server, once: bool) -> Result<Command> {
     let mut command = Command::new(binary::placement_ctl()?);
@@ -50,10 +50,10 @@ async fn contents(kv: &mut Kv) -> Result<Vec<(String, Vec<u8>, i64)>> {
         let key = String::from_utf8_lossy(&item.key).into_owned();
         (key, item.value.to_vec(), item.lease)
     });
-    Ok(items.filter(|(key, _, _)| key != MARK).collect())
+    Ok(items.filter(|(key, _, _)| key != PROGRESS_KEY).collect())
 }
 
-/// A lease of etcd that its owner renews as long as the task runs, and a key with it.
+/// Creates a key with an etcd lease that is renewed while the returned task runs.
 async fn renewed(etcd: &Server, id: i64, key: &str) -> Result<JoinSet<Result<()>>> {
     let mut leases = LeaseClient::new(client::connect(&etcd.url()).await?);
     let ttl = SHORT_TTL;
@@ -64,21 +64,21 @@ async fn renewed(etcd: &Server, id: i64, key: &str) -> Result<JoinSet<Result<()>
     owner.spawn(async move {
         loop {
             let renewal = tokio_stream::iter([LeaseKeepAliveRequest { id }]);
-            let mut answers = leases.lease_keep_alive(renewal).await?.into_inner();
-            let answer = answers.message().await?.context("an answer")?;
-            ensure!(answer.ttl > 0, "the lease has ended at etcd");
+            let mut responses = leases.lease_keep_alive(renewal).await?.into_inner();
+            let response = responses.message().await?.context("a response")?;
+            ensure!(response.ttl > 0, "the lease has ended at etcd");
             wait::rest(Duration::from_millis(500)).await;
         }
     });
     Ok(owner)
 }
 
-/// An import in the background that ends with the test at the latest.
-struct Following(Child);
+/// A background import, killed on drop.
+struct BackgroundImport(Child);
 
-impl Drop for Following {
+impl Drop for BackgroundImport {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // It may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -92,7 +92,7 @@ fn leased(key: &str, lease: i64) -> PutRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_etcd_moves_to_us() -> Result<()> {
+async fn import_copies_and_follows_running_etcd() -> Result<()> {
     let Some(etcd) = Server::etcd_if_installed()? else {
         return Ok(());
     };
@@ -112,7 +112,7 @@ async fn a_running_etcd_moves_to_us() -> Result<()> {
             .put(client::put(format!("k{number:05}"), number.to_string()))
             .await?;
     }
-    // A queue whose order is not that of its keys.
+    // A lock queue whose creation order differs from its key order.
     for (key, lease) in [("lock/b", 5), ("lock/a", 6)] {
         theirs.put(leased(key, lease)).await?;
     }
@@ -126,15 +126,15 @@ async fn a_running_etcd_moves_to_us() -> Result<()> {
     }
     ensure!(created[0] < created[1], "the queue has another order");
     let mut copied = LeaseClient::new(client::connect(&center.url()).await?);
-    let question = LeaseTimeToLiveRequest { id: 5, keys: true };
-    let lease = copied.lease_time_to_live(question).await?.into_inner();
+    let ttl_request = LeaseTimeToLiveRequest { id: 5, keys: true };
+    let lease = copied.lease_time_to_live(ttl_request).await?.into_inner();
     ensure!(
         lease.granted_ttl == 600 && lease.keys == ["lock/b"],
         "{lease:?}"
     );
 
-    // Killed at any moment, it goes on where it was.
-    let mut follower = Following(
+    // A killed import resumes where it stopped.
+    let mut follower = BackgroundImport(
         import(&etcd, &center, false)?
             .stderr(Stdio::null())
             .spawn()?,
@@ -160,7 +160,7 @@ async fn a_running_etcd_moves_to_us() -> Result<()> {
             })
             .await?;
         if number == 100 {
-            follower = Following(
+            follower = BackgroundImport(
                 import(&etcd, &center, false)?
                     .stderr(Stdio::null())
                     .spawn()?,
@@ -179,7 +179,7 @@ async fn a_running_etcd_moves_to_us() -> Result<()> {
         .context("it does not catch up")??;
     drop(follower);
 
-    // What the next import needs is compacted: it compares everything.
+    // The history that the next import needs is compacted, so it does a full comparison.
     let last = theirs.put(client::put("last", "1")).await?.into_inner();
     theirs
         .delete_range(DeleteRangeRequest {
@@ -200,7 +200,7 @@ async fn a_running_etcd_moves_to_us() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_keys_of_the_prefix_come_and_all_of_their_changes() -> Result<()> {
+async fn prefix_import_copies_only_matching_keys() -> Result<()> {
     let Some(etcd) = Server::etcd_if_installed()? else {
         return Ok(());
     };
@@ -210,7 +210,7 @@ async fn only_keys_of_the_prefix_come_and_all_of_their_changes() -> Result<()> {
         client::kv(&center.url()).await?,
     );
     theirs.put(client::put("app/a", "1")).await?;
-    // The second time it goes on from the first, past changes of both, and the last is none of its own.
+    // The second round resumes from the first. It sees changes inside and outside the prefix, ending outside.
     for round in 0..2 {
         for keys in [&["app/a"][..], &["b", "app/b"], &["app/a", "z"], &["z"]] {
             let put = |key: &&str| RequestOp {
@@ -240,12 +240,12 @@ async fn only_keys_of_the_prefix_come_and_all_of_their_changes() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_with_short_leases_stay_as_long_as_they_stay_at_etcd() -> Result<()> {
+async fn short_leases_are_renewed_while_alive_in_etcd() -> Result<()> {
     let Some(etcd) = Server::etcd_if_installed()? else {
         return Ok(());
     };
     let center = Server::center()?;
-    // Access is restricted, so that whoever renews here must say who asks.
+    // With authentication enabled, the import's renewals must carry credentials.
     let password = center.folder().join("password");
     std::fs::write(&password, "root\n")?;
     let password = password.display().to_string();
@@ -266,23 +266,23 @@ async fn keys_with_short_leases_stay_as_long_as_they_stay_at_etcd() -> Result<()
     }
     let _owner = renewed(&etcd, 7, "lock/a").await?;
     let mut follower = import(&etcd, &center, false)?;
-    let _follower = Following(follower.arg("--user=root:root").spawn()?);
+    let _follower = BackgroundImport(follower.arg("--user=root:root").spawn()?);
 
     let is_here = || {
         let found = ctl(&["--user=root:root", "kv", "get", "lock/a"]);
         found.is_ok_and(|output| output.status.success())
     };
     wait::until("the key", DEADLINE, || is_here().then_some(()))?;
-    let begin = Instant::now();
-    while begin.elapsed() < LONGER_THAN_SHORT {
-        ensure!(is_here(), "gone after {:?}", begin.elapsed());
+    let start = Instant::now();
+    while start.elapsed() < LONGER_THAN_SHORT {
+        ensure!(is_here(), "gone after {:?}", start.elapsed());
         wait::rest(Duration::from_millis(200)).await;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_whose_leases_ended_here_while_no_import_ran_come_back() -> Result<()> {
+async fn keys_expired_between_imports_are_restored() -> Result<()> {
     let Some(etcd) = Server::etcd_if_installed()? else {
         return Ok(());
     };
@@ -304,7 +304,7 @@ async fn keys_whose_leases_ended_here_while_no_import_ran_come_back() -> Result<
     };
     tokio::time::timeout(DEADLINE, lost)
         .await
-        .context("nobody renews the lease here, and it does not end")??;
+        .context("the imported lease did not expire")??;
     imported(&etcd, &center)?;
     let found = contents(&mut ours).await?;
     ensure!(found == expected, "{found:?}");
@@ -312,7 +312,7 @@ async fn keys_whose_leases_ended_here_while_no_import_ran_come_back() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_that_is_ours_is_replaced() -> Result<()> {
+async fn import_does_not_overwrite_existing_keys() -> Result<()> {
     let Some(etcd) = Server::etcd_if_installed()? else {
         return Ok(());
     };
@@ -322,10 +322,10 @@ async fn nothing_that_is_ours_is_replaced() -> Result<()> {
         .put(client::put("mine", "1"))
         .await?;
     let refused = import(&etcd, &center, true)?.output()?;
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
+    let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
     ensure!(
-        refused.status.code() == Some(1) && said.contains("1 keys there already"),
-        "{said}"
+        refused.status.code() == Some(1) && stderr.contains("1 keys there already"),
+        "{stderr}"
     );
     let itself = import(&center, &center, true)?
         .arg("--prefix=none")
@@ -337,7 +337,7 @@ async fn nothing_that_is_ours_is_replaced() -> Result<()> {
     let itself = import(&center, &center, true)?
         .arg("--prefix=none")
         .output()?;
-    let said = String::from_utf8_lossy(&itself.stderr).into_owned();
-    ensure!(said.contains("the center itself"), "{said}");
+    let stderr = String::from_utf8_lossy(&itself.stderr).into_owned();
+    ensure!(stderr.contains("the center itself"), "{stderr}");
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! An import from an etcd that speaks of its newest revision before it has told the last change, as versions up to
-//! 3.4.24 and 3.5.7 may. That is too rare with a real one to be waited for, so the test plays etcd.
+//! Import from an etcd whose progress notification overtakes the last event, as versions up to 3.4.24 and 3.5.7 allow.
+//! A real etcd does this too rarely, so the test uses a mock.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -21,24 +21,24 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status, Streaming};
 
-type Answer<T> = Result<Response<T>, Status>;
-type Answers<T> = std::pin::Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type RpcResult<T> = Result<Response<T>, Status>;
+type ResponseStream<T> = std::pin::Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// The only key; its value is the revision.
 const KEY: &str = "color";
 
-/// One key, and a watch that is late.
+/// A mock etcd with one key and a delayed watch.
 #[derive(Clone, Default)]
-struct Late {
+struct MockEtcd {
     revision: Arc<AtomicI64>,
-    /// Which question about progress is answered with the last change. All others are with its revision alone.
-    told: Arc<AtomicUsize>,
+    /// The number of the progress request that is answered with the last event. All others get only the revision.
+    deliver_at: Arc<AtomicUsize>,
 }
 
-/// No question is.
+/// Never deliver the event.
 const NEVER: usize = 0;
 
-impl Late {
+impl MockEtcd {
     fn header(&self) -> Option<ResponseHeader> {
         Some(ResponseHeader {
             cluster_id: 7,
@@ -73,45 +73,48 @@ impl Late {
 }
 
 #[tonic::async_trait]
-impl Watch for Late {
-    type WatchStream = Answers<WatchResponse>;
+impl Watch for MockEtcd {
+    type WatchStream = ResponseStream<WatchResponse>;
 
-    async fn watch(&self, requests: Request<Streaming<WatchRequest>>) -> Answer<Self::WatchStream> {
-        let late = self.clone();
-        let mut asked = 0;
-        let answer = move |request: Result<WatchRequest, Status>| -> Result<_, Status> {
+    async fn watch(
+        &self,
+        requests: Request<Streaming<WatchRequest>>,
+    ) -> RpcResult<Self::WatchStream> {
+        let mock = self.clone();
+        let mut progress_requests = 0;
+        let response = move |request: Result<WatchRequest, Status>| -> Result<_, Status> {
             let is_progress = matches!(
                 request?.request_union,
                 Some(RequestUnion::ProgressRequest(_))
             );
-            asked += usize::from(is_progress);
-            if is_progress && asked == late.told.load(SeqCst) {
-                return Ok(late.change());
+            progress_requests += usize::from(is_progress);
+            if is_progress && progress_requests == mock.deliver_at.load(SeqCst) {
+                return Ok(mock.change());
             }
             Ok(WatchResponse {
-                header: late.header(),
+                header: mock.header(),
                 created: !is_progress,
                 ..WatchResponse::default()
             })
         };
-        let answers = requests.into_inner().map(answer);
-        Ok(Response::new(Box::pin(answers)))
+        let responses = requests.into_inner().map(response);
+        Ok(Response::new(Box::pin(responses)))
     }
 }
 
-/// What an import has no reason to ask.
-fn unasked<T>() -> Answer<T> {
+/// The response to calls that an import must not make.
+fn unexpected_call<T>() -> RpcResult<T> {
     Err(Status::unimplemented("an import only reads"))
 }
 
 #[tonic::async_trait]
-impl Kv for Late {
-    type RangeStreamStream = Answers<RangeStreamResponse>;
+impl Kv for MockEtcd {
+    type RangeStreamStream = ResponseStream<RangeStreamResponse>;
 
-    async fn range(&self, request: Request<RangeRequest>) -> Answer<RangeResponse> {
+    async fn range(&self, request: Request<RangeRequest>) -> RpcResult<RangeResponse> {
         let RangeRequest { key, range_end, .. } = request.into_inner();
-        let is_asked = key == KEY || !range_end.is_empty();
-        let kvs: Vec<KeyValue> = is_asked.then(|| self.item()).into_iter().collect();
+        let is_requested = key == KEY || !range_end.is_empty();
+        let kvs: Vec<KeyValue> = is_requested.then(|| self.item()).into_iter().collect();
         Ok(Response::new(RangeResponse {
             header: self.header(),
             count: kvs.len() as i64,
@@ -120,76 +123,76 @@ impl Kv for Late {
         }))
     }
 
-    async fn range_stream(&self, _: Request<RangeRequest>) -> Answer<Self::RangeStreamStream> {
-        unasked()
+    async fn range_stream(&self, _: Request<RangeRequest>) -> RpcResult<Self::RangeStreamStream> {
+        unexpected_call()
     }
 
-    async fn put(&self, _: Request<PutRequest>) -> Answer<PutResponse> {
-        unasked()
+    async fn put(&self, _: Request<PutRequest>) -> RpcResult<PutResponse> {
+        unexpected_call()
     }
 
-    async fn delete_range(&self, _: Request<DeleteRangeRequest>) -> Answer<DeleteRangeResponse> {
-        unasked()
+    async fn delete_range(&self, _: Request<DeleteRangeRequest>) -> RpcResult<DeleteRangeResponse> {
+        unexpected_call()
     }
 
-    async fn txn(&self, _: Request<TxnRequest>) -> Answer<TxnResponse> {
-        unasked()
+    async fn txn(&self, _: Request<TxnRequest>) -> RpcResult<TxnResponse> {
+        unexpected_call()
     }
 
-    async fn compact(&self, _: Request<CompactionRequest>) -> Answer<CompactionResponse> {
-        unasked()
+    async fn compact(&self, _: Request<CompactionRequest>) -> RpcResult<CompactionResponse> {
+        unexpected_call()
     }
 }
 
 #[tonic::async_trait]
-impl Lease for Late {
-    type LeaseKeepAliveStream = Answers<LeaseKeepAliveResponse>;
+impl Lease for MockEtcd {
+    type LeaseKeepAliveStream = ResponseStream<LeaseKeepAliveResponse>;
 
-    async fn lease_leases(&self, _: Request<LeaseLeasesRequest>) -> Answer<LeaseLeasesResponse> {
+    async fn lease_leases(&self, _: Request<LeaseLeasesRequest>) -> RpcResult<LeaseLeasesResponse> {
         Ok(Response::new(LeaseLeasesResponse::default()))
     }
 
     async fn lease_keep_alive(
         &self,
         _: Request<Streaming<LeaseKeepAliveRequest>>,
-    ) -> Answer<Self::LeaseKeepAliveStream> {
-        unasked()
+    ) -> RpcResult<Self::LeaseKeepAliveStream> {
+        unexpected_call()
     }
 
-    async fn lease_grant(&self, _: Request<LeaseGrantRequest>) -> Answer<LeaseGrantResponse> {
-        unasked()
+    async fn lease_grant(&self, _: Request<LeaseGrantRequest>) -> RpcResult<LeaseGrantResponse> {
+        unexpected_call()
     }
 
-    async fn lease_revoke(&self, _: Request<LeaseRevokeRequest>) -> Answer<LeaseRevokeResponse> {
-        unasked()
+    async fn lease_revoke(&self, _: Request<LeaseRevokeRequest>) -> RpcResult<LeaseRevokeResponse> {
+        unexpected_call()
     }
 
     async fn lease_time_to_live(
         &self,
         _: Request<LeaseTimeToLiveRequest>,
-    ) -> Answer<LeaseTimeToLiveResponse> {
-        unasked()
+    ) -> RpcResult<LeaseTimeToLiveResponse> {
+        unexpected_call()
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_import_ends_when_the_last_change_is_here_and_not_when_etcd_says_so() -> Result<()> {
-    let late = Late::default();
+async fn import_waits_for_last_event_despite_early_progress() -> Result<()> {
+    let mock = MockEtcd::default();
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let etcd = listener.local_addr()?.to_string();
     let serving = tonic::transport::Server::builder()
-        .add_service(KvServer::new(late.clone()))
-        .add_service(WatchServer::new(late.clone()))
-        .add_service(LeaseServer::new(late.clone()))
+        .add_service(KvServer::new(mock.clone()))
+        .add_service(WatchServer::new(mock.clone()))
+        .add_service(LeaseServer::new(mock.clone()))
         .serve_with_incoming(TcpListenerStream::new(listener));
     let mut server = JoinSet::new();
     server.spawn(serving);
 
     let center = Server::center()?;
     let mut kv = client::kv(&center.url()).await?;
-    for (revision, told) in [(2, NEVER), (3, 4), (4, NEVER)] {
-        late.revision.store(revision, SeqCst);
-        late.told.store(told, SeqCst);
+    for (revision, deliver_at) in [(2, NEVER), (3, 4), (4, NEVER)] {
+        mock.revision.store(revision, SeqCst);
+        mock.deliver_at.store(deliver_at, SeqCst);
         let output = Command::new(binary::placement_ctl()?)
             .args(["import", "etcd", "--once", "--endpoints", &etcd])
             .env("PLACEMENT_CTL_ENDPOINT", center.endpoint())

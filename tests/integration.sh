@@ -28,7 +28,7 @@ cleanup() {
 }
 trap cleanup EXIT
 
-# start_once: starts the server on random ports below the range that the kernel hands out itself.
+# start_once: starts the server on random ports below the ephemeral range.
 start_once() {
     local base=$((20000 + (RANDOM % 5000) * 2))
     grpc=127.0.0.1:$base
@@ -53,18 +53,18 @@ start() {
     exit 1
 }
 
-# stop: asks politely; the exit code is a check of its own.
+# stop: sends SIGTERM and checks the exit code.
 stop() {
     local code=0
     kill -TERM "$server_pid"
     wait "$server_pid" || code=$?
     server_pid=
-    verdict "SIGTERM ends the server with code 0" "0" "$code"
+    check "SIGTERM ends the server with code 0" "0" "$code"
 }
 
-# verdict NAME EXPECTED FOUND: counts one check; EXPECTED is a pattern of the shell.
-verdict() {
-    # shellcheck disable=SC2053 # the pattern is meant as one
+# check NAME EXPECTED FOUND: records one result; EXPECTED is a shell pattern.
+check() {
+    # shellcheck disable=SC2053 # deliberate pattern match
     if [[ $3 == $2 ]]; then
         passed=$((passed + 1))
     else
@@ -79,7 +79,7 @@ route() {
     shift 4
     local found
     found=$(curl -sS -m 20 -X "$method" -w ' %{http_code}' "$@" "$http$path" 2>&1 || true)
-    verdict "$method $path $*" "$body $status" "$found"
+    check "$method $path $*" "$body $status" "$found"
 }
 
 # ctl CODE OUTPUT ARGUMENTS...: exit code and output of placement-ctl.
@@ -87,7 +87,7 @@ ctl() {
     local code=$1 output=$2 found status=0
     shift 2
     found=$("$ctl_program" --endpoint "$grpc" "$@" 2>&1) || status=$?
-    verdict "placement-ctl $*" "$code $output" "$status $found"
+    check "placement-ctl $*" "$code $output" "$status $found"
 }
 
 # etcd OUTPUT ARGUMENTS...: output of etcdctl, lines joined by blanks.
@@ -95,7 +95,7 @@ etcd() {
     local output=$1 found
     shift
     found=$(ETCDCTL_API=3 etcdctl --endpoints="$grpc" "$@" 2>&1 | tr '\n' ' ' || true)
-    verdict "etcdctl $*" "$output" "$found"
+    check "etcdctl $*" "$output" "$found"
 }
 
 error='{*"code":"'
@@ -158,10 +158,10 @@ keys_over_ctl() {
     head -c 2000 /dev/urandom >"$work/bytes"
     "$ctl_program" --endpoint "$grpc" kv put binary - <"$work/bytes" >/dev/null
     "$ctl_program" --endpoint "$grpc" kv get binary >"$work/back"
-    verdict "random bytes come back as they went" 0 "$(cmp -s "$work/bytes" "$work/back"; echo $?)"
+    check "random bytes come back as they went" 0 "$(cmp -s "$work/bytes" "$work/back"; echo $?)"
     local status=0
     "$ctl_program" --endpoint 127.0.0.1:1 status >"$work/refused" 2>&1 || status=$?
-    verdict "a refused connection names the endpoint" '1 *127.0.0.1:1*' "$status $(cat "$work/refused")"
+    check "a refused connection names the endpoint" '1 *127.0.0.1:1*' "$status $(cat "$work/refused")"
 }
 
 keys_over_etcdctl() {
@@ -177,20 +177,20 @@ keys_over_etcdctl() {
     etcd "*$grpc*" endpoint status
 }
 
-wrong_starts() {
+invalid_starts() {
     local status=0
     "$server" --grpc-port 0 >"$work/wrong" 2>&1 || status=$?
-    verdict "port 0 is refused with code 2" '2 *grpc_port*' "$status $(cat "$work/wrong")"
+    check "port 0 is refused with code 2" '2 *grpc_port*' "$status $(cat "$work/wrong")"
     status=0
     printf 'data_pat = "x"\n' >"$work/wrong.toml"
     "$server" --conf "$work/wrong.toml" >"$work/wrong" 2>&1 || status=$?
-    verdict "an unknown key names the nearest" '2 *data_path*' "$status $(cat "$work/wrong")"
+    check "an unknown key names the nearest" '2 *data_path*' "$status $(cat "$work/wrong")"
     status=0
     "$server" --version >"$work/wrong" 2>&1 || status=$?
-    verdict "the version is told" '0 *[0-9].[0-9]*' "$status $(cat "$work/wrong")"
+    check "--version prints the version" '0 *[0-9].[0-9]*' "$status $(cat "$work/wrong")"
 }
 
-wrong_starts
+invalid_starts
 start
 operator_routes
 keys_over_http

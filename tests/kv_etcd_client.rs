@@ -1,5 +1,5 @@
-//! The KV surface as users of the etcd-client crate meet it: replies, revisions, and errors by exact
-//! code and text. With `SUITE_SUBJECT=etcd` the same expectations are put to etcd.
+//! The KV API through the etcd-client crate: responses, revisions, and exact error codes and texts.
+//! `SUITE_SUBJECT=etcd` runs the same tests against etcd.
 
 use anyhow::{Context, Result, ensure};
 use etcd_client::{
@@ -25,18 +25,18 @@ async fn fill(client: &mut Client, pairs: &[(&str, &str)]) -> Result<()> {
     Ok(())
 }
 
-fn keys(answer: &GetResponse) -> Vec<String> {
+fn keys(response: &GetResponse) -> Vec<String> {
     let key = |item: &KeyValue| String::from_utf8_lossy(item.key()).into_owned();
-    answer.kvs().iter().map(key).collect()
+    response.kvs().iter().map(key).collect()
 }
 
 fn revision(header: Option<&etcd_client::ResponseHeader>) -> Result<i64> {
     Ok(header.context("no header")?.revision())
 }
 
-/// The answer must be this error, by code and text.
-fn is_error<T>(answer: Result<T, Error>, code: Code, text: &str) -> Result<()> {
-    match answer {
+/// Checks that a call failed with exactly this code and text.
+fn is_error<T>(response: Result<T, Error>, code: Code, text: &str) -> Result<()> {
+    match response {
         Err(Error::GRpcStatus(status)) => {
             let same = status.code() == code && status.message() == text;
             ensure!(same, "expected {code:?} {text:?}, answered {status:?}");
@@ -57,11 +57,11 @@ async fn versions_and_revisions_count_as_documented() -> Result<()> {
     let first = client.put("a", "1", None).await?;
     ensure!(revision(first.header())? == 2);
     client.put("a", "1", None).await?;
-    let answer = client.get("a", None).await?;
-    let item = answer.kvs().first().context("a is there")?;
+    let response = client.get("a", None).await?;
+    let item = response.kvs().first().context("a is there")?;
     ensure!(item.create_revision() == 2 && item.mod_revision() == 3 && item.version() == 2);
-    ensure!(answer.count() == 1 && !answer.more());
-    let header = answer.header().context("no header")?;
+    ensure!(response.count() == 1 && !response.more());
+    let header = response.header().context("no header")?;
     ensure!(header.cluster_id() != 0 && header.member_id() != 0 && header.raft_term() > 0);
 
     let put = client
@@ -75,8 +75,8 @@ async fn versions_and_revisions_count_as_documented() -> Result<()> {
     let nothing = client.delete("a", None).await?;
     ensure!(nothing.deleted() == 0 && revision(nothing.header())? == revision(deleted.header())?);
     client.put("a", "3", None).await?;
-    let answer = client.get("a", None).await?;
-    let item = answer.kvs().first().context("a is back")?;
+    let response = client.get("a", None).await?;
+    let item = response.kvs().first().context("a is back")?;
     ensure!(item.version() == 1 && item.create_revision() == item.mod_revision());
     Ok(())
 }
@@ -108,11 +108,11 @@ async fn ranges_limits_and_orders() -> Result<()> {
         (SortTarget::Mod, SortOrder::Descend, ["p/b", "p/c", "p/a"]),
         (SortTarget::Value, SortOrder::Ascend, ["p/b", "p/c", "p/a"]),
     ] {
-        let answer = client.get("p/", Some(sorted(target, order))).await?;
+        let response = client.get("p/", Some(sorted(target, order))).await?;
         ensure!(
-            keys(&answer) == expected,
+            keys(&response) == expected,
             "{target:?} {order:?}: {:?}",
-            keys(&answer)
+            keys(&response)
         );
     }
     let newest = sorted(SortTarget::Version, SortOrder::Descend).with_limit(1);
@@ -168,8 +168,8 @@ async fn history_is_read_until_it_is_compacted() -> Result<()> {
     client.put("a", "3", None).await?;
     let at = |revision| Some(GetOptions::new().with_revision(revision));
     for (revision, expected) in [(2, Some("1")), (3, Some("2")), (5, None), (6, Some("3"))] {
-        let answer = client.get("a", at(revision)).await?;
-        let found = answer
+        let response = client.get("a", at(revision)).await?;
+        let found = response
             .kvs()
             .first()
             .map(|item| String::from_utf8_lossy(item.value()));
@@ -178,7 +178,7 @@ async fn history_is_read_until_it_is_compacted() -> Result<()> {
     let old = client.get("a", at(2)).await?;
     ensure!(
         old.header().context("no header")?.revision() == 6,
-        "the header tells the present"
+        "the header has the current revision"
     );
 
     let (future, gone) = (
@@ -203,7 +203,7 @@ async fn history_is_read_until_it_is_compacted() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_puts_and_ranges_are_refused_word_for_word() -> Result<()> {
+async fn invalid_puts_and_ranges_fail_with_etcd_errors() -> Result<()> {
     let (_server, mut client) = start().await?;
     let options = PutOptions::new;
     let invalid = Code::InvalidArgument;
@@ -246,8 +246,8 @@ async fn wrong_puts_and_ranges_are_refused_word_for_word() -> Result<()> {
     client
         .put("k", "", Some(options().with_ignore_value()))
         .await?;
-    let answer = client.get("k", None).await?;
-    ensure!(answer.kvs()[0].value() == b"kept" && answer.kvs()[0].version() == 2);
+    let response = client.get("k", None).await?;
+    ensure!(response.kvs()[0].value() == b"kept" && response.kvs()[0].version() == 2);
     client
         .put("k", "new", Some(options().with_ignore_lease()))
         .await?;
@@ -255,7 +255,7 @@ async fn wrong_puts_and_ranges_are_refused_word_for_word() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_compare_of_a_transaction() -> Result<()> {
+async fn txn_supports_every_comparison() -> Result<()> {
     use CompareOp::{Equal, Greater, Less, NotEqual};
     let (_server, mut client) = start().await?;
     fill(&mut client, &[("a", "m"), ("a", "m"), ("b", "m")]).await?;
@@ -271,7 +271,7 @@ async fn every_compare_of_a_transaction() -> Result<()> {
         (Compare::mod_revision("a", Equal, 3), true),
         (Compare::mod_revision("a", NotEqual, 3), false),
         (Compare::lease("a", Equal, 0), true),
-        // A missing key compares as zero, but its value compares with nothing.
+        // A missing key compares as zero, but any comparison of its value fails.
         (Compare::version("none", Equal, 0), true),
         (Compare::create_revision("none", Equal, 0), true),
         (Compare::value("none", NotEqual, "x"), false),
@@ -284,9 +284,9 @@ async fn every_compare_of_a_transaction() -> Result<()> {
         let txn = Txn::new()
             .when([compare.clone()])
             .and_then([TxnOp::get("a", None)]);
-        let answer = client.txn(txn).await?;
-        ensure!(answer.succeeded() == expected, "{compare:?}");
-        ensure!(answer.op_responses().len() == usize::from(expected));
+        let response = client.txn(txn).await?;
+        ensure!(response.succeeded() == expected, "{compare:?}");
+        ensure!(response.op_responses().len() == usize::from(expected));
     }
     ensure!(
         revision(client.get("a", None).await?.header())? == 4,
@@ -302,7 +302,7 @@ async fn every_compare_of_a_transaction() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_is_one_revision_and_reads_its_own_writes() -> Result<()> {
+async fn txn_is_one_revision_and_reads_own_writes() -> Result<()> {
     let (_server, mut client) = start().await?;
     fill(&mut client, &[("a", "1"), ("old", "x")]).await?;
     let nested = Txn::new()
@@ -315,15 +315,15 @@ async fn a_transaction_is_one_revision_and_reads_its_own_writes() -> Result<()> 
         TxnOp::txn(nested),
         TxnOp::delete("old", None),
     ]);
-    let answer = client.txn(txn).await?;
-    let revision = revision(answer.header())?;
-    ensure!(revision == 4 && answer.succeeded());
-    let responses = answer.op_responses();
+    let response = client.txn(txn).await?;
+    let revision = revision(response.header())?;
+    ensure!(revision == 4 && response.succeeded());
+    let responses = response.op_responses();
     match &responses[1] {
         TxnOpResponse::Get(found) => {
             ensure!(found.kvs()[0].value() == b"2" && found.kvs()[0].mod_revision() == revision);
         }
-        other => anyhow::bail!("a get was answered with {other:?}"),
+        other => anyhow::bail!("a get returned {other:?}"),
     }
     let inner = client.get("inner", None).await?;
     ensure!(
@@ -336,7 +336,7 @@ async fn a_transaction_is_one_revision_and_reads_its_own_writes() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_transactions_are_refused_word_for_word() -> Result<()> {
+async fn invalid_txns_fail_with_etcd_errors() -> Result<()> {
     let (_server, mut client) = start().await?;
     let invalid = Code::InvalidArgument;
     let put = |key: &str| TxnOp::put(key, "v", None);
@@ -371,7 +371,7 @@ async fn wrong_transactions_are_refused_word_for_word() -> Result<()> {
     let future = Txn::new().and_then([TxnOp::get("d", Some(future))]);
     let text = "etcdserver: mvcc: required revision is a future revision";
     is_error(client.txn(future).await, Code::OutOfRange, text)?;
-    // Alone, a negative revision reads the newest; in a transaction it is older than anything kept.
+    // A negative revision reads the latest state in a plain range, but counts as compacted in a transaction.
     let negative = GetOptions::new().with_revision(-18);
     ensure!(client.get("d", Some(negative.clone())).await?.count() == 0);
     let negative = Txn::new().and_then([TxnOp::get("d", Some(negative))]);
@@ -428,7 +428,7 @@ async fn status_and_members_describe_one_leader() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_streamed_range_equals_the_plain_one() -> Result<()> {
+async fn streamed_range_equals_plain_range() -> Result<()> {
     if Kind::subject() == Kind::Etcd {
         println!("skipped: the installed etcd is older than RangeStream");
         return Ok(());

@@ -1,8 +1,7 @@
-//! Malformed requests over gRPC and HTTP: the server must neither panic nor grow, must say clearly
-//! what is wrong, and an honest client must not notice.
+//! Malformed gRPC and HTTP requests. The server must not panic or leak memory, must return clear errors, and must keep
+//! serving a well-behaved client.
 //!
-//! `MALFORMED_REQUESTS` sets their number (the acceptance run sends 10,000), `MALFORMED_SEED` repeats
-//! a run.
+//! `MALFORMED_REQUESTS` sets the number of requests (10,000 for an acceptance run) and `MALFORMED_SEED` the seed.
 
 mod hostile;
 
@@ -21,10 +20,10 @@ use tokio::task::JoinSet;
 
 const REQUESTS_DEFAULT: u64 = 2000;
 
-/// Hostile clients at work at the same time.
+/// Concurrent hostile clients.
 const ATTACKERS: u64 = 8;
 
-/// Longest a server may leave a half-closed, broken connection open.
+/// Timeout for the server to close a half-closed, invalid connection.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(20);
 
 /// More than allocator caches and statistics need; far less than any leak over thousands of requests.
@@ -35,7 +34,7 @@ const GROWTH_BYTES_MAX: u64 = 64 << 20;
 const HONEST_P99_MAX: Duration = Duration::from_millis(500);
 const HONEST_MAX: Duration = Duration::from_secs(3);
 
-/// Connections that send their request a byte now and then.
+/// Connections that send their request one byte at a time.
 const SLOW_CONNECTIONS: usize = 20;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -43,16 +42,16 @@ async fn malformed_requests_do_no_harm() -> Result<()> {
     let mut server = Server::subject()?;
     let seed = Random::seed_from("MALFORMED_SEED");
     let count = count_from("MALFORMED_REQUESTS", REQUESTS_DEFAULT);
-    let honest = Honest::start(&server.url()).await?;
-    let slow = Slow::start(&server).await?;
+    let normal = NormalClient::start(&server.url()).await?;
+    let slow = SlowClients::start(&server).await?;
 
-    // The first tenth fills caches and pools; growth is judged from there.
+    // The first tenth warms up caches and pools; memory growth is measured after it.
     attack(&server, seed, count / 10).await?;
     let before = Usage::of(server.pid())?.resident_bytes;
     attack(&server, seed ^ 1, count - count / 10).await?;
     let after = Usage::of(server.pid())?.resident_bytes;
 
-    let latencies = honest.finish().await?;
+    let latencies = normal.finish().await?;
     slow.finish();
     let p99 = latencies[latencies.len() * 99 / 100];
     let worst = latencies[latencies.len() - 1];
@@ -82,7 +81,7 @@ async fn malformed_requests_do_no_harm() -> Result<()> {
     Ok(())
 }
 
-/// `count` hostile requests, shared by some attackers, a third of each kind.
+/// Sends `count` malformed requests from several clients, a third of each kind.
 async fn attack(server: &Server, seed: u64, count: u64) -> Result<()> {
     let mut attackers = JoinSet::new();
     for number in 0..ATTACKERS {
@@ -91,9 +90,9 @@ async fn attack(server: &Server, seed: u64, count: u64) -> Result<()> {
         let share = count / ATTACKERS + u64::from(number < count % ATTACKERS);
         attackers.spawn(async move {
             let channel = client::connect(&url).await?;
-            for turn in 0..share {
-                match turn % 3 {
-                    0 => grpc::judge(&channel, grpc::call(&mut random)).await?,
+            for index in 0..share {
+                match index % 3 {
+                    0 => grpc::send_and_check(&channel, grpc::call(&mut random)).await?,
                     1 => drop(exchange(&grpc, &frames::connection(&mut random)).await?),
                     _ => {
                         let sent = http1::connection(&mut random);
@@ -113,46 +112,46 @@ async fn attack(server: &Server, seed: u64, count: u64) -> Result<()> {
 /// Sends bytes, closes the sending half and reads until the server closes too.
 async fn exchange(endpoint: &str, bytes: &[u8]) -> Result<Vec<u8>> {
     let mut stream = TcpStream::connect(endpoint).await.context("connect")?;
-    // The server may close while we still send: that is an answer as well.
+    // The server may legitimately close the connection while we are still sending.
     let sent = stream.write_all(bytes).await.is_ok() && stream.shutdown().await.is_ok();
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     let mut reading = stream.take(1 << 20);
-    let read = tokio::time::timeout(CLOSE_DEADLINE, reading.read_to_end(&mut answer)).await;
+    let read = tokio::time::timeout(CLOSE_DEADLINE, reading.read_to_end(&mut response)).await;
     let start = String::from_utf8_lossy(&bytes[..bytes.len().min(80)]).into_owned();
     let read = read.with_context(|| format!("still open: {start:?} (all sent: {sent})"))?;
-    // A reset after the answer is no failure; what was read counts.
+    // A reset after the response is fine.
     drop(read);
-    Ok(answer)
+    Ok(response)
 }
 
-/// A client that writes and reads all the while and keeps how long each took.
-struct Honest {
+/// A well-behaved client that writes and reads continuously and records its latencies.
+struct NormalClient {
     stop: Arc<AtomicBool>,
     done: Arc<AtomicU64>,
     task: tokio::task::JoinHandle<Result<Vec<Duration>>>,
 }
 
-impl Honest {
+impl NormalClient {
     async fn start(url: &str) -> Result<Self> {
         let mut kv = client::kv(url).await?;
         let (stop, done) = (
             Arc::new(AtomicBool::new(false)),
             Arc::new(AtomicU64::new(0)),
         );
-        let (asked, counted) = (Arc::clone(&stop), Arc::clone(&done));
+        let (stopped, counted) = (Arc::clone(&stop), Arc::clone(&done));
         let task = tokio::task::spawn(async move {
             let mut latencies = Vec::new();
-            let mut pace = tokio::time::interval(Duration::from_millis(5));
-            while !asked.load(Ordering::Acquire) {
-                pace.tick().await;
-                let begin = Instant::now();
+            let mut ticker = tokio::time::interval(Duration::from_millis(5));
+            while !stopped.load(Ordering::Acquire) {
+                ticker.tick().await;
+                let start = Instant::now();
                 kv.put(client::put("honest", "work"))
                     .await
                     .context("an honest put")?;
                 kv.range(client::get("honest"))
                     .await
                     .context("an honest get")?;
-                latencies.push(begin.elapsed());
+                latencies.push(start.elapsed());
                 counted.fetch_add(1, Ordering::AcqRel);
             }
             latencies.sort_unstable();
@@ -162,7 +161,7 @@ impl Honest {
     }
 
     async fn finish(self) -> Result<Vec<Duration>> {
-        // Percentiles of a handful would say nothing.
+        // Wait for a meaningful sample.
         harness::wait::until_async("200 honest requests", CLOSE_DEADLINE, || {
             self.done.load(Ordering::Acquire) >= 200 || self.task.is_finished()
         })
@@ -173,9 +172,9 @@ impl Honest {
 }
 
 /// Connections that never finish their request.
-struct Slow(JoinSet<()>);
+struct SlowClients(JoinSet<()>);
 
-impl Slow {
+impl SlowClients {
     async fn start(server: &Server) -> Result<Self> {
         let mut tasks = JoinSet::new();
         for number in 0..SLOW_CONNECTIONS {
@@ -193,10 +192,10 @@ impl Slow {
                 false => b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\x06\x04\0\0\0\0\0",
             };
             tasks.spawn(async move {
-                let mut pace = tokio::time::interval(Duration::from_millis(300));
+                let mut ticker = tokio::time::interval(Duration::from_millis(300));
                 for byte in bytes {
-                    pace.tick().await;
-                    // Being thrown out is what a slow client may expect.
+                    ticker.tick().await;
+                    // The server may disconnect a slow client.
                     if stream.write_all(&[*byte]).await.is_err() {
                         return;
                     }

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs the Debian package in a copy of this system that vanishes afterwards, starts the server as its unit does,
-# removes the package and looks at what is left.
+# Installs the Debian package in a throwaway overlay of this system, starts the server as its unit does,
+# removes the package and checks what is left.
 # Usage: tests/package.sh FILE.deb    exit code 77: skipped, the reason is on the last line
 set -euo pipefail
 
@@ -18,7 +18,7 @@ fail() {
     exit 1
 }
 
-# The machine's own system below a writable layer in memory, without network; processes end with this one.
+# Reruns this script in new mount, network and PID namespaces; `layer` adds a tmpfs overlay over the root.
 in_a_copy() {
     local package=$1 name
     [[ $(id -u) -eq 0 ]] || skip "only root can install packages"
@@ -49,20 +49,20 @@ layer() {
     rmdir "$work"
 }
 
-# As the unit has it: its user, no rights, its directories and its command.
+# Starts the server with the unit's user, capabilities, directories and command.
 start() {
     local command
     command=$(sed -n 's/^ExecStart=//p' "$unit")
     install --directory --owner=placement-center --group=placement-center --mode=700 "$data"
     install --directory --owner=placement-center --group=placement-center --mode=750 /var/log/placement-center
-    # shellcheck disable=SC2086 # the words of the command
+    # shellcheck disable=SC2086 # deliberate word splitting
     run "$data" setpriv --reuid=placement-center --regid=placement-center --clear-groups --no-new-privs \
         --bounding-set=-all --inh-caps=-all $command
 }
 
-# run FOLDER COMMAND...: in the background; returns when the server serves.
+# run DIRECTORY COMMAND...: starts the server in the background and waits until it is ready.
 run() {
-    # What an earlier run said is not said by this one.
+    # Do not mistake an earlier run's output for readiness.
     rm -f /run/server.out
     (cd "$1" && exec "${@:2}" >/run/server.out 2>&1) &
     server=$!
@@ -79,12 +79,12 @@ stop() {
     wait "$server" || fail "the server ended with $?"
 }
 
-# As root runs it who follows the manual after the loss of a majority.
+# Runs the documented quorum-loss recovery command as root.
 rescue() {
     local command
     command=$(grep -o 'runuser .* --force-new-cluster' /package/operations.md || true)
     [[ -n $command ]] || fail "the manual has no command for the loss of a majority"
-    # shellcheck disable=SC2086 # the words of the command
+    # shellcheck disable=SC2086 # deliberate word splitting
     run / $command
     [[ $(placement-ctl kv get color) == blue ]] || fail "the data did not survive the rescue"
     # The server is the only child of the program that changed the user.
@@ -93,16 +93,16 @@ rescue() {
 }
 
 inside() {
-    local said
+    local output
     dpkg --purge placement-center >/dev/null 2>&1 || true
-    said=$(dpkg --install /package/placement-center.deb)
-    [[ $said == *"does not run yet"* ]] || fail "the installation does not say what to do next: $said"
+    output=$(dpkg --install /package/placement-center.deb)
+    [[ $output == *"does not run yet"* ]] || fail "the installation does not say what to do next: $output"
     getent passwd placement-center >/dev/null || fail "there is no user placement-center"
-    [[ ! -e $data ]] || fail "the installation founded a cluster"
-    said=$(systemd-analyze verify "$unit" 2>&1) || fail "systemd-analyze verify: $said"
-    [[ $said != *placement-center* ]] || fail "systemd-analyze verify: $said"
-    said=$(systemd-analyze security --offline=true --threshold=20 "$unit" 2>&1) ||
-        fail "the unit leaves the server too many rights: $said"
+    [[ ! -e $data ]] || fail "the installation bootstrapped a cluster"
+    output=$(systemd-analyze verify "$unit" 2>&1) || fail "systemd-analyze verify: $output"
+    [[ $output != *placement-center* ]] || fail "systemd-analyze verify: $output"
+    output=$(systemd-analyze security --offline=true --threshold=20 "$unit" 2>&1) ||
+        fail "the unit leaves the server too many rights: $output"
     placement-center --conf "$etc" --check-config >/dev/null
     [[ $(stat --format=%U:%G:%a "$etc") == root:placement-center:640 ]] || fail "others can read the cluster token"
 
@@ -110,7 +110,7 @@ inside() {
     placement-ctl kv put color blue >/dev/null
     stop
     rescue
-    [[ $(stat --format=%U "$data/identity") == placement-center ]] || fail "somebody else has the data"
+    [[ $(stat --format=%U "$data/identity") == placement-center ]] || fail "the data has the wrong owner"
 
     echo "# mine" >>"$etc"
     chmod 600 "$etc"
@@ -118,8 +118,8 @@ inside() {
     grep -q '^# mine' "$etc" || fail "an upgrade replaced the configuration"
     [[ $(stat --format=%a "$etc") == 600 ]] || fail "an upgrade let others read the configuration"
     chmod 640 "$etc"
-    said=$(dpkg --remove placement-center)
-    [[ $said == *"data stays in $data"* ]] || fail "the removal does not say where the data is: $said"
+    output=$(dpkg --remove placement-center)
+    [[ $output == *"data stays in $data"* ]] || fail "the removal does not say where the data is: $output"
     [[ ! -e /usr/bin/placement-center && ! -e $unit ]] || fail "the removal left programs"
     [[ -e $data/identity && -e $etc ]] || fail "the removal touched data or configuration"
 
@@ -127,8 +127,8 @@ inside() {
     start
     [[ $(placement-ctl kv get color) == blue ]] || fail "the data did not survive the removal"
     stop
-    said=$(dpkg --purge placement-center)
-    [[ $said == *"Removing $data"* ]] || fail "the purge does not say that it removes the data: $said"
+    output=$(dpkg --purge placement-center)
+    [[ $output == *"Removing $data"* ]] || fail "the purge does not say that it removes the data: $output"
     [[ ! -e $data && ! -e /var/log/placement-center && ! -e /etc/placement-center ]] || fail "the purge left files"
     echo "the package installs, starts, and goes without a trace"
 }

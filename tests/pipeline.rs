@@ -16,8 +16,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
-/// Longest one answer may take.
-const ANSWER: Duration = Duration::from_secs(20);
+/// Response timeout.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 type Native = KvServiceClient<Channel>;
 
@@ -111,7 +111,7 @@ async fn unary_calls_write_read_and_compare() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_unary_calls_are_refused_with_a_code() -> Result<()> {
+async fn invalid_unary_calls_are_rejected_with_code() -> Result<()> {
     let server = Server::center()?;
     let mut kv = native(&server).await?;
     let code = |result: Result<(), tonic::Status>| result.err().map(|status| status.code());
@@ -170,24 +170,24 @@ async fn pages_of_a_prefix_are_complete_and_pinned() -> Result<()> {
     Ok(())
 }
 
-/// A stream whose requests a test sends and whose results it reads one by one.
+/// A pipeline stream whose results are read one at a time.
 struct Stream {
     requests: Option<mpsc::Sender<PipelineRequest>>,
-    answers: Streaming<PipelineResponse>,
+    responses: Streaming<PipelineResponse>,
     waiting: std::collections::VecDeque<OperationResult>,
 }
 
 impl Stream {
     async fn open(kv: &mut Native) -> Result<Self> {
-        // Enough that a test's few messages never wait for the server here.
+        // Large enough that sending a test's few messages never blocks.
         let (sender, receiver) = mpsc::channel(64);
-        let answers = kv
+        let responses = kv
             .pipeline(ReceiverStream::new(receiver))
             .await?
             .into_inner();
         Ok(Self {
             requests: Some(sender),
-            answers,
+            responses,
             waiting: Default::default(),
         })
     }
@@ -206,16 +206,16 @@ impl Stream {
             .context("send to the stream")
     }
 
-    /// No more requests will come; answers still do.
+    /// Closes the request side; responses keep arriving.
     fn close(&mut self) {
         self.requests = None;
     }
 
     async fn next(&mut self) -> Result<Option<operation_result::Result>> {
         while self.waiting.is_empty() {
-            let answer = tokio::time::timeout(ANSWER, self.answers.next());
-            match answer.await.context("no answer in time")? {
-                Some(answer) => self.waiting.extend(answer?.results),
+            let response = tokio::time::timeout(TIMEOUT, self.responses.next());
+            match response.await.context("no response in time")? {
+                Some(response) => self.waiting.extend(response?.results),
                 None => return Ok(None),
             }
         }
@@ -252,7 +252,7 @@ async fn results_come_in_order_and_reads_see_earlier_writes() -> Result<()> {
                     );
                     last = done.revision;
                 }
-                other => anyhow::bail!("a set was answered with {other:?}"),
+                other => anyhow::bail!("a set returned {other:?}"),
             }
             match stream.next().await?.context("a result is missing")? {
                 operation_result::Result::Get(found) => {
@@ -260,7 +260,7 @@ async fn results_come_in_order_and_reads_see_earlier_writes() -> Result<()> {
                     ensure!(item.value == format!("{message}-{number}"), "{item:?}");
                     ensure!(item.mod_revision == last, "{item:?} after revision {last}");
                 }
-                other => anyhow::bail!("a get was answered with {other:?}"),
+                other => anyhow::bail!("a get returned {other:?}"),
             }
         }
     }
@@ -272,7 +272,7 @@ async fn results_come_in_order_and_reads_see_earlier_writes() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_error_inside_does_not_end_the_stream() -> Result<()> {
+async fn operation_error_does_not_end_stream() -> Result<()> {
     use operation::Operation::{Delete, Exists, Get, Set};
     let server = Server::center()?;
     let mut stream = Stream::open(&mut native(&server).await?).await?;
@@ -314,8 +314,8 @@ async fn an_error_inside_does_not_end_the_stream() -> Result<()> {
                 );
                 Some(Code::from(error.code))
             }
-            operation_result::Result::Exists(answer) => {
-                ensure!(!answer.exists, "deleted before on the same stream");
+            operation_result::Result::Exists(response) => {
+                ensure!(!response.exists, "deleted before on the same stream");
                 None
             }
             _ => None,
@@ -335,7 +335,7 @@ async fn an_error_inside_does_not_end_the_stream() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_reads_nothing_is_held_back_and_loses_nothing() -> Result<()> {
+async fn stalled_reader_gets_backpressure_and_loses_nothing() -> Result<()> {
     use operation::Operation::Get;
     let config = "[limits]\npipeline_window = 100".to_owned();
     let server = Server::start(
@@ -346,7 +346,7 @@ async fn a_client_that_reads_nothing_is_held_back_and_loses_nothing() -> Result<
         },
     )?;
     let mut kv = native(&server).await?;
-    // Large answers, so that flow control and the window have something to hold back.
+    // Large responses, so that flow control and the pipeline window take effect.
     kv.set(set("big", &"x".repeat(100_000))).await?;
     let before = harness::usage::Usage::of(server.pid())?.resident_bytes;
     const OPERATIONS: usize = 4000;
@@ -362,8 +362,7 @@ async fn a_client_that_reads_nothing_is_held_back_and_loses_nothing() -> Result<
             }
         }
     });
-    // Nothing is read until the server has gone quiet: had it read everything ahead, it would now
-    // hold 400 MB of answers.
+    // Read nothing until the server is idle. Without backpressure it would now hold 400 MB of responses.
     let quiet = quiet_bytes(&server).await?;
     ensure!(
         quiet < before + (96 << 20),
@@ -387,9 +386,9 @@ async fn a_client_that_reads_nothing_is_held_back_and_loses_nothing() -> Result<
 async fn quiet_bytes(server: &Server) -> Result<u64> {
     let mut last = harness::usage::Usage::of(server.pid())?;
     let mut since = std::time::Instant::now();
-    harness::wait::until_async("a quiet server", ANSWER, || {
+    harness::wait::until_async("a quiet server", TIMEOUT, || {
         let now = harness::usage::Usage::of(server.pid()).unwrap_or(last);
-        // Ticks, elections and housekeeping go on; a busy server uses far more than one tick in 200 ms.
+        // Allow for background work; a busy server uses far more than one clock tick in this time.
         if now.cpu > last.cpu + Duration::from_millis(10) {
             (last, since) = (now, std::time::Instant::now());
         }
@@ -400,7 +399,7 @@ async fn quiet_bytes(server: &Server) -> Result<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_two_services_share_one_store() -> Result<()> {
+async fn native_and_etcd_services_share_one_store() -> Result<()> {
     let server = Server::center()?;
     let mut kv = native(&server).await?;
     let mut etcd = client::kv(&server.url()).await?;

@@ -1,8 +1,7 @@
-//! Power failures: images of the disk taken at random instants under load, and a cut of the disk's
-//! power, after which everything acknowledged before must be served again.
+//! Power failures under load, simulated by disk images taken at random moments and by shutting down the file system.
+//! Every acknowledged write must survive.
 //!
-//! `POWER_FAIL_IMAGES` sets the number of images (the acceptance run takes 50). Needs root and loop
-//! devices; elsewhere the tests say why they are skipped.
+//! `POWER_FAIL_IMAGES` sets the number of images (50 for an acceptance run). Needs root and loop devices.
 
 use std::time::{Duration, Instant};
 
@@ -15,10 +14,10 @@ use harness::{Kind, Options, Server, binary, client, history};
 use tempfile::TempDir;
 use tonic::Code;
 
-/// A few images show that the test works.
+/// Enough for a smoke test.
 const IMAGES_DEFAULT: u64 = 4;
 
-/// Images of one run of the server: few enough that its disk stays small, so that copies stay quick.
+/// Images per server run; few enough to keep the disk small and the copies fast.
 const IMAGES_PER_RUN: u64 = 10;
 
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -30,7 +29,7 @@ struct Image {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn images_of_the_disk_hold_all_that_was_acknowledged() -> Result<()> {
+async fn disk_images_contain_all_acknowledged_writes() -> Result<()> {
     if skipped() {
         return Ok(());
     }
@@ -38,12 +37,12 @@ async fn images_of_the_disk_hold_all_that_was_acknowledged() -> Result<()> {
     let wanted = count_from("POWER_FAIL_IMAGES", IMAGES_DEFAULT);
     let (mut done, mut acknowledged) = (0, 0);
     while done < wanted {
-        let folder = TempDir::new_in(binary::scratch()?)?;
+        let dir = TempDir::new_in(binary::scratch()?)?;
         let count = IMAGES_PER_RUN.min(wanted - done);
-        let (images, base, sent) = photograph(folder.path(), count, &mut random).await?;
+        let (images, base, sent) = take_images(dir.path(), count, &mut random).await?;
         for image in images {
-            let disk = Disk::mount(image.file.clone(), folder.path().join("copy"))?;
-            let found = judge(&disk, base, &image.acknowledged, &sent).await;
+            let disk = Disk::mount(image.file.clone(), dir.path().join("copy"))?;
+            let found = recover_and_verify(&disk, base, &image.acknowledged, &sent).await;
             disk.unmount()?;
             println!("image {done}: {:?}", found?);
             acknowledged += image.acknowledged.len();
@@ -55,13 +54,13 @@ async fn images_of_the_disk_hold_all_that_was_acknowledged() -> Result<()> {
     Ok(())
 }
 
-/// Runs a server under load on a disk of its own and copies the disk at random instants.
-async fn photograph(
-    folder: &std::path::Path,
+/// Runs a server under load on a dedicated disk and copies the disk at random moments.
+async fn take_images(
+    dir: &std::path::Path,
     count: u64,
     random: &mut Random,
 ) -> Result<(Vec<Image>, i64, Record)> {
-    let disk = Disk::format(folder)?;
+    let disk = Disk::format(dir)?;
     let mut server = start_on(&disk)?;
     let base = client::revision(&mut client::kv(&server.url()).await?).await?;
     let load = Load::start(&plan(&server)).await?;
@@ -78,9 +77,9 @@ async fn photograph(
             paused_too_long(&load, &images).with_context(|| format!("{error:#}"))?;
             break;
         }
-        // What is known before the pause was promised before the image.
+        // Anything acknowledged before the pause must be in the image.
         let acknowledged = load.so_far().acknowledged;
-        let file = folder.join(format!("image{instants}.img"));
+        let file = dir.join(format!("image{instants}.img"));
         server.process().signal(Signal::Pause)?;
         let copied = disk.image_to(&file);
         server.process().signal(Signal::Resume)?;
@@ -95,8 +94,8 @@ async fn photograph(
     Ok((images, base, sent))
 }
 
-/// On a busy machine a copy may outlast the deadline of the requests that wait behind the pause. The
-/// images taken until then are good; anything but such a timeout is a failure.
+/// On a busy machine a copy may outlast the deadline of the paused requests. The images taken so far remain valid; any
+/// other error is a failure.
 fn paused_too_long(load: &Load, images: &[Image]) -> Result<()> {
     let timeout = |status: &tonic::Status| {
         status.code() == Code::DeadlineExceeded || status.message().contains("timed out")
@@ -113,12 +112,12 @@ fn paused_too_long(load: &Load, images: &[Image]) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cut_of_the_power_loses_nothing_and_stops_the_server() -> Result<()> {
+async fn power_cut_stops_server_and_loses_nothing() -> Result<()> {
     if skipped() {
         return Ok(());
     }
-    let folder = TempDir::new_in(binary::scratch()?)?;
-    let mut disk = Disk::format(folder.path())?;
+    let dir = TempDir::new_in(binary::scratch()?)?;
+    let mut disk = Disk::format(dir.path())?;
     let mut server = start_on(&disk)?;
     let base = client::revision(&mut client::kv(&server.url()).await?).await?;
     let load = Load::start(&plan(&server)).await?;
@@ -127,24 +126,24 @@ async fn a_cut_of_the_power_loses_nothing_and_stops_the_server() -> Result<()> {
         println!("skipped: python3 is not installed, nothing here can cut the power of a disk");
         return Ok(());
     }
-    let begin = Instant::now();
+    let start = Instant::now();
     if server.kind() == Kind::Center {
-        // Retrying a failed sync would promise what the disk has dropped.
+        // The server must exit: retrying a failed sync could acknowledge writes that the disk dropped.
         let status = server.process().wait(DEADLINE)?;
         ensure!(!status.success(), "{status} on a dead disk");
         let printed = server.process().printed();
         ensure!(!printed.contains("panicked"), "{printed}");
         println!(
             "the server ended {:?} after its disk: {status}",
-            begin.elapsed()
+            start.elapsed()
         );
     }
     server.kill()?;
     drop(server);
     let record = load.ended(DEADLINE).await?;
     disk.remount()?;
-    let verdict = judge(&disk, base, &record.acknowledged, &record).await?;
-    println!("{verdict:?}");
+    let summary = recover_and_verify(&disk, base, &record.acknowledged, &record).await?;
+    println!("{summary:?}");
     disk.unmount()
 }
 
@@ -165,26 +164,26 @@ fn plan(server: &Server) -> Plan {
 }
 
 fn start_on(disk: &Disk) -> Result<Server> {
-    let folder = disk.path().join("node");
-    std::fs::create_dir_all(&folder)?;
+    let dir = disk.path().join("node");
+    std::fs::create_dir_all(&dir)?;
     Server::start(
         Kind::subject(),
         Options {
-            folder: Some(folder),
+            dir: Some(dir),
             ..Options::default()
         },
     )
 }
 
-/// Serves from a disk after its crash and compares with what was promised before.
-async fn judge(
+/// Starts a server on a crashed disk and verifies the acknowledged writes.
+async fn recover_and_verify(
     disk: &Disk,
     base: i64,
     acknowledged: &[Acknowledged],
     sent: &Record,
-) -> Result<history::Verdict> {
+) -> Result<history::Summary> {
     let mut server = start_on(disk)?;
-    let verdict = history::verify(&server.url(), "power", base, acknowledged, sent).await;
+    let summary = history::verify(&server.url(), "power", base, acknowledged, sent).await;
     server.kill()?;
-    verdict
+    summary
 }

@@ -1,5 +1,5 @@
-//! The server as a process: signals, a second process on the same data or port, and `kill -9` under
-//! load. `KILL_ROUNDS` sets how often the last test kills.
+//! Process behavior: signals, a second process on the same data or port, and SIGKILL under load. `KILL_ROUNDS` sets the
+//! number of kills.
 
 use std::fs;
 use std::path::Path;
@@ -21,22 +21,22 @@ const STOP_PROMISE: Duration = Duration::from_secs(5);
 /// What "at once" means for a process on a machine that runs other tests too.
 const AT_ONCE: Duration = Duration::from_secs(5);
 
-/// A few rounds show that the test works; the acceptance run sets `KILL_ROUNDS=30`.
+/// Enough for a smoke test; an acceptance run sets `KILL_ROUNDS=30`.
 const KILL_ROUNDS_DEFAULT: u64 = 3;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sigterm_under_load_ends_in_time_and_loses_nothing() -> Result<()> {
+async fn sigterm_under_load_exits_cleanly_and_loses_nothing() -> Result<()> {
     let mut server = Server::subject()?;
     let base = client::revision(&mut client::kv(&server.url()).await?).await?;
     let load = Load::start(&Plan::standard(&server.url(), "term")).await?;
     load.reached(3000, DEADLINE).await?;
 
-    let begin = Instant::now();
+    let start = Instant::now();
     server.process().signal(Signal::Terminate)?;
     let status = server.process().wait(DEADLINE)?;
-    let took = begin.elapsed();
+    let took = start.elapsed();
     let record = load.ended(DEADLINE).await?;
 
     ensure!(took <= STOP_PROMISE, "the stop took {took:?}");
@@ -45,20 +45,19 @@ async fn sigterm_under_load_ends_in_time_and_loses_nothing() -> Result<()> {
         "{status}:\n{}",
         server.process().printed()
     );
-    clear_ends(&record)?;
+    ensure_clear_errors(&record)?;
     server.restart()?;
-    let verdict = check(&server, "term", base, &record).await?;
+    let summary = check(&server, "term", base, &record).await?;
     ensure!(
-        verdict.applied_unanswered == 0,
-        "an answer was lost on its way: {verdict:?}"
+        summary.applied_unanswered == 0,
+        "a response was lost: {summary:?}"
     );
-    println!("stopped in {took:?}; {verdict:?}");
+    println!("stopped in {took:?}; {summary:?}");
     Ok(())
 }
 
-/// A client cut off by a stop must learn that the server went away: by the server's own status, or by
-/// its own transport when it used a connection that was being closed.
-fn clear_ends(record: &Record) -> Result<()> {
+/// Checks that every write interrupted by the shutdown failed with `Unavailable` or a transport error.
+fn ensure_clear_errors(record: &Record) -> Result<()> {
     ensure!(
         !record.unanswered.is_empty(),
         "the server outlived its load"
@@ -77,31 +76,31 @@ fn clear_ends(record: &Record) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_signal_ends_at_once() -> Result<()> {
+async fn second_signal_forces_exit() -> Result<()> {
     let mut server = Server::center()?;
-    // An open stream that the client never ends keeps a polite stop waiting.
+    // An open stream keeps the graceful shutdown waiting.
     let channel = client::connect(&server.url()).await?;
     let (sender, receiver) = tokio::sync::mpsc::channel(1);
     let requests = tokio_stream::wrappers::ReceiverStream::new(receiver);
     sender.send(one_set()).await.context("queue a request")?;
-    let mut answers = KvServiceClient::new(channel)
+    let mut responses = KvServiceClient::new(channel)
         .pipeline(requests)
         .await?
         .into_inner();
-    answers.next().await.context("the stream ended")??;
+    responses.next().await.context("the stream ended")??;
 
-    // Paused, the process meets both signals together, so it cannot end politely in between.
+    // While paused it receives both signals together, so it cannot finish a graceful shutdown in between.
     server.process().signal(Signal::Pause)?;
     server.process().signal(Signal::Terminate)?;
     server.process().signal(Signal::Interrupt)?;
-    let begin = Instant::now();
+    let start = Instant::now();
     server.process().signal(Signal::Resume)?;
     let status = server.process().wait(AT_ONCE)?;
     let code = status.code();
     ensure!(
         matches!(code, Some(130 | 143)),
         "{status} after {:?}",
-        begin.elapsed()
+        start.elapsed()
     );
     drop(sender);
     server.restart()?;
@@ -122,24 +121,24 @@ fn one_set() -> PipelineRequest {
 }
 
 #[test]
-fn a_second_process_on_the_same_data_is_refused() -> Result<()> {
+fn second_process_on_same_data_is_rejected() -> Result<()> {
     let server = Server::center()?;
-    let folder = tempfile::tempdir_in(harness::binary::scratch()?)?;
+    let dir = tempfile::tempdir_in(harness::binary::scratch()?)?;
     let config = fs::read_to_string(server.config_file())?;
-    // Everything else is its own: the data directory alone must be the reason.
+    // Give it its own ports and logs, so that only the data directory conflicts.
     let own_ports = config
         .lines()
         .map(|line| match line.split_once(" = ") {
             Some((key, _)) if key.ends_with("_port") => Ok(format!("{key} = {}", free_port()?)),
             Some(("nodes", _)) => Ok(String::new()),
-            Some(("log_path", _)) => Ok(format!("log_path = {:?}", folder.path().join("log"))),
+            Some(("log_path", _)) => Ok(format!("log_path = {:?}", dir.path().join("log"))),
             _ => Ok(line.to_owned()),
         })
         .collect::<Result<Vec<_>>>()?
         .join("\n");
     let own_ports = with_own_peer(&own_ports)?;
-    let refusal = refused(folder.path(), &own_ports)?;
-    // A part of the directory may be locked on its own; the refusal must come before that.
+    let refusal = refused(dir.path(), &own_ports)?;
+    // The directory lock must fail first, before any lock on a part of it.
     let expected = format!("{} is in use by another process", server.data().display());
     ensure!(
         refusal.contains(&expected),
@@ -149,20 +148,20 @@ fn a_second_process_on_the_same_data_is_refused() -> Result<()> {
 }
 
 #[test]
-fn a_second_process_on_the_same_port_is_refused() -> Result<()> {
+fn second_process_on_same_port_is_rejected() -> Result<()> {
     let server = Server::center()?;
     let config = fs::read_to_string(server.config_file())?;
     for (key, endpoint) in [
         ("grpc_port", server.endpoint()),
         ("http_port", server.http_endpoint()),
     ] {
-        let folder = tempfile::tempdir_in(harness::binary::scratch()?)?;
-        let data = folder.path().join("data");
+        let dir = tempfile::tempdir_in(harness::binary::scratch()?)?;
+        let data = dir.path().join("data");
         let other = config
             .lines()
             .map(|line| match line.split_once(" = ") {
                 Some(("data_path", _)) => Ok(format!("data_path = {data:?}")),
-                Some(("log_path", _)) => Ok(format!("log_path = {:?}", folder.path().join("log"))),
+                Some(("log_path", _)) => Ok(format!("log_path = {:?}", dir.path().join("log"))),
                 Some((found, _)) if found.ends_with("_port") && found != key => {
                     Ok(format!("{found} = {}", free_port()?))
                 }
@@ -171,7 +170,7 @@ fn a_second_process_on_the_same_port_is_refused() -> Result<()> {
             })
             .collect::<Result<Vec<_>>>()?
             .join("\n");
-        let refusal = refused(folder.path(), &with_own_peer(&other)?)?;
+        let refusal = refused(dir.path(), &with_own_peer(&other)?)?;
         let port = endpoint.rsplit(':').next().context("a port")?.to_owned();
         ensure!(
             refusal.contains(&port),
@@ -195,16 +194,16 @@ fn with_own_peer(config: &str) -> Result<String> {
 }
 
 fn free_port() -> Result<u16> {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").context("ask for a free port")?;
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").context("find a free port")?;
     Ok(listener.local_addr()?.port())
 }
 
-/// Runs a server that must refuse to start, and answers what it says.
-fn refused(folder: &Path, config: &str) -> Result<String> {
-    let file = folder.join("second.toml");
+/// Runs a server that must fail to start, and returns its output.
+fn refused(dir: &Path, config: &str) -> Result<String> {
+    let file = dir.join("second.toml");
     fs::write(&file, config)?;
     let command = server::center_command(&file)?;
-    let mut second = Process::spawn("second process", command, &folder.join("second.txt"))?;
+    let mut second = Process::spawn("second process", command, &dir.join("second.txt"))?;
     let status = second.wait(AT_ONCE).with_context(|| second.printed())?;
     let printed = second.printed();
     ensure!(status.code() == Some(1), "{status}: {printed}");
@@ -221,22 +220,22 @@ async fn kill_under_load_loses_nothing_acknowledged() -> Result<()> {
         let prefix = format!("kill{round}");
         let base = client::revision(&mut client::kv(&server.url()).await?).await?;
         let load = Load::start(&Plan::standard(&server.url(), &prefix)).await?;
-        // Counted in acknowledgements, the instant of the kill falls anywhere in the work of a batch.
+        // A random acknowledgement count puts the kill at an arbitrary point in a batch.
         load.reached(500 + random.below(4000), DEADLINE).await?;
         server.kill()?;
         let record = load.ended(DEADLINE).await?;
         let restart = server.restart()?;
-        let verdict = check(&server, &prefix, base, &record).await?;
-        clean(&server)?;
-        println!("round {round}: serving again after {restart:?}, {verdict:?}");
-        acknowledged += verdict.acknowledged;
+        let summary = check(&server, &prefix, base, &record).await?;
+        ensure_clean_log(&server)?;
+        println!("round {round}: serving again after {restart:?}, {summary:?}");
+        acknowledged += summary.acknowledged;
     }
     println!("{acknowledged} acknowledged writes, none lost");
     Ok(())
 }
 
-/// A start after a kill must not complain.
-fn clean(server: &Server) -> Result<()> {
+/// Checks that recovery after a kill logged no errors.
+fn ensure_clean_log(server: &Server) -> Result<()> {
     if server.kind() == Kind::Center {
         let logged = server.everything_logged();
         for word in ["panicked", "ERROR", "is corrupt", "Corruption"] {
@@ -252,20 +251,20 @@ async fn check(
     prefix: &str,
     base: i64,
     record: &Record,
-) -> Result<history::Verdict> {
+) -> Result<history::Summary> {
     history::verify(&server.url(), prefix, base, &record.acknowledged, record).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopped_server_refuses_new_connections_and_a_started_one_takes_them() -> Result<()> {
+async fn port_is_closed_after_stop_and_open_after_restart() -> Result<()> {
     let mut server = Server::subject()?;
-    let begin = Instant::now();
+    let start = Instant::now();
     let status = server.stop()?;
     ensure!(status.success(), "{status}");
-    println!("an idle server stops in {:?}", begin.elapsed());
+    println!("an idle server stops in {:?}", start.elapsed());
     ensure!(
         client::connect(&server.url()).await.is_err(),
-        "somebody answers on a stopped port"
+        "the port is still open"
     );
     server.restart()?;
     client::revision(&mut client::kv(&server.url()).await?).await?;

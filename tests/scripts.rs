@@ -1,5 +1,4 @@
-//! What a user runs from a shell: the scripted integration test, and the example program against a
-//! running node.
+//! Shell-level tests: the integration script, the cluster scripts, the documented procedures, and the example programs.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +11,7 @@ use harness::{Server, binary, history, wait};
 use tempfile::TempDir;
 
 #[test]
-fn the_integration_script_passes() -> Result<()> {
+fn integration_script_passes() -> Result<()> {
     for program in ["bash", "curl"] {
         if binary::installed(program).is_none() {
             println!("skipped: {program} is not installed here");
@@ -27,24 +26,24 @@ fn the_integration_script_passes() -> Result<()> {
         .output()
         .context("run tests/integration.sh")?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-    let complaints = String::from_utf8_lossy(&output.stderr).into_owned();
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     println!("{printed}");
-    ensure!(output.status.success(), "{printed}\n{complaints}");
+    ensure!(output.status.success(), "{printed}\n{stderr}");
     Ok(())
 }
 
-/// Runs bin/cluster.sh on nodes whose files stand in `folder`, which receives everything they write.
-fn cluster_script(folder: &Path, arguments: &[&str]) -> Result<Output> {
-    let mut script = cluster_command(folder, arguments)?;
+/// Runs bin/cluster.sh with all its files under the given directory.
+fn cluster_script(dir: &Path, arguments: &[&str]) -> Result<Output> {
+    let mut script = cluster_command(dir, arguments)?;
     script.output().context("run bin/cluster.sh")
 }
 
-fn cluster_command(folder: &Path, arguments: &[&str]) -> Result<Command> {
+fn cluster_command(dir: &Path, arguments: &[&str]) -> Result<Command> {
     let mut script = Command::new("bash");
     script
         .arg(binary::workspace().join("bin/cluster.sh"))
         .args(arguments)
-        .current_dir(folder)
+        .current_dir(dir)
         .env("BIN", binary::placement_center()?)
         .env("CTL", binary::placement_ctl()?)
         .env("CONF_DIR", "conf")
@@ -54,35 +53,35 @@ fn cluster_command(folder: &Path, arguments: &[&str]) -> Result<Command> {
     Ok(script)
 }
 
-/// Writes the file of a node that listens on these ports: gRPC, HTTP, peers.
-fn write_config(folder: &Path, id: u64, ports: &[u16], founding: &str) -> Result<()> {
+/// Writes a member's configuration; `ports` are gRPC, HTTP and peer.
+fn write_config(dir: &Path, id: u64, ports: &[u16], membership: &str) -> Result<()> {
     let (grpc, http, peer) = (ports[0], ports[1], ports[2]);
     let text = format!(
-        "node_id = {id}\ngrpc_port = {grpc}\nhttp_port = {http}\npeer_port = {peer}\n{founding}\n"
+        "node_id = {id}\ngrpc_port = {grpc}\nhttp_port = {http}\npeer_port = {peer}\n{membership}\n"
     );
-    let path = folder.join(format!("conf/node{id}.toml"));
+    let path = dir.join(format!("conf/node{id}.toml"));
     fs::write(path, text).context("write the configuration of a node")
 }
 
-/// Writes the files of three founders, and of a fourth node that joins; returns their ports, three for each.
-fn write_configs(folder: &Path) -> Result<Vec<u16>> {
-    fs::create_dir(folder.join("conf"))?;
+/// Writes the configurations of three initial members and a fourth that joins. Returns three ports for each.
+fn write_configs(dir: &Path) -> Result<Vec<u16>> {
+    fs::create_dir(dir.join("conf"))?;
     let ports = harness::ports::several::<12>()?.to_vec();
-    let founders = || (1..).zip(ports[..9].chunks(3));
-    let nodes: Vec<String> = founders()
+    let initial_members = || (1..).zip(ports[..9].chunks(3));
+    let nodes: Vec<String> = initial_members()
         .map(|(id, ports)| format!("{id} = \"127.0.0.1:{}\"", ports[2]))
         .collect();
-    let founding = format!("nodes = {{ {} }}", nodes.join(", "));
-    for (id, ports) in founders() {
-        write_config(folder, id, ports, &founding)?;
+    let membership = format!("nodes = {{ {} }}", nodes.join(", "));
+    for (id, ports) in initial_members() {
+        write_config(dir, id, ports, &membership)?;
     }
     // Any one member is enough.
     let join = format!("join = [\"127.0.0.1:{}\"]", ports[8]);
-    write_config(folder, 4, &ports[9..], &join)?;
+    write_config(dir, 4, &ports[9..], &join)?;
     Ok(ports)
 }
 
-/// Stops what a failed test leaves running; there is nobody to tell when that fails too.
+/// Stops whatever a failed test leaves running, ignoring errors.
 struct StopAtEnd<'a>(&'a Path);
 
 impl Drop for StopAtEnd<'_> {
@@ -93,15 +92,15 @@ impl Drop for StopAtEnd<'_> {
 }
 
 #[test]
-fn the_cluster_script_starts_shows_and_stops_the_nodes() -> Result<()> {
-    let folder = TempDir::new_in(binary::scratch()?).context("make a folder")?;
-    let folder = folder.path();
-    let ports = write_configs(folder)?;
-    let _stop = StopAtEnd(folder);
-    let started = cluster_script(folder, &["start"])?;
+fn cluster_script_starts_shows_and_stops_members() -> Result<()> {
+    let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
+    let dir = dir.path();
+    let ports = write_configs(dir)?;
+    let _stop = StopAtEnd(dir);
+    let started = cluster_script(dir, &["start"])?;
     let printed = String::from_utf8_lossy(&started.stdout).into_owned();
-    let complaints = String::from_utf8_lossy(&started.stderr).into_owned();
-    ensure!(started.status.success(), "{printed}\n{complaints}");
+    let stderr = String::from_utf8_lossy(&started.stderr).into_owned();
+    ensure!(started.status.success(), "{printed}\n{stderr}");
     let endpoints = format!(
         "127.0.0.1:{},127.0.0.1:{},127.0.0.1:{}",
         ports[0], ports[3], ports[6]
@@ -119,16 +118,16 @@ fn the_cluster_script_starts_shows_and_stops_the_nodes() -> Result<()> {
             format!("data/node{id}/identity"),
             format!("logs/node{id}/server.log"),
         ] {
-            ensure!(folder.join(&written).is_file(), "no {written}");
+            ensure!(dir.join(&written).is_file(), "no {written}");
         }
     }
-    let shown = String::from_utf8(cluster_script(folder, &["status"])?.stdout)?;
+    let shown = String::from_utf8(cluster_script(dir, &["status"])?.stdout)?;
     for expected in ["node-1  ", "node-2  ", "node-3  ", "  leader  "] {
         ensure!(shown.contains(expected), "one cluster: {shown}");
     }
-    let stopped = cluster_script(folder, &["stop", "2"])?;
+    let stopped = cluster_script(dir, &["stop", "2"])?;
     ensure!(stopped.status.success(), "{stopped:?}");
-    let shown = String::from_utf8(cluster_script(folder, &["status"])?.stdout)?;
+    let shown = String::from_utf8(cluster_script(dir, &["status"])?.stdout)?;
     for expected in [
         "node 1: runs, pid ",
         "node 2: does not run\n",
@@ -136,35 +135,35 @@ fn the_cluster_script_starts_shows_and_stops_the_nodes() -> Result<()> {
     ] {
         ensure!(shown.contains(expected), "{shown}");
     }
-    ensure!(cluster_script(folder, &["start", "2"])?.status.success());
-    let again = cluster_script(folder, &["start", "2"])?;
+    ensure!(cluster_script(dir, &["start", "2"])?.status.success());
+    let again = cluster_script(dir, &["start", "2"])?;
     ensure!(!again.status.success(), "it runs already");
-    ensure!(cluster_script(folder, &["stop"])?.status.success());
-    ensure!(!cluster_script(folder, &["status"])?.status.success());
+    ensure!(cluster_script(dir, &["stop"])?.status.success());
+    ensure!(!cluster_script(dir, &["status"])?.status.success());
     for wrong in [&["begin"][..], &["start", "5"], &["start", "../x"], &[]] {
-        let refused = cluster_script(folder, wrong)?;
+        let refused = cluster_script(dir, wrong)?;
         ensure!(refused.status.code() == Some(2), "{wrong:?}: {refused:?}");
     }
     Ok(())
 }
 
 #[test]
-fn the_cluster_script_encrypts_every_port_when_asked() -> Result<()> {
-    let folder = TempDir::new_in(binary::scratch()?).context("make a folder")?;
-    let folder = folder.path();
-    let ports = write_configs(folder)?;
-    let _stop = StopAtEnd(folder);
+fn cluster_script_enables_tls_on_every_port() -> Result<()> {
+    let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
+    let dir = dir.path();
+    let ports = write_configs(dir)?;
+    let _stop = StopAtEnd(dir);
     let encrypted = |arguments: &[&str]| -> Result<String> {
-        let mut script = cluster_command(folder, arguments)?;
+        let mut script = cluster_command(dir, arguments)?;
         printed(script.env("TLS", "1").output()?)
     };
     let started = encrypted(&["start"])?;
     ensure!(started.contains("Clients: https://127.0.0.1"), "{started}");
     let shown = encrypted(&["status"])?;
     ensure!(shown.contains("  leader  "), "{shown}");
-    let stranger = ctl(&ports[..3], &["kv", "get", "color"])?;
-    ensure!(stranger.status.code() == Some(1), "{stranger:?}");
-    let certs = |file: &str| folder.join("run/certs").join(file).display().to_string();
+    let plaintext = ctl(&ports[..3], &["kv", "get", "color"])?;
+    ensure!(plaintext.status.code() == Some(1), "{plaintext:?}");
+    let certs = |file: &str| dir.join("run/certs").join(file).display().to_string();
     let admin = [
         "--cert",
         &certs("client-admin.crt"),
@@ -183,7 +182,7 @@ fn the_cluster_script_encrypts_every_port_when_asked() -> Result<()> {
     Ok(())
 }
 
-/// Runs placement-ctl against members of the cluster in `folder`.
+/// Runs placement-ctl against the members with these ports.
 fn ctl(ports: &[u16], arguments: &[&str]) -> Result<Output> {
     let endpoints = |at: usize| -> String {
         let addresses = ports
@@ -199,43 +198,43 @@ fn ctl(ports: &[u16], arguments: &[&str]) -> Result<Output> {
         .context("run placement-ctl")
 }
 
-/// What a command that must succeed printed.
+/// Checks that a command succeeded and returns its standard output.
 fn printed(output: Output) -> Result<String> {
     ensure!(output.status.success(), "{output:?}");
     Ok(String::from_utf8(output.stdout)?)
 }
 
 #[test]
-fn members_are_added_and_removed_as_the_manual_says() -> Result<()> {
-    let folder = TempDir::new_in(binary::scratch()?).context("make a folder")?;
-    let folder = folder.path();
-    let ports = write_configs(folder)?;
-    let _stop = StopAtEnd(folder);
-    printed(cluster_script(folder, &["start"])?)?;
+fn documented_member_add_and_remove_works() -> Result<()> {
+    let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
+    let dir = dir.path();
+    let ports = write_configs(dir)?;
+    let _stop = StopAtEnd(dir);
+    printed(cluster_script(dir, &["start"])?)?;
     printed(ctl(&ports, &["kv", "put", "color", "blue"])?)?;
 
-    printed(cluster_script(folder, &["start", "4"])?)?;
-    // Ends when all have caught up and vote.
+    printed(cluster_script(dir, &["start", "4"])?)?;
+    // Returns when all members have caught up and are voters.
     printed(ctl(&ports, &["status", "--all", "--watch"])?)?;
     let list = printed(ctl(&ports, &["member", "list"])?)?;
     ensure!(list.contains("node-4  voter"), "{list}");
     printed(ctl(&ports[9..], &["leader", "transfer", "--to", "node-4"])?)?;
-    // A leader that has just been elected has to hear of the others first.
+    // A newly elected leader must first hear from the followers.
     let checked = || {
         let check = ctl(&ports, &["member", "check", "node-1"]).ok()?;
         check.status.success().then_some(())
     };
     wait::until("node-1 may be restarted", START_DEADLINE, checked)?;
-    // It leads, hands over, and is no member any more.
+    // It is the leader, so it transfers leadership before it is removed.
     printed(ctl(&ports, &["member", "remove", "node-4"])?)?;
     let list = printed(ctl(&ports, &["member", "list"])?)?;
     ensure!(
         !list.contains("node-4") && list.contains("leader"),
         "{list}"
     );
-    // Its process ends by itself.
+    // Its process exits on its own.
     let ended = || {
-        let status = cluster_script(folder, &["status", "4"]).ok()?;
+        let status = cluster_script(dir, &["status", "4"]).ok()?;
         (!status.status.success()).then_some(())
     };
     wait::until("the end of the removed node", START_DEADLINE, ended)?;
@@ -249,53 +248,53 @@ fn members_are_added_and_removed_as_the_manual_says() -> Result<()> {
     Ok(())
 }
 
-/// Takes a node away as the loss of its machine does.
-fn lose(folder: &Path, id: u64) -> Result<()> {
-    let pid = fs::read_to_string(folder.join(format!("run/node{id}/placement-center.pid")))?;
+/// Simulates the loss of a member's machine.
+fn lose(dir: &Path, id: u64) -> Result<()> {
+    let pid = fs::read_to_string(dir.join(format!("run/node{id}/placement-center.pid")))?;
     let killed = Command::new("kill").args(["-9", pid.trim()]).status()?;
     ensure!(killed.success(), "{killed}");
-    fs::remove_dir_all(folder.join(format!("data/node{id}"))).context("wipe a disk")
+    fs::remove_dir_all(dir.join(format!("data/node{id}"))).context("wipe a disk")
 }
 
 #[test]
-fn a_majority_that_is_lost_is_replaced_as_the_manual_says() -> Result<()> {
-    let folder = TempDir::new_in(binary::scratch()?).context("make a folder")?;
-    let folder = folder.path();
-    let ports = write_configs(folder)?;
-    let _stop = StopAtEnd(folder);
-    printed(cluster_script(folder, &["start"])?)?;
+fn documented_quorum_loss_recovery_works() -> Result<()> {
+    let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
+    let dir = dir.path();
+    let ports = write_configs(dir)?;
+    let _stop = StopAtEnd(dir);
+    printed(cluster_script(dir, &["start"])?)?;
     printed(ctl(&ports[..9], &["kv", "put", "color", "blue"])?)?;
     let survivor = &ports[6..9];
     let before = printed(ctl(survivor, &["kv", "get", "color"])?)?;
-    lose(folder, 1)?;
-    lose(folder, 2)?;
-    // It says where it stands without the others.
+    lose(dir, 1)?;
+    lose(dir, 2)?;
+    // Status works without a quorum.
     let status = printed(ctl(survivor, &["status", "--all"])?)?;
     ensure!(status.contains("node-3"), "{status}");
-    printed(cluster_script(folder, &["stop", "3"])?)?;
+    printed(cluster_script(dir, &["stop", "3"])?)?;
 
     let recovered = Command::new("bash")
         .arg(binary::workspace().join("bin/start.sh"))
         .args(["--force-new-cluster", "--conf"])
-        .arg(folder.join("conf/node3.toml"))
+        .arg(dir.join("conf/node3.toml"))
         .arg("--data-path")
-        .arg(folder.join("data/node3"))
+        .arg(dir.join("data/node3"))
         .arg("--log-path")
-        .arg(folder.join("logs/node3"))
+        .arg(dir.join("logs/node3"))
         .env("BIN", binary::placement_center()?)
-        .env("RUN_DIR", folder.join("run/node3"))
+        .env("RUN_DIR", dir.join("run/node3"))
         .output()?;
     printed(recovered)?;
     ensure!(printed(ctl(survivor, &["kv", "get", "color"])?)? == before);
-    printed(cluster_script(folder, &["stop", "3"])?)?;
-    printed(cluster_script(folder, &["start", "3"])?)?;
+    printed(cluster_script(dir, &["stop", "3"])?)?;
+    printed(cluster_script(dir, &["start", "3"])?)?;
     let list = printed(ctl(survivor, &["member", "list"])?)?;
     ensure!(
         list.lines().count() == 2 && list.contains("node-3  leader"),
         "{list}"
     );
 
-    printed(cluster_script(folder, &["start", "4"])?)?;
+    printed(cluster_script(dir, &["start", "4"])?)?;
     printed(ctl(&ports[6..], &["status", "--all", "--watch"])?)?;
     let list = printed(ctl(&ports[9..], &["member", "list"])?)?;
     ensure!(list.contains("node-4  voter"), "{list}");
@@ -304,40 +303,40 @@ fn a_majority_that_is_lost_is_replaced_as_the_manual_says() -> Result<()> {
 }
 
 #[test]
-fn a_lost_member_is_replaced_as_the_manual_says() -> Result<()> {
-    let folder = TempDir::new_in(binary::scratch()?).context("make a folder")?;
-    let folder = folder.path();
-    let ports = write_configs(folder)?;
-    let _stop = StopAtEnd(folder);
-    printed(cluster_script(folder, &["start"])?)?;
+fn documented_member_replacement_works() -> Result<()> {
+    let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
+    let dir = dir.path();
+    let ports = write_configs(dir)?;
+    let _stop = StopAtEnd(dir);
+    printed(cluster_script(dir, &["start"])?)?;
     printed(ctl(&ports[..9], &["kv", "put", "color", "blue"])?)?;
-    lose(folder, 2)?;
+    lose(dir, 2)?;
 
     printed(ctl(&ports[..9], &["member", "remove", "node-2"])?)?;
-    printed(cluster_script(folder, &["start", "4"])?)?;
+    printed(cluster_script(dir, &["start", "4"])?)?;
     printed(ctl(&ports, &["status", "--all", "--watch"])?)?;
     let list = printed(ctl(&ports, &["member", "list"])?)?;
     ensure!(
         list.contains("node-4  voter") && !list.contains("node-2"),
         "{list}"
     );
-    // The new one counts: without one of the others the cluster goes on.
-    printed(cluster_script(folder, &["stop", "1"])?)?;
+    // The new member votes: the cluster survives stopping another one.
+    printed(cluster_script(dir, &["stop", "1"])?)?;
     printed(ctl(&ports[6..], &["kv", "put", "color", "green"])?)?;
     let color = printed(ctl(&ports[9..], &["kv", "get", "color"])?)?;
     ensure!(color.contains("green"), "{color}");
-    printed(cluster_script(folder, &["start", "1"])?)?;
+    printed(cluster_script(dir, &["start", "1"])?)?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn members_are_restarted_under_load_as_the_manual_says() -> Result<()> {
-    let folder = TempDir::new_in(binary::scratch()?).context("make a folder")?;
-    let folder = folder.path();
-    let ports = write_configs(folder)?;
+async fn documented_rolling_restart_works_under_load() -> Result<()> {
+    let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
+    let dir = dir.path();
+    let ports = write_configs(dir)?;
     let ports = &ports[..9];
-    let _stop = StopAtEnd(folder);
-    printed(cluster_script(folder, &["start"])?)?;
+    let _stop = StopAtEnd(dir);
+    printed(cluster_script(dir, &["start"])?)?;
     let urls: Vec<String> = ports
         .chunks(3)
         .map(|ports| format!("http://127.0.0.1:{}", ports[0]))
@@ -352,8 +351,8 @@ async fn members_are_restarted_under_load_as_the_manual_says() -> Result<()> {
     for name in names {
         printed(ctl(ports, &["member", "check", name])?)?;
         let id = &name["node-".len()..];
-        printed(cluster_script(folder, &["stop", id])?)?;
-        printed(cluster_script(folder, &["start", id])?)?;
+        printed(cluster_script(dir, &["stop", id])?)?;
+        printed(cluster_script(dir, &["start", id])?)?;
         printed(ctl(ports, &["status", "--all", "--watch"])?)?;
     }
     let acknowledged = load.acknowledged();
@@ -376,7 +375,7 @@ async fn members_are_restarted_under_load_as_the_manual_says() -> Result<()> {
 }
 
 #[test]
-fn the_replicated_counter_counts_on_three_members() -> Result<()> {
+fn replicated_counter_example_works() -> Result<()> {
     let source = include_str!("../example/replicated_counter.rs");
     ensure!(
         source.lines().count() < 100,
@@ -386,8 +385,8 @@ fn the_replicated_counter_counts_on_three_members() -> Result<()> {
         .output()
         .context("run the example")?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-    let complaints = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(output.status.success(), "{printed}\n{complaints}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(output.status.success(), "{printed}\n{stderr}");
     let changes = printed.lines().filter(|line| line.starts_with("change "));
     let expected = [
         "change 1: visits = 1",
@@ -405,15 +404,15 @@ fn the_replicated_counter_counts_on_three_members() -> Result<()> {
 }
 
 #[test]
-fn the_example_program_runs_against_a_node() -> Result<()> {
+fn kv_quickstart_example_works() -> Result<()> {
     let server = Server::center()?;
     let output = Command::new(binary::example("kv_quickstart")?)
         .arg(server.url())
         .output()
         .context("run the example")?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-    let complaints = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(output.status.success(), "{printed}\n{complaints}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(output.status.success(), "{printed}\n{stderr}");
     for line in [
         "set brokers/1 at revision 2",
         "guarded set: first true, repeated false",
@@ -427,15 +426,15 @@ fn the_example_program_runs_against_a_node() -> Result<()> {
 }
 
 #[test]
-fn no_program_is_started_that_the_stop_script_would_not_know() -> Result<()> {
-    let folder = TempDir::new_in(binary::scratch()?).context("make a folder")?;
+fn start_script_rejects_unexpected_program_name() -> Result<()> {
+    let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
     let refused = Command::new("bash")
         .arg(binary::workspace().join("bin/start.sh"))
         .env("BIN", binary::placement_ctl()?)
-        .env("RUN_DIR", folder.path())
+        .env("RUN_DIR", dir.path())
         .output()?;
-    let complaint = String::from_utf8_lossy(&refused.stderr);
-    ensure!(!refused.status.success(), "{complaint}");
-    ensure!(complaint.contains("must begin with"), "{complaint}");
+    let stderr = String::from_utf8_lossy(&refused.stderr);
+    ensure!(!refused.status.success(), "{stderr}");
+    ensure!(stderr.contains("must begin with"), "{stderr}");
     Ok(())
 }

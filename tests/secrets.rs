@@ -1,4 +1,4 @@
-//! Passwords and tokens leave no trace: not in the log of commands, the state, a snapshot, nor what a server prints.
+//! Passwords and tokens never appear in the Raft log, the state, a snapshot, or the server's output.
 
 use std::fs;
 use std::path::Path;
@@ -13,8 +13,8 @@ use protocol::etcdserverpb::{
 };
 use serde_json::{Value, json};
 
-/// Passwords, each found nowhere else.
-const PLANTED: [&str; 5] = [
+/// Distinctive passwords to search for.
+const PASSWORDS: [&str; 5] = [
     "planted-root-7d1f",
     "planted-user-93ab",
     "planted-next-c04e",
@@ -23,8 +23,8 @@ const PLANTED: [&str; 5] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_secret_is_written_down() -> Result<()> {
-    let [root, user, next, rest, wrong] = PLANTED.map(str::to_owned);
+async fn secrets_are_not_persisted_or_logged() -> Result<()> {
+    let [root, user, next, rest, wrong] = PASSWORDS.map(str::to_owned);
     let mut server = Server::center()?;
     log_all(&server)?;
     let mut auth = AuthClient::connect(server.url()).await?;
@@ -68,11 +68,11 @@ async fn no_secret_is_written_down() -> Result<()> {
     ensure!(auth.authenticate(login("ann", &wrong)).await.is_err());
     let rest_token = over_http(&server, &root, &rest)?;
 
-    // A second run reads the log again, and has the state on disk.
+    // A restart replays the log and flushes the state to disk.
     ensure!(server.stop()?.success());
     server.restart()?;
     ensure!(server.stop()?.success());
-    let mut texts = PLANTED.map(str::to_owned).to_vec();
+    let mut texts = PASSWORDS.map(str::to_owned).to_vec();
     texts.extend([token, rest_token]);
     let mut found_marker = false;
     visit(server.folder(), &mut |path, bytes| {
@@ -87,10 +87,7 @@ async fn no_secret_is_written_down() -> Result<()> {
             None => Ok(()),
         }
     })?;
-    ensure!(
-        found_marker,
-        "what was looked through is not what is written"
-    );
+    ensure!(found_marker, "the search did not find the marker key");
     let audit = server.everything_logged();
     for line in [
         "somebody at 127.0.0.1:",
@@ -103,7 +100,7 @@ async fn no_secret_is_written_down() -> Result<()> {
     Ok(())
 }
 
-/// Has as much logged as can be.
+/// Sets the most verbose log level.
 fn log_all(server: &Server) -> Result<()> {
     let agent = ureq::Agent::new_with_defaults();
     let level = agent
@@ -113,7 +110,7 @@ fn log_all(server: &Server) -> Result<()> {
     Ok(())
 }
 
-/// The same over the HTTP API: a user, a wrong password, and a token, which is returned.
+/// Creates a user and logs in over the HTTP API. Returns the token.
 fn over_http(server: &Server, root: &str, password: &str) -> Result<String> {
     let agent: ureq::Agent = ureq::Agent::config_builder()
         .http_status_as_error(false)
@@ -128,12 +125,12 @@ fn over_http(server: &Server, root: &str, password: &str) -> Result<String> {
         .header("content-type", "application/json")
         .send(body.to_string())?;
     ensure!(added.status() == 201, "{added:?}");
-    let mut answer = agent
+    let mut response = agent
         .post(url("/v1/login"))
         .header("content-type", "application/json")
         .send(body.to_string())?;
-    let answer: Value = serde_json::from_str(&answer.body_mut().read_to_string()?)?;
-    let token = answer["token"].as_str().context("a token")?;
+    let response: Value = serde_json::from_str(&response.body_mut().read_to_string()?)?;
+    let token = response["token"].as_str().context("a token")?;
     Ok(token.to_owned())
 }
 
@@ -145,9 +142,9 @@ fn base64(bytes: &[u8]) -> String {
         let mut group = [0; 3];
         group[..chunk.len()].copy_from_slice(chunk);
         let bits = u32::from_be_bytes([0, group[0], group[1], group[2]]);
-        for place in 0..4 {
-            let index = (bits >> (18 - 6 * place)) & 63;
-            text.push(if place <= chunk.len() {
+        for position in 0..4 {
+            let index = (bits >> (18 - 6 * position)) & 63;
+            text.push(if position <= chunk.len() {
                 char::from(LETTERS[index as usize])
             } else {
                 '='
@@ -157,13 +154,13 @@ fn base64(bytes: &[u8]) -> String {
     text
 }
 
-/// Shows every file below `folder`.
-fn visit(folder: &Path, look: &mut dyn FnMut(&Path, &[u8]) -> Result<()>) -> Result<()> {
-    for entry in fs::read_dir(folder)? {
+/// Calls `inspect` for every file under the directory.
+fn visit(dir: &Path, inspect: &mut dyn FnMut(&Path, &[u8]) -> Result<()>) -> Result<()> {
+    for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         match path.is_dir() {
-            true => visit(&path, look)?,
-            false => look(&path, &fs::read(&path)?)?,
+            true => visit(&path, inspect)?,
+            false => inspect(&path, &fs::read(&path)?)?,
         }
     }
     Ok(())

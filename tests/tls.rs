@@ -1,5 +1,5 @@
-//! TLS as operators and clients have it: certificates of `placement-ctl cert`, etcdctl, members among themselves,
-//! files that change under load, and strangers who begin a handshake and say no more.
+//! TLS end to end: certificates from `placement-ctl cert`, etcdctl, peer TLS, certificate reloads under load, and
+//! half-open handshakes.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -29,7 +29,7 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Authorities, a certificate of member 1 and one of a client.
+/// The CAs, a certificate for member 1, and a client certificate.
 struct Certificates(TempDir);
 
 impl Certificates {
@@ -49,7 +49,7 @@ impl Certificates {
         self.path(file).display().to_string()
     }
 
-    /// Runs `placement-ctl cert`; `--dir` stands behind the first word.
+    /// Runs `placement-ctl cert`, inserting `--dir` after the subcommand.
     fn cert(&self, arguments: &[&str]) -> Result<()> {
         let mut command = Command::new(binary::placement_ctl()?);
         let directory = self.0.path().display().to_string();
@@ -59,7 +59,7 @@ impl Certificates {
         Ok(())
     }
 
-    /// The configuration of a member's ports for clients.
+    /// TLS configuration for a member's client ports.
     fn client_ports(&self) -> String {
         format!(
             "[tls]\ncert = {:?}\nkey = {:?}\nclient_ca = {:?}\nclient_crl = {:?}\n",
@@ -109,7 +109,7 @@ fn start(config: String) -> Result<Server> {
 }
 
 #[test]
-fn who_has_no_good_certificate_is_refused_on_both_ports() -> Result<()> {
+fn invalid_certificates_are_rejected_on_both_ports() -> Result<()> {
     let certificates = Certificates::new()?;
     certificates.cert(&["issue", "client", "mallory"])?;
     let other = Certificates::new()?;
@@ -128,13 +128,16 @@ fn who_has_no_good_certificate_is_refused_on_both_ports() -> Result<()> {
         is_served(Some("client-mallory"))? == [true, true],
         "mallory, so far"
     );
-    ensure!(is_served(None)? == [false, false], "nobody");
-    // The right name, signed by somebody else.
+    ensure!(is_served(None)? == [false, false], "no certificate");
+    // The right name, signed by another CA.
     for kind in ["crt", "key"] {
         let stolen = certificates.path(&format!("stranger.{kind}"));
         fs::copy(other.path(&format!("client-alice.{kind}")), stolen)?;
     }
-    ensure!(is_served(Some("stranger"))? == [false, false], "a stranger");
+    ensure!(
+        is_served(Some("stranger"))? == [false, false],
+        "a foreign CA"
+    );
     certificates.cert(&["revoke", &certificates.text("client-mallory.crt")])?;
     server.process().signal(Signal::Hangup)?;
     let taken = || {
@@ -152,13 +155,13 @@ fn who_has_no_good_certificate_is_refused_on_both_ports() -> Result<()> {
     };
     ensure!(
         is_served("client-mallory")? == [false, false],
-        "mallory was taken back"
+        "mallory was revoked"
     );
     ensure!(is_served("client-alice")? == [true, true], "alice was not");
     Ok(())
 }
 
-/// A stream of changes, which lasts as long as its connection.
+/// Opens a watch that lasts as long as its connection.
 async fn watch(channel: &Channel) -> Result<Streaming<WatchResponse>> {
     let create = WatchCreateRequest {
         key: "color".into(),
@@ -170,13 +173,13 @@ async fn watch(channel: &Channel) -> Result<Streaming<WatchResponse>> {
     let requests = tokio_stream::once(request).chain(tokio_stream::pending());
     let watching = WatchClient::new(channel.clone()).watch(requests).await?;
     let mut responses = watching.into_inner();
-    let created = responses.message().await?.context("an answer")?;
+    let created = responses.message().await?.context("a response")?;
     ensure!(created.created, "{created:?}");
     Ok(responses)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_that_is_taken_back_ends_its_connections() -> Result<()> {
+async fn revoking_certificate_closes_its_connections() -> Result<()> {
     let certificates = Certificates::new()?;
     certificates.cert(&["issue", "client", "mallory"])?;
     let mut server = start(certificates.client_ports())?;
@@ -192,13 +195,16 @@ async fn a_certificate_that_is_taken_back_ends_its_connections() -> Result<()> {
     client::over(alice)
         .put(client::put("color", "blue"))
         .await?;
-    let told = timeout(DEADLINE, hers.message()).await??;
-    ensure!(told.is_some_and(|told| told.events.len() == 1), "alice");
+    let response = timeout(DEADLINE, hers.message()).await??;
+    ensure!(
+        response.is_some_and(|response| response.events.len() == 1),
+        "alice"
+    );
     Ok(())
 }
 
 #[test]
-fn a_certificate_speaks_for_the_user_of_its_name() -> Result<()> {
+fn certificate_authenticates_user_by_common_name() -> Result<()> {
     let certificates = Certificates::new()?;
     for name in ["root", "mallory"] {
         certificates.cert(&["issue", "client", name])?;
@@ -217,10 +223,10 @@ fn a_certificate_speaks_for_the_user_of_its_name() -> Result<()> {
         (alice, "kv get app/color", true),
         (alice, "kv put color blue", false),
         (alice, "kv get color", false),
-        // By the other port.
+        // These use the HTTP port.
         (alice, "member list", true),
         (alice, "user list", false),
-        // A good certificate of nobody.
+        // A valid certificate without a matching user.
         ("client-mallory", "kv get app/color", false),
         ("client-mallory", "member list", false),
         (root, "kv put color blue", true),
@@ -238,7 +244,7 @@ fn a_certificate_speaks_for_the_user_of_its_name() -> Result<()> {
 }
 
 #[test]
-fn etcdctl_shows_its_certificate_and_is_served() -> Result<()> {
+fn etcdctl_connects_with_client_certificate() -> Result<()> {
     let certificates = Certificates::new()?;
     let server = start(certificates.client_ports())?;
     let endpoint = format!("https://{}", server.endpoint());
@@ -264,25 +270,25 @@ fn etcdctl_shows_its_certificate_and_is_served() -> Result<()> {
         let text = String::from_utf8_lossy(&output.stdout);
         ensure!(text.contains(expected), "{arguments:?}: {output:?}");
     }
-    let nobody = etcdctl.run(&[&cacert, "get", "color"], "")?;
-    ensure!(!nobody.status.success(), "{nobody:?}");
+    let anonymous = etcdctl.run(&[&cacert, "get", "color"], "")?;
+    ensure!(!anonymous.status.success(), "{anonymous:?}");
     Ok(())
 }
 
-/// How often the certificates change in the next test.
+/// Number of certificate reloads.
 const CHANGES: usize = 100;
 
-/// Puts until told to stop; on one connection, or on a new one for every request. Answers how often.
+/// Puts until stopped, on one connection or on a new one per request. Returns the number of puts.
 async fn put_until(
     stop: CancellationToken,
     certificates: Arc<Certificates>,
     endpoint: String,
-    stays: bool,
+    reuse_connection: bool,
 ) -> Result<usize> {
     let mut channel = certificates.connect(&endpoint).await?;
     let mut count = 0;
     while !stop.is_cancelled() {
-        if !stays {
+        if !reuse_connection {
             channel = certificates.connect(&endpoint).await?;
         }
         let put = client::put("color", "blue");
@@ -293,9 +299,9 @@ async fn put_until(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn certificates_change_under_load_and_no_request_fails() -> Result<()> {
+async fn certificate_reload_under_load_fails_no_request() -> Result<()> {
     let certificates = Arc::new(Certificates::new()?);
-    // Two certificates of the member, which take turns.
+    // Alternate between two server certificates.
     let other = TempDir::new_in(binary::scratch()?)?;
     for file in [
         "node-1.crt",
@@ -308,9 +314,14 @@ async fn certificates_change_under_load_and_no_request_fails() -> Result<()> {
     certificates.cert(&["issue", "member", "1"])?;
     let mut server = start(certificates.client_ports())?;
     let stop = CancellationToken::new();
-    let [staying, coming] = [true, false].map(|stays| {
+    let [staying, coming] = [true, false].map(|reuse_connection| {
         let (stop, certificates) = (stop.clone(), Arc::clone(&certificates));
-        tokio::spawn(put_until(stop, certificates, server.endpoint(), stays))
+        tokio::spawn(put_until(
+            stop,
+            certificates,
+            server.endpoint(),
+            reuse_connection,
+        ))
     });
     for change in 1..=CHANGES {
         for file in ["node-1.crt", "node-1.key"] {
@@ -343,38 +354,38 @@ fn renewals(server: &Server) -> usize {
         .count()
 }
 
-/// Handshakes that strangers begin and leave, unless `SUITE_HALF_OPEN` names another number.
+/// Default number of half-open handshakes; `SUITE_HALF_OPEN` overrides it.
 const HALF_OPEN: usize = 2000;
 
-/// What they may cost the server.
+/// Server memory budget for them.
 const HALF_OPEN_BYTES_MAX: u64 = 100 << 20;
 
-/// The beginning of a greeting that would be 512 bytes long.
+/// The start of a 512-byte ClientHello.
 const HALF_A_HELLO: [u8; 9] = [22, 3, 1, 2, 0, 1, 0, 1, 252];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strangers_who_leave_their_handshakes_cost_little_and_disturb_nobody() -> Result<()> {
+async fn half_open_handshakes_are_cheap_and_block_no_client() -> Result<()> {
     let number = std::env::var("SUITE_HALF_OPEN").ok();
     let number = number.map_or(Ok(HALF_OPEN), |number| number.parse())?;
     let certificates = Certificates::new()?;
     let server = start(certificates.client_ports())?;
     let endpoint = server.endpoint();
     let mut kv = client::over(certificates.connect(&endpoint).await?);
-    let calm = slowest(&mut kv, 500).await?;
+    let baseline = slowest(&mut kv, 500).await?;
     let before = Usage::of(server.pid())?.resident_bytes;
     let address = endpoint.clone();
     let opening = tokio::task::spawn_blocking(move || -> Result<Vec<TcpStream>> {
-        let open = |stranger: usize| {
+        let open = |index: usize| {
             let mut stream = TcpStream::connect(&address)?;
-            // Half of them say nothing at all; some are let go while they speak.
-            if stranger.is_multiple_of(2) {
+            // Half of them send nothing. The server may drop some during the write.
+            if index.is_multiple_of(2) {
                 let _ = stream.write_all(&HALF_A_HELLO);
             }
             Ok(stream)
         };
         (0..number).map(open).collect()
     });
-    let (mut disturbed, mut connected, mut peak) = (calm, Duration::ZERO, before);
+    let (mut disturbed, mut connected, mut peak) = (baseline, Duration::ZERO, before);
     while !opening.is_finished() {
         disturbed = disturbed.max(slowest(&mut kv, 20).await?);
         let begin = Instant::now();
@@ -383,12 +394,12 @@ async fn strangers_who_leave_their_handshakes_cost_little_and_disturb_nobody() -
         connected = connected.max(begin.elapsed());
         peak = peak.max(Usage::of(server.pid())?.resident_bytes);
     }
-    let strangers = opening.await??;
+    let half_open = opening.await??;
     peak = peak.max(Usage::of(server.pid())?.resident_bytes);
     println!(
-        "{} half-open handshakes: {} KiB more, slowest write {disturbed:?} (before: {calm:?}), slowest new \
+        "{} half-open handshakes: {} KiB more, slowest write {disturbed:?} (before: {baseline:?}), slowest new \
          client {connected:?}",
-        strangers.len(),
+        half_open.len(),
         (peak - before) / 1024
     );
     ensure!(
@@ -402,22 +413,22 @@ async fn strangers_who_leave_their_handshakes_cost_little_and_disturb_nobody() -
     Ok(())
 }
 
-/// The slowest of some writes.
+/// The highest latency of `writes` puts.
 async fn slowest(kv: &mut client::Kv, writes: usize) -> Result<Duration> {
     let mut slowest = Duration::ZERO;
     for _ in 0..writes {
-        let begin = Instant::now();
+        let start = Instant::now();
         kv.put(client::put("color", "blue")).await?;
-        slowest = slowest.max(begin.elapsed());
+        slowest = slowest.max(start.elapsed());
     }
     Ok(slowest)
 }
 
-/// Keeps so little of the log that whoever joins needs a snapshot.
+/// Retains so little log that a joining member needs a snapshot.
 const SHORT_LOG: &str = "[raft]\nlog_retention_entries = 1\n[storage]\nwrite_buffer_mib = 1";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_with_certificates_elect_replicate_and_take_in_another() -> Result<()> {
+async fn peer_tls_supports_elections_replication_and_joins() -> Result<()> {
     let certificates = Certificates::new()?;
     for id in ["2", "3", "4"] {
         certificates.cert(&["issue", "member", id])?;
@@ -451,13 +462,16 @@ async fn members_with_certificates_elect_replicate_and_take_in_another() -> Resu
     kv.put(client::put("after", "x")).await?;
     cluster.restart(first)?;
     cluster.converged(&cluster.ids(), DEADLINE)?;
-    // Somebody who knows the token and has no certificate of a member gets no word.
+    // The peer port reveals nothing to a client without a member certificate.
     let plain = TcpStream::connect(("127.0.0.1", cluster.member(second)?.peer_port()))?;
     plain.set_read_timeout(Some(DEADLINE))?;
     (&plain).write_all(&[0; 64])?;
-    let mut said = Vec::new();
-    // Closed or reset: either is an end.
-    let _ = (&plain).take(1024).read_to_end(&mut said);
-    ensure!(said.len() < 16, "a stranger was told {said:?}");
+    let mut received = Vec::new();
+    // A close and a reset are both fine.
+    let _ = (&plain).take(1024).read_to_end(&mut received);
+    ensure!(
+        received.len() < 16,
+        "an unauthenticated peer received {received:?}"
+    );
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Users and roles with real processes: the steps of the documentation, a cluster, and a flood of logins.
+//! Users and roles with real processes: the documented procedure, a cluster, and a login flood.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -16,15 +16,15 @@ use tokio::task::JoinSet;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
-/// Longest a cluster may take to do anything here.
+/// Timeout for any step.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// A server and the command line client that asks it.
-struct Place {
+/// A server and its command line client.
+struct Fixture {
     server: Server,
 }
 
-impl Place {
+impl Fixture {
     fn ctl(&self, line: &str, input: &str) -> Result<Output> {
         let mut command = Command::new(binary::placement_ctl()?);
         command
@@ -38,33 +38,33 @@ impl Place {
         let mut child = command.spawn().context("start placement-ctl")?;
         if let Some(mut stdin) = child.stdin.take() {
             use std::io::Write;
-            // Who refuses the command line reads nothing.
+            // A command with invalid arguments exits without reading its input.
             let _ = stdin.write_all(input.as_bytes());
         }
         child.wait_with_output().context("wait for placement-ctl")
     }
 
-    /// Runs a line, which must end with this code; returns what was printed.
+    /// Runs a command line that must exit with `code`, and returns its output.
     fn expect(&self, code: i32, line: &str, input: &str) -> Result<String> {
         let output = self.ctl(line, input)?;
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-        let complaint = String::from_utf8_lossy(&output.stderr).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         ensure!(
             output.status.code() == Some(code),
-            "placement-ctl {line}: {:?}\n{printed}{complaint}",
+            "placement-ctl {line}: {:?}\n{printed}{stderr}",
             output.status
         );
-        Ok(printed + &complaint)
+        Ok(printed + &stderr)
     }
 }
 
 #[test]
-fn the_steps_of_the_documentation_work() -> Result<()> {
-    let place = Place {
+fn documented_auth_setup_works() -> Result<()> {
+    let fixture = Fixture {
         server: Server::center()?,
     };
     let file = |name: &str, text: &str| {
-        let path: &Path = place.server.folder();
+        let path: &Path = fixture.server.folder();
         std::fs::write(path.join(name), text).context("write a password")
     };
     file("root.txt", "the root's\n")?;
@@ -103,15 +103,15 @@ fn the_steps_of_the_documentation_work() -> Result<()> {
         (0, format!("{ANN} kv get app/color")),
     ];
     for (code, line) in steps {
-        place.expect(code, &line, "")?;
+        fixture.expect(code, &line, "")?;
     }
-    // From the standard input, and nothing of it in what is printed.
-    let told = place.expect(0, "user add bob --new-password-file -", "bob's secret\n")?;
-    ensure!(!told.contains("secret"), "{told}");
-    let users = place.expect(0, "user list", "")?;
+    // A password from standard input is not echoed.
+    let output = fixture.expect(0, "user add bob --new-password-file -", "bob's secret\n")?;
+    ensure!(!output.contains("secret"), "{output}");
+    let users = fixture.expect(0, "user list", "")?;
     ensure!(users.contains("ann   app    yes"), "{users}");
-    place.expect(2, "user add eve --new-password-file -", "\n")?;
-    place.expect(0, "user add eve --no-password", "")?;
+    fixture.expect(2, "user add eve --new-password-file -", "\n")?;
+    fixture.expect(0, "user add eve --no-password", "")?;
     Ok(())
 }
 
@@ -127,8 +127,8 @@ async fn log_in(auth: &mut AuthClient<Channel>, name: &str, password: &str) -> R
     Ok(auth.authenticate(request).await?.into_inner().token)
 }
 
-/// Adds root and ann with their names as passwords, lets ann at `ann/`, and restricts access.
-async fn restrict(auth: &mut AuthClient<Channel>) -> Result<()> {
+/// Adds root and ann with their names as passwords, grants ann the prefix `ann/`, and enables authentication.
+async fn enable_auth(auth: &mut AuthClient<Channel>) -> Result<()> {
     for name in ["root", "ann"] {
         let add = AuthUserAddRequest {
             name: name.to_owned(),
@@ -159,36 +159,37 @@ async fn restrict(auth: &mut AuthClient<Channel>) -> Result<()> {
     Ok(())
 }
 
-fn by<T>(token: &str, message: T) -> Result<Request<T>> {
+fn with_token<T>(token: &str, message: T) -> Result<Request<T>> {
     let mut request = Request::new(message);
     request.metadata_mut().insert("token", token.parse()?);
     Ok(request)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_and_its_end_are_known_to_all_members() -> Result<()> {
+async fn tokens_and_revocations_apply_on_all_members() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let leader = cluster.leader(DEADLINE)?;
     let followers = cluster.others(leader);
     let mut first = auth(&cluster.url(followers[0])?).await?;
-    restrict(&mut first).await?;
-    // Given out by a member that does not lead, used at once everywhere.
+    enable_auth(&mut first).await?;
+    // A token issued by a follower is valid on every member at once.
     let token = log_in(&mut first, "ann", "ann").await?;
     for id in cluster.ids() {
         let mut kv = client::kv(&cluster.url(id)?).await?;
-        kv.put(by(&token, client::put("ann/k", "v"))?).await?;
-        kv.range(by(&token, client::get("ann/k"))?).await?;
-        let denied = kv.put(by(&token, client::put("bob/k", "v"))?).await;
+        kv.put(with_token(&token, client::put("ann/k", "v"))?)
+            .await?;
+        kv.range(with_token(&token, client::get("ann/k"))?).await?;
+        let denied = kv.put(with_token(&token, client::put("bob/k", "v"))?).await;
         let code = denied.err().map(|status| status.code());
         ensure!(
             code == Some(Code::PermissionDenied),
             "member {id}: {code:?}"
         );
     }
-    // It outlives the member that gave it out, and the leader.
+    // It outlives the member that issued it.
     cluster.kill(followers[0])?;
     let mut kv = client::kv(&cluster.url(followers[1])?).await?;
-    kv.range(by(&token, client::get("ann/k"))?).await?;
+    kv.range(with_token(&token, client::get("ann/k"))?).await?;
     cluster.restart(followers[0])?;
     let root = log_in(&mut auth(&cluster.url(leader)?).await?, "root", "root").await?;
     let revoke = AuthUserRevokeRoleRequest {
@@ -197,27 +198,27 @@ async fn a_token_and_its_end_are_known_to_all_members() -> Result<()> {
     };
     auth(&cluster.url(leader)?)
         .await?
-        .user_revoke_role(by(&root, revoke)?)
+        .user_revoke_role(with_token(&root, revoke)?)
         .await?;
-    // Linearizable reads see the revocation wherever they are asked.
-    let answer = kv.range(by(&token, client::get("ann/k"))?).await;
-    let code = answer.err().map(|status| status.code());
+    // Linearizable reads see the revocation on any member.
+    let response = kv.range(with_token(&token, client::get("ann/k"))?).await;
+    let code = response.err().map(|status| status.code());
     ensure!(code == Some(Code::PermissionDenied), "{code:?}");
     Ok(())
 }
 
-/// Clients that log in as fast as they are refused.
+/// Clients that send failing logins in a closed loop.
 const FLOOD: usize = 64;
-/// Honest requests measured meanwhile.
+/// Valid requests sent during the flood.
 const REQUESTS: usize = 300;
 /// As in the tests of malformed requests: what a machine that runs both still keeps.
 const P99_MAX: Duration = Duration::from_millis(500);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_of_logins_disturbs_nobody_else() -> Result<()> {
+async fn login_flood_does_not_block_other_clients() -> Result<()> {
     let server = Server::center()?;
     let mut client = auth(&server.url()).await?;
-    restrict(&mut client).await?;
+    enable_auth(&mut client).await?;
     let token = log_in(&mut client, "ann", "ann").await?;
     let (refused, stop) = (
         Arc::new(AtomicU64::new(0)),
@@ -241,9 +242,10 @@ async fn a_flood_of_logins_disturbs_nobody_else() -> Result<()> {
     let mut kv = client::kv(&server.url()).await?;
     let mut times = Vec::with_capacity(REQUESTS);
     for _ in 0..REQUESTS {
-        let begin = Instant::now();
-        kv.put(by(&token, client::put("ann/k", "v"))?).await?;
-        times.push(begin.elapsed());
+        let start = Instant::now();
+        kv.put(with_token(&token, client::put("ann/k", "v"))?)
+            .await?;
+        times.push(start.elapsed());
     }
     stop.store(true, Relaxed);
     while let Some(ended) = flood.join_next().await {

@@ -1,17 +1,17 @@
-//! The tests' witness itself: a load and the check of a store against it must accept a truthful store
-//! and must refuse each kind of lie, or every durability test built on them proves nothing.
+//! Tests the harness's history verification: it must accept a correct store and detect each kind of violation, or the
+//! durability tests built on it would prove nothing.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use harness::load::{Acknowledged, Load, Plan, Record, Unanswered, Write};
+use harness::load::{Acknowledged, FailedWrite, Load, Plan, Record, Write};
 use harness::{Server, client, history};
 use tonic::Status;
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_truthful_store_passes_and_each_lie_is_seen() -> Result<()> {
+async fn verify_accepts_correct_store_and_detects_violations() -> Result<()> {
     let server = Server::subject()?;
     let mut kv = client::kv(&server.url()).await?;
     let base = client::revision(&mut kv).await?;
@@ -25,15 +25,15 @@ async fn a_truthful_store_passes_and_each_lie_is_seen() -> Result<()> {
     let record = load.finish(DEADLINE).await?;
     ensure!(record.unanswered.is_empty(), "{:?}", record.unanswered);
 
-    let verdict = check(&server, base, &record).await?;
-    ensure!(verdict.acknowledged == record.acknowledged.len());
+    let summary = check(&server, base, &record).await?;
+    ensure!(summary.acknowledged == record.acknowledged.len());
 
     let lost = Acknowledged {
         write: Write {
             key: "witness/new/never".into(),
             value: "witness/new/never@0".into(),
         },
-        revision: verdict.revision + 1,
+        revision: summary.revision + 1,
         sent: Instant::now(),
         answered: Instant::now(),
     };
@@ -46,13 +46,13 @@ async fn a_truthful_store_passes_and_each_lie_is_seen() -> Result<()> {
     refused(&server, base - 1, &record, "is missing").await?;
 
     let mut denied = record.clone();
-    denied.refused.push(Unanswered {
+    denied.refused.push(FailedWrite {
         write: record.acknowledged[0].write.clone(),
         status: Status::unavailable("not applied"),
     });
     refused(&server, base, &denied, "and is there").await?;
 
-    // A write of somebody else takes a revision that the load cannot account for.
+    // A foreign write takes a revision that the load cannot account for.
     kv.put(client::put("elsewhere", "x")).await?;
     refused(&server, base, &record, "hold nothing of the load").await?;
 
@@ -67,13 +67,13 @@ fn with(record: &Record, more: Acknowledged) -> Record {
     record
 }
 
-async fn check(server: &Server, base: i64, record: &Record) -> Result<history::Verdict> {
+async fn check(server: &Server, base: i64, record: &Record) -> Result<history::Summary> {
     history::verify(&server.url(), "witness", base, &record.acknowledged, record).await
 }
 
 async fn refused(server: &Server, base: i64, record: &Record, why: &str) -> Result<()> {
     match check(server, base, record).await {
-        Ok(verdict) => anyhow::bail!("accepted, should say {why:?}: {verdict:?}"),
+        Ok(summary) => anyhow::bail!("accepted, should say {why:?}: {summary:?}"),
         Err(error) => {
             let text = format!("{error:#}");
             ensure!(text.contains(why), "should say {why:?}, says {text:?}");

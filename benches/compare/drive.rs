@@ -1,4 +1,4 @@
-//! Closed-loop clients: each has one operation in flight; what is measured is a window after a warm-up.
+//! Closed-loop load: each client has one operation in flight. Results cover a window that follows a warm-up.
 
 use std::fmt;
 use std::future::Future;
@@ -16,30 +16,30 @@ use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{RequestOp, TxnRequest};
 use tokio::task::JoinSet;
 
-/// Keys that the operations meet.
+/// Size of the key space.
 pub const BENCH_KEYS: u64 = 10_000;
 
 /// Size of every value.
 pub const VALUE_BYTES: usize = 256;
 
-/// Longest latency that a histogram holds; also far above every deadline of a call.
+/// Largest latency a histogram records; far above any call deadline.
 const LATENCY_US_MAX: u64 = 120_000_000;
 
-/// Puts of one seeding transaction: the most that etcd accepts is 128.
+/// Puts per seeding transaction. etcd accepts at most 128.
 const SEED_PUTS: u64 = 100;
 
 /// One measurement.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sample {
-    /// Operations a second.
+    /// Operations per second.
     pub rate: f64,
     /// Median latency.
     pub p50_us: u64,
     /// 99th percentile of the latency.
     pub p99_us: u64,
-    /// CPU time of the server for one operation.
+    /// Server CPU time per operation.
     pub cpu_us: f64,
-    /// Bytes that the server wrote to disk for one operation.
+    /// Bytes the server wrote to disk per operation.
     pub written: f64,
 }
 
@@ -60,12 +60,12 @@ impl fmt::Display for Sample {
     }
 }
 
-/// A window of measurement, and what the server had used when it began.
+/// A measurement window and the server processes to sample.
 #[derive(Debug)]
 pub struct Window {
-    /// First instant that counts.
+    /// Start, inclusive.
     pub start: Instant,
-    /// First instant that no longer counts.
+    /// End, exclusive.
     pub end: Instant,
     pids: Vec<u32>,
 }
@@ -81,7 +81,7 @@ impl Window {
         }
     }
 
-    /// Waits for the window to pass and answers what the server used in it.
+    /// Waits for the window to pass. Returns the server's resource usage at its start and end.
     pub async fn usage(&self) -> Result<(Usage, Usage)> {
         tokio::time::sleep_until(self.start.into()).await;
         let before = self.used()?;
@@ -100,7 +100,7 @@ impl Window {
         Ok(sum)
     }
 
-    /// Puts the counts of one window together.
+    /// Builds the sample for this window.
     pub fn sample(
         &self,
         (before, after): (Usage, Usage),
@@ -123,7 +123,7 @@ pub fn histogram() -> Result<Histogram<u64>> {
     Histogram::new_with_max(LATENCY_US_MAX, 3).context("make a histogram")
 }
 
-/// `clients` closed loops of `operation` over `connections`, which go to the members in turn.
+/// Runs `operation` in `clients` closed loops over `connections`, spread round-robin across the members.
 pub async fn closed_loop<F, Running>(
     urls: &[String],
     (clients, connections): (usize, usize),
@@ -152,7 +152,7 @@ where
                 }
                 let draw = random.bits();
                 operation(kv.clone(), key(draw % BENCH_KEYS), draw >> 32).await?;
-                // Operations that end behind the window belong to no measurement.
+                // Ignore operations that finish after the window.
                 if begin >= start && Instant::now() < end {
                     latency.record(begin.elapsed().as_micros() as u64)?;
                 }
@@ -164,7 +164,7 @@ where
     while let Some(joined) = tasks.join_next().await {
         latency.add(joined.context("a client panicked")??)?;
     }
-    ensure!(!latency.is_empty(), "not one operation ended in the window");
+    ensure!(!latency.is_empty(), "no operation completed in the window");
     Ok(window.sample(used, &latency, latency.len()))
 }
 
@@ -173,16 +173,16 @@ pub fn key(number: u64) -> Bytes {
     format!("/bench/{number:010}").into()
 }
 
-/// A value that does not compress to nothing.
+/// An incompressible value.
 pub fn value(bytes: usize) -> Bytes {
     Random::new(42).bytes(bytes).into()
 }
 
-/// Fills a store with the keys of the operations, one put after the other.
+/// Seeds the key space with sequential puts.
 ///
-/// Not faster, in fairness: etcd keeps the buffer of its largest burst of writes and copies it for every
-/// read, so its reads are measured before it has seen any burst.
-pub async fn seed_gently(url: &str) -> Result<()> {
+/// Deliberately slow, to be fair to etcd: it keeps the buffer of its largest write burst and copies it on every read,
+/// so reads are measured before any burst.
+pub async fn seed_sequentially(url: &str) -> Result<()> {
     let mut kv = client::kv(url).await?;
     let value = value(VALUE_BYTES);
     for number in 0..BENCH_KEYS {
@@ -193,7 +193,7 @@ pub async fn seed_gently(url: &str) -> Result<()> {
     Ok(())
 }
 
-/// Fills a store with `keys` keys, many puts a transaction.
+/// Seeds `keys` keys in batched transactions.
 pub async fn seed(url: &str, keys: u64) -> Result<()> {
     const WRITERS: usize = 32;
     let next = Arc::new(AtomicU64::new(0));

@@ -1,6 +1,5 @@
-//! Compares this server with etcd: the same client code, the same machine, the same disk, one after
-//! the other in alternating order, medians of some rounds. Prints a Markdown table. Where etcd is not
-//! installed, only our own figures are printed.
+//! Benchmarks this server against etcd with the same client code, machine and disk, in alternating order. Prints the
+//! medians of several rounds as a Markdown table. Without etcd, only this server is measured.
 //!
 //! `cargo bench --bench compare -- --quick` takes a minute; without flags it takes about fifteen.
 
@@ -23,10 +22,10 @@ use workload::Workload;
 /// What to measure and for how long.
 #[derive(Clone, Debug, Parser)]
 struct Flags {
-    /// Measure only operations whose name contains this; may be given several times
+    /// Measure only operations whose name contains TEXT; repeatable
     #[arg(long, value_name = "TEXT")]
     only: Vec<String>,
-    /// Members of each cluster; the load goes through all of them, and what they use is added up
+    /// Members per cluster; load is spread across them and their resource usage is summed
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=7))]
     nodes: u64,
     /// Seconds of each measurement
@@ -38,13 +37,13 @@ struct Flags {
     /// Keys in the store that is restarted
     #[arg(long, default_value_t = 1_000_000)]
     restart_keys: u64,
-    /// One short round on a small store: shows that it works, not how fast it is
+    /// Smoke test: one short round on a small store
     #[arg(long)]
     quick: bool,
-    /// Leave etcd out
+    /// Do not measure etcd
     #[arg(long)]
     alone: bool,
-    /// Given by cargo; means nothing here
+    /// Passed by cargo; ignored
     #[arg(long, hide = true)]
     bench: bool,
 }
@@ -70,7 +69,7 @@ impl Flags {
     fn kinds(&self) -> Vec<Kind> {
         let etcd = !self.alone && binary::installed("etcd").is_some();
         if !etcd {
-            println!("etcd is left out or not installed: only our own figures follow\n");
+            println!("etcd is excluded or not installed: measuring placement-center only\n");
         }
         if etcd {
             vec![Kind::Etcd, Kind::Center]
@@ -108,19 +107,19 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// All operations once, on fresh servers.
+/// Measures every operation once, on fresh servers.
 async fn one_round(flags: &Flags, kinds: &[Kind], round: usize, rows: &mut [Row]) -> Result<()> {
     let mut servers = Vec::new();
     for kind in kinds {
         let server = Subject::start(*kind, flags.nodes)?;
-        drive::seed_gently(&server.urls().await?[0]).await?;
+        drive::seed_sequentially(&server.urls().await?[0]).await?;
         servers.push(server);
     }
     let wanted = Workload::all()
         .into_iter()
         .filter(|workload| flags.wants(workload.name()));
     for (number, workload) in wanted.enumerate() {
-        // Who goes first alternates, so that neither always meets the warmer machine.
+        // Alternate the order, so that neither server always gets the warmer machine.
         for turn in 0..servers.len() {
             let index = (turn + round) % servers.len();
             let server = &servers[index];

@@ -16,22 +16,22 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::drive::{self, BENCH_KEYS, Sample, VALUE_BYTES, Window};
 
-/// Operations of one message; more save little, fewer cost a frame and a wake-up each.
+/// Operations per message. Larger batches gain little; smaller ones cost more frames and wake-ups.
 const MESSAGE_OPERATIONS: usize = 64;
 
-/// Messages in flight: some thousand operations, enough for several syncs of the log.
+/// Messages in flight: a few thousand operations, enough to span several log syncs.
 const MESSAGES_IN_FLIGHT: usize = 64;
 
 /// Measures puts over one stream.
 pub async fn measure(url: &str, window: &Window) -> Result<Sample> {
     let mut service = KvServiceClient::new(client::connect(url).await?);
     let (requests, queue) = mpsc::channel(MESSAGES_IN_FLIGHT);
-    // One instant a message, in order: the answers come in the order of the operations.
+    // Send time of each message. Responses arrive in request order.
     let (sent, mut pending) = mpsc::channel::<Instant>(MESSAGES_IN_FLIGHT);
     let slots = Arc::new(Semaphore::new(MESSAGES_IN_FLIGHT));
     let end = window.end;
     let sender = tokio::spawn(send(requests, sent, Arc::clone(&slots), end));
-    let mut answers = service
+    let mut responses = service
         .pipeline(ReceiverStream::new(queue))
         .await?
         .into_inner();
@@ -40,11 +40,11 @@ pub async fn measure(url: &str, window: &Window) -> Result<Sample> {
         tokio::spawn(async move {
             let mut latency = drive::histogram()?;
             let (mut counted, mut open) = (0, 0);
-            while let Some(answer) = answers.next().await {
-                for result in answer?.results {
+            while let Some(response) = responses.next().await {
+                for result in response?.results {
                     match result.result {
                         Some(operation_result::Result::Set(_)) => {}
-                        other => bail!("a set was answered with {other:?}"),
+                        other => bail!("a set returned {other:?}"),
                     }
                     open += 1;
                     let now = Instant::now();
@@ -54,14 +54,17 @@ pub async fn measure(url: &str, window: &Window) -> Result<Sample> {
                     if open == MESSAGE_OPERATIONS {
                         open = 0;
                         slots.add_permits(1);
-                        let begun = pending.recv().await.context("an answer too many")?;
-                        if begun >= start && now < end {
-                            latency.record(begun.elapsed().as_micros() as u64)?;
+                        let started = pending
+                            .recv()
+                            .await
+                            .context("more responses than requests")?;
+                        if started >= start && now < end {
+                            latency.record(started.elapsed().as_micros() as u64)?;
                         }
                     }
                 }
             }
-            ensure!(open == 0, "{open} answers of an unfinished message");
+            ensure!(open == 0, "{open} results of an unfinished message");
             Ok((latency, counted))
         })
     };

@@ -1,5 +1,4 @@
-//! How long a server with many keys takes from its start to the first linearizable answer, and how
-//! much memory it holds then.
+//! Time from process start to the first linearizable read on a large store, and the memory in use at that point.
 
 use std::time::{Duration, Instant};
 
@@ -10,33 +9,33 @@ use harness::{Kind, Options, Server, client};
 use crate::Flags;
 use crate::drive;
 
-/// Longest a start may take before the measurement gives up.
+/// Timeout for one start.
 const START_DEADLINE: Duration = Duration::from_secs(180);
 
-/// How often a starting server is asked; short against every figure of interest.
-const ASK_INTERVAL: Duration = Duration::from_millis(2);
+/// Polling interval; negligible compared with the measured times.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// One kind of start.
+/// Measurements of one start.
 #[derive(Clone, Copy, Debug)]
 pub struct Start {
-    /// From the start of the process to the first linearizable answer.
+    /// Time from process start to the first linearizable read.
     pub took: Duration,
     /// Resident memory at that moment.
     pub resident_bytes: u64,
 }
 
-/// The figures of one server.
+/// Restart measurements of one server.
 #[derive(Clone, Debug)]
 pub struct Restarts {
-    /// Whose.
+    /// The server measured.
     pub kind: Kind,
     /// Keys in the store.
     pub keys: u64,
     /// Time to fill it.
     pub seeded: Duration,
-    /// The start after a kill right behind the last write.
+    /// Start after SIGKILL right after the last write.
     pub after_kill: Start,
-    /// The start after a polite stop.
+    /// Start after a clean shutdown.
     pub after_stop: Start,
 }
 
@@ -51,7 +50,7 @@ pub async fn measure(kind: Kind, flags: &Flags) -> Result<Restarts> {
     let after_kill = start(&mut server, keys).await?;
     let mut stops = Vec::new();
     for _ in 0..flags.rounds.max(1) {
-        // etcd passes the signal on to itself, so its status says nothing.
+        // etcd re-raises the signal, so its exit status is meaningless.
         let status = server.stop()?;
         ensure!(
             kind == Kind::Etcd || status.success(),
@@ -72,17 +71,17 @@ pub async fn measure(kind: Kind, flags: &Flags) -> Result<Restarts> {
     Ok(restarts)
 }
 
-/// Starts the process and asks until it answers with the right number of keys.
+/// Starts the process and polls until the last key is readable.
 async fn start(server: &mut Server, keys: u64) -> Result<Start> {
-    let begin = Instant::now();
+    let start = Instant::now();
     server.respawn()?;
     let url = server.url();
     loop {
         if let Ok(mut kv) = client::kv(&url).await {
             let last = drive::key(keys - 1);
-            if let Ok(answer) = kv.range(client::get(last)).await {
-                let took = begin.elapsed();
-                ensure!(answer.into_inner().count == 1, "the last key is lost");
+            if let Ok(response) = kv.range(client::get(last)).await {
+                let took = start.elapsed();
+                ensure!(response.into_inner().count == 1, "the last key is lost");
                 let resident_bytes = Usage::of(server.pid())?.resident_bytes;
                 return Ok(Start {
                     took,
@@ -90,12 +89,12 @@ async fn start(server: &mut Server, keys: u64) -> Result<Start> {
                 });
             }
         }
-        if begin.elapsed() > START_DEADLINE {
+        if start.elapsed() > START_DEADLINE {
             bail!(
                 "not serving after {START_DEADLINE:?}:\n{}",
                 server.process().printed()
             );
         }
-        tokio::time::sleep(ASK_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

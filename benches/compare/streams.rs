@@ -1,4 +1,4 @@
-//! Long-lived streams: what watchers are told of every write, and leases that are kept alive.
+//! Streaming workloads: watch fan-out and lease keep-alives.
 
 use std::time::{Duration, Instant};
 
@@ -24,16 +24,16 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::drive::{self, Sample, Window};
 
-/// Under which the watched keys lie.
+/// Prefix of the watched keys.
 const PREFIX: &str = "/watch/";
-/// Each a closed loop on a key of its own.
+/// Closed-loop writers, each on its own key.
 const WRITERS: usize = 64;
-/// Of a watched value, which begins with the time of its write.
-const NEWS_BYTES: usize = 128;
-/// Seconds that a lease lives without being renewed: more than any measurement takes.
+/// Size of a watched value, which starts with its write timestamp.
+const WATCHED_VALUE_BYTES: usize = 128;
+/// Lease TTL in seconds; longer than any measurement.
 const TTL: i64 = 600;
 
-/// A connection on which calls may last; several share it.
+/// Opens `count` connections without a call timeout.
 async fn connections(urls: &[String], count: usize) -> Result<Vec<Channel>> {
     let mut channels = Vec::new();
     for url in urls.iter().cycle().take(count) {
@@ -43,7 +43,7 @@ async fn connections(urls: &[String], count: usize) -> Result<Vec<Channel>> {
     Ok(channels)
 }
 
-/// Clients that renew a lease of their own, each as soon as the last renewal is answered.
+/// Each client renews its own lease in a closed loop.
 pub async fn keep_alive(
     urls: &[String],
     (clients, count): (usize, usize),
@@ -72,11 +72,11 @@ async fn renew(
     let grant = LeaseGrantRequest { ttl: TTL, id: 0 };
     let id = leases.lease_grant(grant).await?.into_inner().id;
     let (requests_tx, requests_rx) = mpsc::channel(1);
-    // etcd answers with headers only once there is something to answer.
+    // etcd sends response headers only with the first response.
     requests_tx.send(LeaseKeepAliveRequest { id }).await?;
     let stream = leases.lease_keep_alive(ReceiverStream::new(requests_rx));
-    let mut answers = stream.await?.into_inner();
-    answers.message().await?.context("an answer")?;
+    let mut responses = stream.await?.into_inner();
+    responses.message().await?.context("a response")?;
     let mut latency = drive::histogram()?;
     loop {
         let begin = Instant::now();
@@ -84,7 +84,7 @@ async fn renew(
             return Ok(latency);
         }
         requests_tx.send(LeaseKeepAliveRequest { id }).await?;
-        let renewed = answers.message().await?.context("an answer")?;
+        let renewed = responses.message().await?.context("a response")?;
         ensure!(renewed.ttl > 0, "the lease has ended");
         if begin >= start && Instant::now() < end {
             latency.record(begin.elapsed().as_micros() as u64)?;
@@ -92,23 +92,23 @@ async fn renew(
     }
 }
 
-/// Watchers of everything that some writers change as fast as they can; an operation is one event that one watcher is
-/// told. Its latency is the time since before the write.
+/// Watchers of a prefix under closed-loop writers. An operation is one event delivered to one watcher; its latency is
+/// measured from just before the write.
 pub async fn watch(
     urls: &[String],
     (watchers, count): (usize, usize),
     window: &Window,
 ) -> Result<Sample> {
     let channels = connections(urls, count).await?;
-    let (began, start, end) = (Instant::now(), window.start, window.end);
+    let (started, start, end) = (Instant::now(), window.start, window.end);
     let (mut watching, mut requests) = (JoinSet::new(), Vec::new());
     for number in 0..watchers {
         let (requests_tx, responses) = open(channels[number % count].clone()).await?;
         requests.push(requests_tx);
         let reader = Reader {
             responses,
-            // To look into every event would cost the machine more than it costs a server to send it.
-            times: (number < count).then_some(began),
+            // Only some watchers decode events: decoding costs more CPU than the server spends sending them.
+            times: (number < count).then_some(started),
         };
         watching.spawn(reader.read(start, end));
     }
@@ -118,7 +118,7 @@ pub async fn watch(
         writing.spawn(async move {
             while Instant::now() < end {
                 let key = format!("{PREFIX}{number}");
-                kv.put(client::put(key, news(began))).await?;
+                kv.put(client::put(key, timestamped_value(started))).await?;
             }
             anyhow::Ok(())
         });
@@ -133,11 +133,11 @@ pub async fn watch(
         events += seen;
         latency.add(times)?;
     }
-    ensure!(events > 0, "no watcher was told anything");
+    ensure!(events > 0, "no watcher received an event");
     Ok(window.sample(used, &latency, events))
 }
 
-/// Opens a watch; it ends with the sender of its requests.
+/// Opens a watch, which ends when the returned sender is dropped.
 async fn open(channel: Channel) -> Result<(mpsc::Sender<WatchRequest>, Streaming<WatchResponse>)> {
     let (requests_tx, requests_rx) = mpsc::channel(1);
     let create = WatchCreateRequest {
@@ -150,20 +150,20 @@ async fn open(channel: Channel) -> Result<(mpsc::Sender<WatchRequest>, Streaming
     let mut watches = WatchClient::new(channel);
     let stream = watches.watch(ReceiverStream::new(requests_rx));
     let mut responses = stream.await?.into_inner();
-    let created = responses.message().await?.context("an answer")?;
+    let created = responses.message().await?.context("a response")?;
     ensure!(created.created && !created.canceled, "{created:?}");
     Ok((requests_tx, responses))
 }
 
-/// One who watches.
+/// One watcher.
 struct Reader {
     responses: Streaming<WatchResponse>,
-    /// If it looks at the age of what it is told: what the writers count their time from.
+    /// Origin of the writers' timestamps, if this watcher measures latency.
     times: Option<Instant>,
 }
 
 impl Reader {
-    /// Reads to the end of the window; returns how many events were told within it, and how old they were.
+    /// Reads until the window ends. Returns the number of events received within it, and their latencies.
     async fn read(mut self, start: Instant, end: Instant) -> Result<(u64, Histogram<u64>)> {
         let (mut seen, mut latency) = (0, drive::histogram()?);
         while let Ok(response) = timeout_at(end.into(), self.responses.message()).await {
@@ -173,9 +173,9 @@ impl Reader {
                 continue;
             }
             seen += response.events.len() as u64;
-            if let Some(began) = self.times {
+            if let Some(started) = self.times {
                 for event in response.events {
-                    let age = began.elapsed().saturating_sub(told(event)?);
+                    let age = started.elapsed().saturating_sub(timestamp_of(event)?);
                     latency.record(age.as_micros() as u64)?;
                 }
             }
@@ -184,14 +184,16 @@ impl Reader {
     }
 }
 
-/// A value that says when it was written.
-fn news(began: Instant) -> Bytes {
-    let mut value = (began.elapsed().as_micros() as u64).to_be_bytes().to_vec();
-    value.resize(NEWS_BYTES, b'x');
+/// A value that starts with the current timestamp.
+fn timestamped_value(started: Instant) -> Bytes {
+    let mut value = (started.elapsed().as_micros() as u64)
+        .to_be_bytes()
+        .to_vec();
+    value.resize(WATCHED_VALUE_BYTES, b'x');
     value.into()
 }
 
-fn told(event: Bytes) -> Result<Duration> {
+fn timestamp_of(event: Bytes) -> Result<Duration> {
     let value = Event::decode(event)?.kv.context("a key")?.value;
     let bytes = value.first_chunk().context("a time")?;
     Ok(Duration::from_micros(u64::from_be_bytes(*bytes)))

@@ -1,14 +1,14 @@
-//! What is measured: a cluster of one node or of several, ours or etcd's.
+//! The system under test: a placement-center or etcd cluster.
 
 use anyhow::{Context, Result};
 use harness::{Cluster, Kind, client, cluster};
 use protocol::etcdserverpb::StatusRequest;
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 
-/// Running members. Dropping it ends them.
+/// A running cluster, stopped on drop.
 #[derive(Debug)]
 pub struct Subject {
-    /// Which program.
+    /// The server implementation.
     pub kind: Kind,
     cluster: Cluster,
 }
@@ -24,8 +24,8 @@ impl Subject {
         Ok(Self { kind, cluster })
     }
 
-    /// Where the members serve, the leader first: who won the election must not decide whether a lone client's writes
-    /// are forwarded.
+    /// Member URLs, leader first, so that the election result does not decide whether a single client's writes are
+    /// forwarded.
     pub async fn urls(&self) -> Result<Vec<String>> {
         let mut urls = Vec::new();
         for url in self.cluster.urls() {

@@ -1,4 +1,4 @@
-//! Medians, ratios and their Markdown.
+//! Formats medians and ratios as Markdown.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -18,7 +18,7 @@ pub struct Row {
 }
 
 impl Row {
-    /// Without samples yet.
+    /// An empty row.
     pub fn new(name: &'static str) -> Self {
         Self {
             name,
@@ -27,7 +27,7 @@ impl Row {
         }
     }
 
-    /// Keeps one measurement.
+    /// Records one sample.
     pub fn add(&mut self, kind: Kind, sample: Sample) {
         match kind {
             Kind::Etcd => self.etcd.push(sample),
@@ -36,7 +36,7 @@ impl Row {
     }
 }
 
-/// What the figures depend on.
+/// Describes the machine and the setup.
 pub fn machine(nodes: u64) -> String {
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
@@ -122,15 +122,15 @@ pub fn restarts(restarts: &[Restarts]) -> String {
     out
 }
 
-/// The median of each figure by itself.
+/// The median of each statistic, taken independently.
 fn median(samples: &[Sample]) -> Option<Sample> {
     if samples.is_empty() {
         return None;
     }
-    let middle = |figure: fn(&Sample) -> f64| {
-        let mut figures: Vec<f64> = samples.iter().map(figure).collect();
-        figures.sort_by(f64::total_cmp);
-        figures[figures.len() / 2]
+    let middle = |statistic: fn(&Sample) -> f64| {
+        let mut values: Vec<f64> = samples.iter().map(statistic).collect();
+        values.sort_by(f64::total_cmp);
+        values[values.len() / 2]
     };
     Some(Sample {
         rate: middle(|sample| sample.rate),

@@ -16,7 +16,7 @@ use crate::{pipeline, streams};
 /// Connections that many clients share.
 const CONNECTIONS: usize = 8;
 
-/// One in this many operations of the mixed load writes.
+/// One in this many operations of the mixed workload is a put.
 const MIXED_PUT_SHARE: u64 = 5;
 
 /// An operation with its number of clients.
@@ -36,7 +36,7 @@ pub enum Workload {
 }
 
 impl Workload {
-    /// In the order of the table and of the measurement: reads before the bursts of writes.
+    /// All workloads in measurement and table order. Reads come before write bursts.
     pub fn all() -> [Self; 11] {
         use Workload::*;
         [
@@ -66,7 +66,7 @@ impl Workload {
             Self::Txn => "txn of compare, put and get, 64 clients",
             Self::Mixed => "mixed, 20 % put, 64 clients",
             Self::KeepAlive => "keep-alive of a lease, 64 clients",
-            Self::Watch => "event told to one of 100 watchers",
+            Self::Watch => "event delivered to one of 100 watchers",
             Self::OneConnection => {
                 "put, one connection (etcd: 1000 calls in flight; ours: Pipeline)"
             }
@@ -103,7 +103,7 @@ impl Workload {
     }
 }
 
-/// The future of one operation; boxed only where two kinds must be one type.
+/// The future of one operation, boxed where two operations must share a type.
 type Running = std::pin::Pin<Box<dyn Future<Output = Result<(), Status>> + Send>>;
 
 fn put() -> impl Fn(Kv, Bytes, u64) -> Running + Clone + Send + 'static {

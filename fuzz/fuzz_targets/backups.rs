@@ -1,4 +1,4 @@
-//! Files of backups.
+//! Fuzzes backup file parsing.
 
 #![no_main]
 

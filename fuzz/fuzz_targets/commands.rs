@@ -1,4 +1,4 @@
-//! Commands of the log, applied.
+//! Fuzzes the application of log commands.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! The configuration file and that of the log.
+//! Fuzzes the server and logging configuration files.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! JSON bodies of the gateway.
+//! Fuzzes the gateway's JSON request bodies.
 
 #![no_main]
 

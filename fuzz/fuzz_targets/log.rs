@@ -1,4 +1,4 @@
-//! Entries, hard state and membership as the log holds them.
+//! Fuzzes stored log entries, hard state and membership.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Raft messages of other members.
+//! Fuzzes incoming Raft messages.
 
 #![no_main]
 

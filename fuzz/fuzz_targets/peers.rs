@@ -1,4 +1,4 @@
-//! Frames and handshakes of members.
+//! Fuzzes peer frames and handshakes.
 
 #![no_main]
 

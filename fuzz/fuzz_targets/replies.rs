@@ -1,4 +1,4 @@
-//! Answers of other members.
+//! Fuzzes responses from other members.
 
 #![no_main]
 

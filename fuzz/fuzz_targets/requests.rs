@@ -1,4 +1,4 @@
-//! Paths, queries, headers and bodies of the HTTP API.
+//! Fuzzes HTTP API paths, queries, headers and bodies.
 
 #![no_main]
 

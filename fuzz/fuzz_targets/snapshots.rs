@@ -1,4 +1,4 @@
-//! Chunks of snapshots, and the identity of a data directory.
+//! Fuzzes snapshot chunks and the data directory's identity record.
 
 #![no_main]
 

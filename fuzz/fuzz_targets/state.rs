@@ -1,4 +1,4 @@
-//! Rows of the stored state.
+//! Fuzzes stored state records.
 
 #![no_main]
 

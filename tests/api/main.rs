@@ -1,7 +1,7 @@
-//! The HTTP API against its own description: schemathesis makes up requests from `/v1/openapi.json`, right ones and
-//! wrong ones, and checks every answer. No request may fail the server, and no answer may be other than described.
+//! Checks the HTTP API against its OpenAPI description. schemathesis generates valid and invalid requests from
+//! `/v1/openapi.json`; none may crash the server, and every response must match the description.
 //!
-//! `make api-test` installs the tester and asks for this; other runs of the tests have no minutes for it.
+//! This takes minutes, so only `make api-test` runs it, after installing schemathesis.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,15 +11,15 @@ use anyhow::{Context, Result, ensure};
 use harness::cluster::Plan;
 use harness::{Brokers, Cluster, binary};
 
-/// Requests of each kind for every route.
+/// Generated requests of each kind per route.
 const EXAMPLES: &str = "25";
 
-/// Longest that each of the two rounds may take.
+/// Timeout for each of the two rounds.
 const ROUND: Duration = Duration::from_secs(240);
 
 const PASSWORD: &str = "correct horse";
 
-/// Where `make api-test` has put the tester, or the one of this machine.
+/// The schemathesis installed by `make api-test`, or else the one on the PATH.
 fn tester() -> Option<PathBuf> {
     let target =
         std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| "target".into(), PathBuf::from);
@@ -31,8 +31,8 @@ fn tester() -> Option<PathBuf> {
         .or_else(|| binary::installed("schemathesis"))
 }
 
-/// One round of made-up requests.
-fn try_out(tester: &Path, center: &Cluster, more: &[&str]) -> Result<()> {
+/// Runs one round of generated requests.
+fn run_schemathesis(tester: &Path, center: &Cluster, more: &[&str]) -> Result<()> {
     let url = center.member(1)?.http_url();
     let output = Command::new("timeout")
         .arg(ROUND.as_secs().to_string())
@@ -53,12 +53,12 @@ fn try_out(tester: &Path, center: &Cluster, more: &[&str]) -> Result<()> {
         .context("run the tester")?;
     let printed = String::from_utf8_lossy(&output.stdout);
     println!("{printed}");
-    let complaints = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{}\n{complaints}", output.status);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{}\n{stderr}", output.status);
     Ok(())
 }
 
-/// Sends what has to succeed.
+/// Sends a request that must succeed.
 fn send(center: &Cluster, method: &str, path: &str, body: &str) -> Result<()> {
     let request = http::Request::builder()
         .method(method)
@@ -70,7 +70,7 @@ fn send(center: &Cluster, method: &str, path: &str, body: &str) -> Result<()> {
 }
 
 #[test]
-fn no_request_has_an_answer_that_is_not_described() -> Result<()> {
+fn responses_match_openapi_description() -> Result<()> {
     if std::env::var_os("API_TEST").is_none() {
         println!("skipped: make api-test runs it");
         return Ok(());
@@ -88,8 +88,8 @@ fn no_request_has_an_answer_that_is_not_described() -> Result<()> {
         brokers.add(node, rack)?;
     }
     brokers.create_group("orders", 12)?;
-    // While everybody may do everything, nobody is refused.
-    try_out(&tester, &center, &["--exclude-checks=ignored_auth"])?;
+    // With authentication disabled, no request is rejected for lack of credentials.
+    run_schemathesis(&tester, &center, &["--exclude-checks=ignored_auth"])?;
 
     let root = format!(r#"{{"name": "root", "password": "{PASSWORD}"}}"#);
     send(&center, "POST", "/v1/users", &root)?;
@@ -97,7 +97,7 @@ fn no_request_has_an_answer_that_is_not_described() -> Result<()> {
     send(&center, "PUT", "/v1/users/root/roles/root", "")?;
     send(&center, "PUT", "/v1/access", r#"{"restricted": true}"#)?;
     let user = format!("root:{PASSWORD}");
-    // Opening access to everybody would end what is tried here.
+    // Disabling authentication would defeat this round.
     let more = ["--auth", &user, "--exclude-operation-id=set_access"];
-    try_out(&tester, &center, &more)
+    run_schemathesis(&tester, &center, &more)
 }

@@ -20,8 +20,8 @@ use tonic::Request;
 
 use crate::{DEADLINE, brokers};
 
-/// Restricts access to `root`, and to `ann`, who may do nothing.
-async fn restrict(server: &Server) -> Result<()> {
+/// Enables authentication with two users: `root`, and `ann`, who has no permissions.
+async fn enable_auth(server: &Server) -> Result<()> {
     let mut auth = AuthClient::connect(server.url()).await?;
     for name in ["root", "ann"] {
         let add = AuthUserAddRequest {
@@ -38,27 +38,27 @@ async fn restrict(server: &Server) -> Result<()> {
     Ok(())
 }
 
-/// A client that logs in as one of the two.
+/// A client that logs in as `name`.
 fn user(server: &Server, name: &str) -> Result<Client> {
     let options = Options::new([server.url()]).deadline(DEADLINE);
     Ok(options.user(name, "secret").client()?)
 }
 
-/// Something that only `root` may ask for.
-async fn by_root<Q>(server: &Server, question: Q) -> Result<Request<Q>> {
+/// Wraps a message in a request authenticated as `root`.
+async fn as_root<Q>(server: &Server, message: Q) -> Result<Request<Q>> {
     let login = AuthenticateRequest {
         name: "root".to_owned(),
         password: "secret".to_owned(),
     };
     let mut auth = AuthClient::connect(server.url()).await?;
     let token = auth.authenticate(login).await?.into_inner().token;
-    let mut request = Request::new(question);
+    let mut request = Request::new(message);
     request.metadata_mut().insert("token", token.parse()?);
     Ok(request)
 }
 
-/// Waits until a watch has told what was written.
-async fn tells(watcher: &mut Watcher, written: i64) -> Result<()> {
+/// Waits until the watcher has reached revision `written`.
+async fn wait_for_revision(watcher: &mut Watcher, written: i64) -> Result<()> {
     let telling = async {
         loop {
             match watcher.next().await? {
@@ -67,30 +67,28 @@ async fn tells(watcher: &mut Watcher, written: i64) -> Result<()> {
             }
         }
     };
-    timeout(DEADLINE, telling)
-        .await
-        .context("nothing is told")?
+    timeout(DEADLINE, telling).await.context("no watch event")?
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_open_goes_on_when_access_is_restricted_and_when_the_user_changes() -> Result<()> {
+async fn open_streams_survive_enabling_auth_and_password_change() -> Result<()> {
     let server = Server::center()?;
     let (root, ann) = (user(&server, "root")?, user(&server, "ann")?);
     let mut watcher = root.watch(Watch::key("a")).await?;
     let mut denied = ann.watch(Watch::key("a")).await?;
     let pipeline = root.pipeline();
     let written = pipeline.put("a", "1").await?.await?;
-    tells(&mut denied, written).await?;
+    wait_for_revision(&mut denied, written).await?;
 
-    restrict(&server).await?;
+    enable_auth(&server).await?;
     if let Err(error) = pipeline.put("a", "2").await?.await {
         println!("the first operation after that: {error}");
     }
     let written = pipeline.put("a", "3").await?.await?;
-    tells(&mut watcher, written).await?;
+    wait_for_revision(&mut watcher, written).await?;
     for _ in 0..2 {
-        let told = timeout(DEADLINE, denied.next()).await;
-        let error = told.context("it hangs")?.err().context("ann may not")?;
+        let response = timeout(DEADLINE, denied.next()).await;
+        let error = response.context("it hangs")?.err().context("ann may not")?;
         ensure!(error.to_string().contains("denied"), "{error:?}");
     }
 
@@ -99,39 +97,39 @@ async fn what_was_open_goes_on_when_access_is_restricted_and_when_the_user_chang
         password: "secret".to_owned(),
     };
     let mut auth = AuthClient::connect(server.url()).await?;
-    auth.user_change_password(by_root(&server, same).await?)
+    auth.user_change_password(as_root(&server, same).await?)
         .await?;
     let written = root.put("a", "4").await?;
-    tells(&mut watcher, written).await
+    wait_for_revision(&mut watcher, written).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_outlives_the_loss_of_its_role() -> Result<()> {
+async fn broker_survives_temporary_loss_of_role() -> Result<()> {
     let server = Server::center()?;
-    restrict(&server).await?;
+    enable_auth(&server).await?;
     let mut auth = AuthClient::connect(server.url()).await?;
     let (name, role) = ("ann".to_owned(), "root".to_owned());
     let grant = AuthUserGrantRoleRequest {
         user: name.clone(),
         role: role.clone(),
     };
-    auth.user_grant_role(by_root(&server, grant.clone()).await?)
+    auth.user_grant_role(as_root(&server, grant.clone()).await?)
         .await?;
     let ann = user(&server, "ann")?;
     let (broker, mut view) = brokers::serving(&ann, 1).await?;
 
     let revoke = AuthUserRevokeRoleRequest { name, role };
-    auth.user_revoke_role(by_root(&server, revoke).await?)
+    auth.user_revoke_role(as_root(&server, revoke).await?)
         .await?;
     let ended = timeout(2 * brokers::LEASE, broker.ended()).await;
     ensure!(ended.is_err(), "it was only refused: {ended:?}");
     ensure!(!broker.lease().holds(), "longer than its lease");
-    auth.user_grant_role(by_root(&server, grant).await?).await?;
+    auth.user_grant_role(as_root(&server, grant).await?).await?;
     brokers::serve(&broker, &mut view).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_logs_in_and_again_when_its_token_is_forgotten() -> Result<()> {
+async fn client_logs_in_again_after_token_is_lost() -> Result<()> {
     let mut server = Server::center()?;
     let user = |name: &str, password: &str| {
         let options = Options::new([server.url()]).deadline(DEADLINE);
@@ -140,9 +138,9 @@ async fn a_client_logs_in_and_again_when_its_token_is_forgotten() -> Result<()> 
     let root = user("root", "secret")?;
     root.put("a", "1")
         .await
-        .context("nobody is asked who he is yet")?;
-    let (ann, stranger) = (user("ann", "secret")?, user("root", "guessed")?);
-    restrict(&server).await?;
+        .context("authentication is still disabled")?;
+    let (ann, unauthenticated) = (user("ann", "secret")?, user("root", "guessed")?);
+    enable_auth(&server).await?;
     root.put("a", "2").await?;
     let mut watcher = root.watch(Watch::key("a")).await?;
 
@@ -154,29 +152,33 @@ async fn a_client_logs_in_and_again_when_its_token_is_forgotten() -> Result<()> 
         .err()
         .context("ann may not watch")?;
     ensure!(denied.to_string().contains("denied"), "{denied:?}");
-    let denied = stranger.get("a").await.err().context("a wrong password")?;
+    let denied = unauthenticated
+        .get("a")
+        .await
+        .err()
+        .context("a wrong password")?;
     ensure!(
         denied.to_string().contains("authentication failed"),
         "{denied:?}"
     );
-    let nobody = Options::new([server.url()]).deadline(DEADLINE).client()?;
-    ensure!(nobody.get("a").await.is_err());
+    let anonymous = Options::new([server.url()]).deadline(DEADLINE).client()?;
+    ensure!(anonymous.get("a").await.is_err());
 
-    // Tokens are kept in memory alone.
+    // Tokens are held only in memory.
     server.restart()?;
     let written = root.put("a", "3").await?;
-    let told = tokio::time::timeout(DEADLINE, watcher.next()).await??;
+    let response = tokio::time::timeout(DEADLINE, watcher.next()).await??;
     ensure!(
-        format!("{told:?}").contains(&format!("revision: {written}")),
-        "{told:?}"
+        format!("{response:?}").contains(&format!("revision: {written}")),
+        "{response:?}"
     );
     Ok(())
 }
 
-/// A center that requires client certificates, and a directory with one for `ann`.
+/// Starts a server that requires client certificates. The returned directory holds one for `ann`.
 fn center_with_certificates() -> Result<(Server, TempDir)> {
-    let folder = TempDir::new_in(binary::scratch()?)?;
-    let path = |name: &str| folder.path().join(name);
+    let dir = TempDir::new_in(binary::scratch()?)?;
+    let path = |name: &str| dir.path().join(name);
     for arguments in [
         &["init"][..],
         &["issue", "member", "1"],
@@ -185,7 +187,7 @@ fn center_with_certificates() -> Result<(Server, TempDir)> {
         let mut command = Command::new(binary::placement_ctl()?);
         command
             .args(["cert", arguments[0], "--dir"])
-            .arg(folder.path());
+            .arg(dir.path());
         let output = command.args(&arguments[1..]).output()?;
         ensure!(output.status.success(), "{output:?}");
     }
@@ -199,17 +201,17 @@ fn center_with_certificates() -> Result<(Server, TempDir)> {
         config,
         ..ServerOptions::default()
     };
-    Ok((Server::start(Kind::Center, options)?, folder))
+    Ok((Server::start(Kind::Center, options)?, dir))
 }
 
-/// The order of steps in the manual. The certificate names a user that does not exist, so only the login admits.
+/// Follows the documented procedure. The certificate names a nonexistent user, so only the login grants access.
 #[tokio::test(flavor = "multi_thread")]
-async fn brokers_with_a_login_keep_their_leases_when_access_is_restricted() -> Result<()> {
-    let (server, folder) = center_with_certificates()?;
-    fs::write(folder.path().join("password"), "secret")?;
+async fn brokers_with_login_keep_leases_when_auth_is_enabled() -> Result<()> {
+    let (server, dir) = center_with_certificates()?;
+    fs::write(dir.path().join("password"), "secret")?;
     let ctl = |line: &str| {
         let output = Command::new(binary::placement_ctl()?)
-            .current_dir(folder.path())
+            .current_dir(dir.path())
             .args([
                 "--endpoint",
                 &server.endpoint(),
@@ -230,7 +232,7 @@ async fn brokers_with_a_login_keep_their_leases_when_access_is_restricted() -> R
     ctl("role add broker")?;
     ctl("user add fleet --new-password-file password")?;
     ctl("user grant fleet broker")?;
-    let read = |name: &str| fs::read(folder.path().join(name));
+    let read = |name: &str| fs::read(dir.path().join(name));
     let tls =
         Tls::new(read("client-ca.crt")?).identity(read("client-ann.crt")?, read("client-ann.key")?);
     let options = Options::new([server.endpoint()])
@@ -245,7 +247,7 @@ async fn brokers_with_a_login_keep_their_leases_when_access_is_restricted() -> R
 
     ctl("access restrict")?;
     let restricted = Instant::now();
-    // Every lease from before the restriction has run out by then.
+    // Long enough for every lease granted before authentication was enabled to expire.
     while restricted.elapsed() < 2 * brokers::LEASE {
         for (broker, _) in &fleet {
             ensure!(
@@ -260,7 +262,7 @@ async fn brokers_with_a_login_keep_their_leases_when_access_is_restricted() -> R
         !anonymous.lease().holds(),
         "a broker without a login is locked out"
     );
-    // Their view of the cluster has survived too.
+    // Their cluster watches survive too.
     for (_, view) in &mut fleet {
         let is_fenced = |layout: &Layout| {
             layout
@@ -275,9 +277,9 @@ async fn brokers_with_a_login_keep_their_leases_when_access_is_restricted() -> R
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn certificates_are_shown_and_asked_for() -> Result<()> {
-    let (server, folder) = center_with_certificates()?;
-    let path = |name: &str| folder.path().join(name);
+async fn client_certificate_is_presented_and_required() -> Result<()> {
+    let (server, dir) = center_with_certificates()?;
+    let path = |name: &str| dir.path().join(name);
     let read = |name: &str| fs::read(path(name)).with_context(|| name.to_owned());
     let options = || Options::new([server.endpoint()]).deadline(std::time::Duration::from_secs(5));
     let tls = Tls::new(read("client-ca.crt")?);
@@ -286,8 +288,8 @@ async fn certificates_are_shown_and_asked_for() -> Result<()> {
         .identity(read("client-ann.crt")?, read("client-ann.key")?);
     let client = options().tls(known).client()?;
     client.put("a", "1").await?;
-    let stranger = options().tls(tls).client()?;
-    let error = stranger
+    let unauthenticated = options().tls(tls).client()?;
+    let error = unauthenticated
         .get("a")
         .await
         .err()

@@ -1,4 +1,4 @@
-//! The broker's side of cluster control: registrations, the lease that ends by itself, and the view of a cluster.
+//! The broker API of the client: registration, local lease expiry, and the cluster view.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 
 use crate::{DEADLINE, client};
 
-/// What the center promises a broker by default.
+/// The default broker lease.
 pub const LEASE: Duration = Duration::from_secs(3);
 
 pub fn name() -> ClusterName {
@@ -28,7 +28,7 @@ pub fn registration(node: u32) -> Result<Registration> {
         .rack(format!("r{node}")))
 }
 
-/// A broker of the cluster `test/one` that acts at once on whatever it is told, until it serves.
+/// Registers a broker in cluster `test/one` and waits until it is serving.
 pub async fn serving(client: &Client, node: u32) -> Result<(Broker, ClusterView)> {
     let broker = client.register(&registration(node)?, |_| {}).await?;
     let mut view = broker.follow();
@@ -36,7 +36,7 @@ pub async fn serving(client: &Client, node: u32) -> Result<(Broker, ClusterView)
     Ok((broker, view))
 }
 
-/// Acts at once on whatever a broker is told, until it serves.
+/// Acknowledges every layout change until the broker is serving.
 pub async fn serve(broker: &Broker, view: &mut ClusterView) -> Result<()> {
     let caught_up = async {
         while broker.state() != NodeState::Serving || !broker.lease().holds() {
@@ -52,8 +52,8 @@ pub async fn serve(broker: &Broker, view: &mut ClusterView) -> Result<()> {
         .context("it never serves")?
 }
 
-/// The last revision that the center knows a broker to have acted on.
-async fn heard(center: &mut PlacementServiceClient<Channel>, node: u32) -> Result<u64> {
+/// The broker's applied revision as known to the server.
+async fn reported_revision(center: &mut PlacementServiceClient<Channel>, node: u32) -> Result<u64> {
     let cluster = Some(name());
     let list = center.list_nodes(ListNodesRequest { cluster }).await?;
     let nodes = list.into_inner().nodes;
@@ -62,7 +62,7 @@ async fn heard(center: &mut PlacementServiceClient<Channel>, node: u32) -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_serving_broker_has_acted_on_is_heard_soon() -> Result<()> {
+async fn applied_revision_is_reported_before_next_heartbeat() -> Result<()> {
     const INTERVAL: Duration = Duration::from_secs(8);
     let interval = INTERVAL.as_millis();
     let options = Options {
@@ -85,7 +85,7 @@ async fn what_a_serving_broker_has_acted_on_is_heard_soon() -> Result<()> {
     let revision = timeout(DEADLINE, placed).await??.revision;
     broker.acted_on(revision, 0);
     let telling = async {
-        while heard(&mut center, 1).await? < revision {
+        while reported_revision(&mut center, 1).await? < revision {
             wait::back_off().await;
         }
         anyhow::Ok(())
@@ -96,35 +96,35 @@ async fn what_a_serving_broker_has_acted_on_is_heard_soon() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_nobody_hears_stops_leading_by_itself() -> Result<()> {
+async fn broker_lease_expires_locally_when_center_is_down() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let client = client(cluster.urls())?;
     let (broker, _view) = serving(&client, 1).await?;
     let lease = broker.lease();
     ensure!(lease.holds());
 
-    // The death of one member costs nothing.
+    // Losing one member is harmless.
     let leader = cluster.leader(DEADLINE)?;
     cluster.kill(leader)?;
-    let begin = Instant::now();
+    let start = Instant::now();
     wait::until_async("a new leader", DEADLINE, || {
         cluster.leader(Duration::ZERO).is_ok()
     })
     .await?;
     println!(
         "a new leader after {:?}, lease held: {}",
-        begin.elapsed(),
+        start.elapsed(),
         lease.holds()
     );
     wait::until_async("the lease", DEADLINE, || lease.holds()).await?;
 
     let others = cluster.others(leader);
-    let begin = Instant::now();
+    let start = Instant::now();
     for member in &others {
         cluster.kill(*member)?;
     }
     wait::until_async("the end of the lease", DEADLINE, || !lease.holds()).await?;
-    let held = begin.elapsed();
+    let held = start.elapsed();
     println!("without a center it led for {held:?}");
     ensure!(held < LEASE, "longer than its lease");
     for member in cluster.ids() {
@@ -136,7 +136,7 @@ async fn a_broker_that_nobody_hears_stops_leading_by_itself() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hidden_broker_looks_and_owns_nothing() -> Result<()> {
+async fn hidden_broker_observes_but_owns_nothing() -> Result<()> {
     let server = Server::center()?;
     let client = client([server.url()])?;
     let (_serving, _view) = serving(&client, 1).await?;
@@ -165,13 +165,13 @@ async fn a_hidden_broker_looks_and_owns_nothing() -> Result<()> {
     let placed = everything.wait_for(|layout| layout.shards.len() == 4);
     let layout = timeout(DEADLINE, placed).await??.clone();
     ensure!(layout.shards.values().all(|shard| shard.replicas == [1]));
-    // Caught up or not, it never serves.
+    // It never serves, even when caught up.
     ensure!(hidden.state() == NodeState::Registered);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_run_of_a_broker_has_its_number() -> Result<()> {
+async fn broker_id_belongs_to_one_incarnation() -> Result<()> {
     let server = Server::center()?;
     let client = client([server.url()])?;
     let (broker, _view) = serving(&client, 1).await?;
@@ -179,9 +179,9 @@ async fn one_run_of_a_broker_has_its_number() -> Result<()> {
 
     let mut reasons = Vec::new();
     let other = registration(1)?;
-    let begin = Instant::now();
+    let start = Instant::now();
     let second = client.register(&other, |reason| reasons.push(reason.clone()));
-    // It stays refused as long as the first one lives.
+    // The second incarnation is rejected while the first is alive.
     ensure!(timeout(LEASE + LEASE / 2, second).await.is_err());
     ensure!(
         reasons.len() == 1 && reasons[0].code() == Some(Code::FailedPrecondition),
@@ -190,7 +190,7 @@ async fn one_run_of_a_broker_has_its_number() -> Result<()> {
     let old = broker.member();
     drop(broker);
     let second = timeout(DEADLINE, client.register(&other, |_| {})).await??;
-    println!("the second run has the number after {:?}", begin.elapsed());
+    println!("the second run has the number after {:?}", start.elapsed());
     ensure!(second.member().epoch > old.epoch);
 
     let mut admin = PlacementServiceClient::connect(server.url()).await?;
@@ -218,7 +218,7 @@ async fn one_run_of_a_broker_has_its_number() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_are_located_without_asking() -> Result<()> {
+async fn client_locates_keys_like_the_server() -> Result<()> {
     let server = Server::center()?;
     let client = client([server.url()])?;
     let mut view = client.follow(name());
@@ -239,19 +239,19 @@ async fn keys_are_located_without_asking() -> Result<()> {
     ensure!(view.trouble().is_none());
     for number in 0..100 {
         let key = format!("customer-{number}");
-        let ask = LocateKeyRequest {
+        let request = LocateKeyRequest {
             cluster: Some(name()),
             group: "orders".to_owned(),
             key: key.clone().into(),
         };
-        let told = admin
-            .locate_key(ask)
+        let located = admin
+            .locate_key(request)
             .await?
             .into_inner()
             .shard
             .context("a shard")?;
         let found = view.layout().locate("orders", key.as_bytes()).cloned();
-        ensure!(found.context("a shard")?.id == told.id, "{key}");
+        ensure!(found.context("a shard")?.id == located.id, "{key}");
     }
     for (broker, _) in &brokers[..2] {
         ensure!(broker.state() == NodeState::Serving);

@@ -1,4 +1,4 @@
-//! Names, groups, services, counters and broadcasts, while the leader of the center is killed.
+//! Names, groups, services, counters and broadcasts across Raft leader failures.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use placement_client::registry::{Event, Filter, Kind, Owner, Registration, Regis
 use placement_client::{Client, Code, Lease};
 use tokio::time::timeout;
 
-use crate::{DEADLINE, brokers, client, shake};
+use crate::{DEADLINE, bounce_leader, brokers, client};
 
 const TIME: Duration = Duration::from_secs(20);
 
@@ -19,14 +19,14 @@ fn name() -> ClusterName {
     cluster("test", "one")
 }
 
-/// A registry of a cluster that exists.
+/// Creates the test cluster and returns its registry.
 pub async fn registry(client: &Client) -> Result<Registry> {
     client.create_cluster(&name()).await?;
     Ok(client.registry(name()))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_has_one_owner_and_goes_with_it() -> Result<()> {
+async fn name_has_one_owner_and_is_released_with_it() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let client = client(cluster.urls())?;
     let registry = registry(&client).await?;
@@ -40,13 +40,13 @@ async fn a_name_has_one_owner_and_goes_with_it() -> Result<()> {
         .await?;
     ensure!(!theirs.is_ours && theirs.holder.value == "10.0.0.1:80");
 
-    shake(&mut cluster, &client).await?;
+    bounce_leader(&mut cluster, &client).await?;
     let again = registry
         .register_name("billing", &one, "10.0.0.3:80")
         .await?;
     ensure!(
         again.is_ours && again.token == ours.token,
-        "asked again, it is the same"
+        "registering again is idempotent"
     );
     let found = registry.whereis("billing").await?.context("a name")?;
     ensure!(found.holder.context("a holder")?.value == "10.0.0.3:80");
@@ -61,7 +61,7 @@ async fn a_name_has_one_owner_and_goes_with_it() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waits_for_a_claim_has_it_next() -> Result<()> {
+async fn waiter_acquires_claim_after_release() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let client = client(cluster.urls())?;
     let registry = registry(&client).await?;
@@ -80,7 +80,7 @@ async fn who_waits_for_a_claim_has_it_next() -> Result<()> {
     let (waiting, waiter) = (registry.clone(), holder(&other));
     let waiting =
         tokio::spawn(async move { waiting.acquire(Kind::Lock, "l", waiter, DEADLINE).await });
-    shake(&mut cluster, &client).await?;
+    bounce_leader(&mut cluster, &client).await?;
     ensure!(registry.release(Kind::Lock, "l", holder(&one)).await?);
     let second = timeout(DEADLINE, waiting).await???;
     ensure!(second.is_ours && second.token > first.token);
@@ -88,7 +88,7 @@ async fn who_waits_for_a_claim_has_it_next() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_is_looked_up_without_asking_and_a_group_loses_its_dead() -> Result<()> {
+async fn service_view_and_groups_drop_dead_members() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let client = client(cluster.urls())?;
     let registry = registry(&client).await?;
@@ -96,8 +96,8 @@ async fn a_service_is_looked_up_without_asking_and_a_group_loses_its_dead() -> R
     let mut leases = Vec::new();
     for number in 0..3 {
         if number == 2 {
-            // The others wait at the barrier.
-            shake(&mut cluster, &client).await?;
+            // The first two instances are waiting at the barrier.
+            bounce_leader(&mut cluster, &client).await?;
         }
         let lease = client.lease(TIME).await?;
         let address = format!("10.0.0.{number}:80");
@@ -115,7 +115,7 @@ async fn a_service_is_looked_up_without_asking_and_a_group_loses_its_dead() -> R
     };
     harness::wait::until_async("three instances", DEADLINE, || picked().len() == 3).await?;
 
-    shake(&mut cluster, &client).await?;
+    bounce_leader(&mut cluster, &client).await?;
     leases.pop().context("a lease")?.release().await?;
     harness::wait::until_async("two instances", DEADLINE, || picked().len() == 2).await?;
     ensure!(registry.members("checkout").await?.len() == 2);
@@ -132,7 +132,7 @@ async fn a_service_is_looked_up_without_asking_and_a_group_loses_its_dead() -> R
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_change_of_a_registry_is_told_once_and_in_order() -> Result<()> {
+async fn registry_watch_delivers_changes_once_in_order() -> Result<()> {
     const COUNT: i64 = 500;
     let mut cluster = Cluster::three()?;
     let client = client(cluster.urls())?;
@@ -144,7 +144,7 @@ async fn every_change_of_a_registry_is_told_once_and_in_order() -> Result<()> {
     let counting = tokio::spawn(async move {
         let mut value = 0;
         while value < COUNT {
-            // With the value that is expected, a lost answer cannot make it count twice.
+            // The expected value prevents a double increment after a lost response.
             value = match counting.add_if("c", 1, value).await {
                 Ok(value) => value,
                 Err(_) => counting.add("c", 0).await.unwrap_or(value),
@@ -152,17 +152,17 @@ async fn every_change_of_a_registry_is_told_once_and_in_order() -> Result<()> {
         }
     });
     for _ in 0..2 {
-        shake(&mut cluster, &client).await?;
+        bounce_leader(&mut cluster, &client).await?;
     }
     let mut last = 0;
     while last < COUNT {
-        let told = timeout(DEADLINE, watcher.next()).await??;
+        let response = timeout(DEADLINE, watcher.next()).await??;
         let Told::Changed {
             event: Event::Set(entry),
             ..
-        } = told
+        } = response
         else {
-            anyhow::bail!("{told:?}");
+            anyhow::bail!("{response:?}");
         };
         if let Some(entry::Entry::Counter(counter)) = entry.entry {
             ensure!(counter.value == last + 1, "{} after {last}", counter.value);
@@ -174,7 +174,7 @@ async fn every_change_of_a_registry_is_told_once_and_in_order() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broadcast_tells_who_has_done_what_it_says() -> Result<()> {
+async fn broadcast_tracks_acknowledgements() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let client = client(cluster.urls())?;
     let (one, _view) = brokers::serving(&client, 1).await?;
@@ -183,7 +183,7 @@ async fn a_broadcast_tells_who_has_done_what_it_says() -> Result<()> {
     let id = registry
         .publish("reload", "", Duration::from_secs(3600))
         .await?;
-    shake(&mut cluster, &client).await?;
+    bounce_leader(&mut cluster, &client).await?;
     registry
         .acknowledge(&one, id, Err("no disk".to_owned()))
         .await?;

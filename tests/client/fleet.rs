@@ -1,4 +1,4 @@
-//! A whole fleet is restarted, one broker after the other, while the leader of the center is killed.
+//! Rolling restart of a fleet of brokers while the Raft leader is killed.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -13,14 +13,14 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::brokers::{name, registration};
-use crate::{DEADLINE, client, shake};
+use crate::{DEADLINE, bounce_leader, client};
 use harness::Cluster;
 
-/// After this long a broker looks at its shards again, also if nothing has changed.
-const LOOK: Duration = Duration::from_millis(200);
+/// Interval at which a broker rechecks its shards even without a layout change.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The in-sync set that a leader should propose: copies have nothing to catch up with here.
-fn wanted(layout: &Layout, own: IsrMember, shard: &Shard) -> Option<Vec<IsrMember>> {
+/// The ISR that a shard leader should propose, if any. Replicas hold no data here, so they are always caught up.
+fn proposed_isr(layout: &Layout, own: IsrMember, shard: &Shard) -> Option<Vec<IsrMember>> {
     if (shard.leader, shard.leader_node_epoch) != (own.node, own.epoch) {
         return None;
     }
@@ -40,7 +40,7 @@ fn wanted(layout: &Layout, own: IsrMember, shard: &Shard) -> Option<Vec<IsrMembe
     set.union(&known).map(member).collect()
 }
 
-/// Leads and follows until a restart has come to it and nobody counts on it.
+/// Runs a broker until its turn in the rolling restart has come and its controlled shutdown is complete.
 async fn run(client: &Client, node: u32, clean: u64) -> Result<Broker> {
     let registration = registration(node)?.clean_shutdown_of(clean);
     let broker = client.register(&registration, |_| {}).await?;
@@ -58,18 +58,18 @@ async fn run(client: &Client, node: u32, clean: u64) -> Result<Broker> {
                     stopped?;
                     break;
                 }
-                changed = timeout(LOOK, view.changed()) => if let Ok(changed) = changed {
+                changed = timeout(RECHECK_INTERVAL, view.changed()) => if let Ok(changed) = changed {
                     drop(changed?);
                 },
             }
             let layout = view.layout().clone();
             broker.acted_on(layout.revision, layout.config_version());
             for shard in layout.shards.values() {
-                let Some(isr) = wanted(&layout, broker.member(), shard) else {
+                let Some(isr) = proposed_isr(&layout, broker.member(), shard) else {
                     continue;
                 };
                 let id = shard.id.context("a shard has an id")?;
-                // What is refused was overtaken: the view tells by what.
+                // A rejected report was stale; the next layout shows the current state.
                 let _ = broker
                     .report_isr(id, shard.leader_epoch, shard.shard_epoch, isr)
                     .await;
@@ -79,7 +79,7 @@ async fn run(client: &Client, node: u32, clean: u64) -> Result<Broker> {
     Ok(broker)
 }
 
-/// Starts a broker again whenever it has ended, as whatever runs it does.
+/// Restarts the broker whenever it exits, like a process supervisor.
 async fn keep_running(client: Client, node: u32, runs: Arc<Mutex<Vec<(u32, u64)>>>) -> Result<()> {
     let mut clean = 0;
     loop {
@@ -90,7 +90,7 @@ async fn keep_running(client: Client, node: u32, runs: Arc<Mutex<Vec<(u32, u64)>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fleet_is_restarted_one_by_one() -> Result<()> {
+async fn rolling_restart_restarts_each_broker_once() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let client = client(cluster.urls())?;
     client.create_cluster(&name()).await?;
@@ -116,9 +116,9 @@ async fn a_fleet_is_restarted_one_by_one() -> Result<()> {
     drop(timeout(DEADLINE, view.wait_for(is_whole)).await??);
 
     let registry = client.registry(name());
-    let begin = Instant::now();
+    let start = Instant::now();
     let id = registry.start_restart(Vec::new(), DEADLINE).await?;
-    shake(&mut cluster, &client).await?;
+    bounce_leader(&mut cluster, &client).await?;
     let ended = async {
         loop {
             let restart = registry.restart(id).await?.context("a restart")?;
@@ -130,7 +130,7 @@ async fn a_fleet_is_restarted_one_by_one() -> Result<()> {
         }
     };
     let restart = timeout(DEADLINE, ended).await??;
-    println!("the fleet was restarted in {:?}", begin.elapsed());
+    println!("the fleet was restarted in {:?}", start.elapsed());
     ensure!(
         restart.state() == State::Done && restart.done == [1, 2, 3],
         "{restart:?}"

@@ -1,5 +1,4 @@
-//! The center looks at the instances of services in each way that it can, while one of them is killed together with the
-//! center's leader.
+//! Every kind of service health check, while one instance is killed together with the Raft leader.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +10,7 @@ use placement_client::registry::{Check, Health, Registration, Service, check};
 use crate::coordination::registry;
 use crate::{DEADLINE, client};
 
-/// The shortest that is allowed.
+/// The shortest settings allowed.
 const CHECK: Check = Check {
     check: None,
     interval_ms: 2_000,
@@ -20,16 +19,16 @@ const CHECK: Check = Check {
     healthy_after: 2,
 };
 
-/// How many instances are of a health.
+/// Number of instances with the given health.
 fn count(service: &Service, health: Health) -> usize {
     let instances = service.instances();
     let those = instances.iter().filter(|known| known.health() == health);
     those.count()
 }
 
-/// The instances are the members of the center: they accept connections, have a page, and tell their health by gRPC.
+/// The members themselves serve as instances: they accept TCP connections and have HTTP and gRPC health endpoints.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_kind_of_check_finds_the_member_that_was_killed() -> Result<()> {
+async fn every_check_kind_detects_killed_instance() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let client = client(cluster.urls())?;
     let registry = registry(&client).await?;
@@ -60,18 +59,18 @@ async fn every_kind_of_check_finds_the_member_that_was_killed() -> Result<()> {
         }
         services.push((name, registry.service(name, Policy::WeightedRoundRobin)));
     }
-    let begin = Instant::now();
+    let start = Instant::now();
     for (name, service) in &services {
         wait::until_async(name, DEADLINE, || count(service, Health::Healthy) == 3).await?;
     }
-    println!("all are healthy after {:?}", begin.elapsed());
+    println!("all are healthy after {:?}", start.elapsed());
 
     let leader = cluster.leader(DEADLINE)?;
     cluster.kill(leader)?;
-    let begin = Instant::now();
+    let start = Instant::now();
     for (name, service) in &services {
         wait::until_async(name, DEADLINE, || count(service, Health::Unhealthy) == 1).await?;
-        println!("{name}: found after {:?}", begin.elapsed());
+        println!("{name}: found after {:?}", start.elapsed());
         ensure!(
             count(service, Health::Healthy) == 2,
             "{name}: the others are well"
@@ -81,6 +80,6 @@ async fn every_kind_of_check_finds_the_member_that_was_killed() -> Result<()> {
         ensure!(!picked.contains(&leader.to_string()), "{name}: {picked:?}");
     }
     let allowed = Duration::from_secs(30);
-    ensure!(begin.elapsed() < allowed, "two failures take no longer");
+    ensure!(start.elapsed() < allowed, "two failures take no longer");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Leases, locks and elections: one holder at a time, with rising tokens, also when the leader of the center is killed.
+//! Leases, locks and elections: mutual exclusion and increasing fencing tokens, also across Raft leader failures.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::SeqCst};
@@ -9,19 +9,19 @@ use harness::{Cluster, Server};
 use placement_client::{Code, Error, Operation, Txn, Watch};
 use tokio::time::timeout;
 
-use crate::{DEADLINE, client, shake};
+use crate::{DEADLINE, bounce_leader, client};
 
 /// Longer than an election takes on a busy machine.
 const TIME: Duration = Duration::from_secs(20);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_lives_as_long_as_it_is_held() -> Result<()> {
+async fn lease_is_kept_alive_while_held() -> Result<()> {
     let server = Server::center()?;
     let client = client([server.url()])?;
     let short = Duration::from_secs(2);
     let lease = client.lease(short).await?;
     client.put_leased("alive", "1", &lease).await?;
-    // Longer than it would live by itself.
+    // Longer than the TTL.
     let ended = timeout(Duration::from_secs(5), lease.ended()).await;
     ensure!(ended.is_err() && lease.holds());
     ensure!(client.get("alive").await?.is_some());
@@ -39,7 +39,7 @@ async fn a_lease_lives_as_long_as_it_is_held() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_that_nobody_can_renew_ends_by_itself() -> Result<()> {
+async fn lease_expires_locally_when_server_is_down() -> Result<()> {
     let mut server = Server::center()?;
     let client = client([server.url()])?;
     let lease = client.lease(Duration::from_secs(3)).await?;
@@ -53,7 +53,7 @@ async fn a_lease_that_nobody_can_renew_ends_by_itself() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_has_one_holder_and_its_tokens_rise_while_leaders_die() -> Result<()> {
+async fn lock_is_exclusive_with_increasing_tokens_across_failovers() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let (inside, newest) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicI64::new(0)));
     let turns = Arc::new(AtomicUsize::new(0));
@@ -74,9 +74,9 @@ async fn a_lock_has_one_holder_and_its_tokens_rise_while_leaders_die() -> Result
                 let count = Txn::new()
                     .when(lock.condition())
                     .then(Operation::put("guarded", lock.token().to_string()));
-                let answer = client.txn(count).await;
-                // What nobody knows of may have happened; a refusal would mean that the lock was lost.
-                ensure!(answer.is_ok_and(|answer| answer.succeeded) || lock.holds());
+                let response = client.txn(count).await;
+                // An unknown outcome is acceptable; a failed condition would mean that the lock was lost.
+                ensure!(response.is_ok_and(|response| response.succeeded) || lock.holds());
                 turns.fetch_add(1, SeqCst);
                 inside.fetch_sub(1, SeqCst);
                 lock.release().await?;
@@ -86,7 +86,7 @@ async fn a_lock_has_one_holder_and_its_tokens_rise_while_leaders_die() -> Result
     }
     let waiting = client(cluster.urls())?;
     for _ in 0..2 {
-        shake(&mut cluster, &waiting).await?;
+        bounce_leader(&mut cluster, &waiting).await?;
     }
     for worker in workers {
         timeout(2 * DEADLINE, worker)
@@ -98,7 +98,7 @@ async fn a_lock_has_one_holder_and_its_tokens_rise_while_leaders_die() -> Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn work_under_a_lock_waits_and_gives_it_back() -> Result<()> {
+async fn locked_waits_for_lock_and_releases_it() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let client = client(cluster.urls())?;
     let held = client.lock("l", TIME).await?;
@@ -113,7 +113,7 @@ async fn work_under_a_lock_waits_and_gives_it_back() -> Result<()> {
         let work = |token| async move { token };
         waiting.locked("l", TIME, work).await
     });
-    shake(&mut cluster, &client).await?;
+    bounce_leader(&mut cluster, &client).await?;
     ensure!(
         held.holds() && !later.is_finished(),
         "it is ours all the time"
@@ -126,7 +126,7 @@ async fn work_under_a_lock_waits_and_gives_it_back() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_stood_before_the_last_word_of_the_one_before_is_told() -> Result<()> {
+async fn observer_sees_leader_that_campaigned_before_last_proclaim() -> Result<()> {
     let server = Server::center()?;
     let client = client([server.url()])?;
     let mut observer = client.observe("e");
@@ -140,13 +140,13 @@ async fn a_leader_that_stood_before_the_last_word_of_the_one_before_is_told() ->
     ensure!(timeout(DEADLINE, observer.next()).await??.value == "one, again");
     first.resign().await?;
     let _second = timeout(DEADLINE, second).await???;
-    let told = timeout(DEADLINE, observer.next()).await;
-    ensure!(told.context("the next leader is not told")??.value == "two");
+    let response = timeout(DEADLINE, observer.next()).await;
+    ensure!(response.context("the next leader is not reported")??.value == "two");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_leads_and_everybody_hears_of_it() -> Result<()> {
+async fn election_has_one_leader_and_notifies_observers() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let client = client(cluster.urls())?;
     ensure!(client.leader("e").await?.is_none());
@@ -165,10 +165,10 @@ async fn one_leads_and_everybody_hears_of_it() -> Result<()> {
     let second = timeout(DEADLINE, second).await???;
     ensure!(second.token() > token);
     ensure!(timeout(DEADLINE, observer.next()).await??.value == "two");
-    let told = client.leader("e").await?.context("a leader")?;
-    ensure!(told.value == "two");
+    let response = client.leader("e").await?.context("a leader")?;
+    ensure!(response.value == "two");
 
-    // A leadership that was taken away.
+    // Revoke the leadership externally.
     client.delete_prefix("e/").await?;
     let error = second
         .proclaim("still here?")

@@ -1,4 +1,4 @@
-//! Keys and values: what each call answers, what happens when the leader dies, and one session over several members.
+//! Key-value calls: their results, behavior during failover, and session consistency across members.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use placement_client::{
     Txn,
 };
 
-use crate::{DEADLINE, client, shake};
+use crate::{DEADLINE, bounce_leader, client};
 
 fn keys(items: &[Item]) -> Vec<String> {
     let key = |item: &Item| String::from_utf8_lossy(&item.key).into_owned();
@@ -17,7 +17,7 @@ fn keys(items: &[Item]) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_call_answers_what_its_name_says() -> Result<()> {
+async fn kv_calls_return_expected_results() -> Result<()> {
     let server = Server::center()?;
     let client = client([server.url()])?;
     ensure!(client.get("a").await?.is_none());
@@ -41,34 +41,34 @@ async fn each_call_answers_what_its_name_says() -> Result<()> {
         .then(Operation::list(""))
         .then(Operation::delete("a"))
         .otherwise(Operation::get("a"));
-    let answer = client.txn(txn.clone()).await?;
-    ensure!(answer.succeeded && answer.revision == second + 1);
-    let [Answer::Put, Answer::Got(items), Answer::Deleted(1)] = answer.answers.as_slice() else {
-        bail!("{answer:?}");
+    let response = client.txn(txn.clone()).await?;
+    ensure!(response.succeeded && response.revision == second + 1);
+    let [Answer::Put, Answer::Got(items), Answer::Deleted(1)] = response.answers.as_slice() else {
+        bail!("{response:?}");
     };
     ensure!(keys(items) == ["a", "b"]);
-    let answer = client.txn(txn).await?;
-    ensure!(!answer.succeeded && answer.answers == [Answer::Got(Vec::new())]);
+    let response = client.txn(txn).await?;
+    ensure!(!response.succeeded && response.answers == [Answer::Got(Vec::new())]);
 
     ensure!(client.delete("b").await? && !client.delete("b").await?);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_are_of_one_moment_and_a_pipeline_keeps_its_order() -> Result<()> {
+async fn pages_share_one_revision_and_pipeline_keeps_order() -> Result<()> {
     let server = Server::center()?;
     let client = client([server.url()])?;
     let pipeline = client.pipeline();
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for number in 0..5_000 {
-        answers.push(pipeline.put(format!("item/{number:05}"), "old").await?);
+        responses.push(pipeline.put(format!("item/{number:05}"), "old").await?);
     }
     let read = pipeline.get("item/04999").await?;
     let refused = pipeline.put("", "no key").await?;
     let taken = pipeline.put_if("item/00000", "new", 0).await?;
     let mut last = 0;
-    for answer in answers {
-        let revision = answer.await?;
+    for response in responses {
+        let revision = response.await?;
         ensure!(revision > last, "{revision} after {last}");
         last = revision;
     }
@@ -97,7 +97,7 @@ async fn pages_are_of_one_moment_and_a_pipeline_keeps_its_order() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bad_input_is_refused_with_a_reason_and_changes_nothing() -> Result<()> {
+async fn invalid_input_is_rejected_with_reason() -> Result<()> {
     let server = Server::center()?;
     let client = client([server.url()])?;
     let before = client.put("a", "1").await?;
@@ -130,22 +130,22 @@ async fn bad_input_is_refused_with_a_reason_and_changes_nothing() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_are_not_there_cost_no_request() -> Result<()> {
+async fn unreachable_endpoints_do_not_fail_requests() -> Result<()> {
     let server = Server::center()?;
     let dead = || "127.0.0.1:1".to_owned();
-    // Wherever a client begins, it finds the one that lives.
+    // The client finds the live endpoint wherever it starts.
     for _ in 0..8 {
         let client = client([dead(), server.url(), dead(), dead()])?;
         client.put("a", "1").await?;
     }
-    let nobody = Options::new([dead()])
+    let unreachable = Options::new([dead()])
         .deadline(Duration::from_millis(300))
         .client()?;
-    let error = nobody
+    let error = unreachable
         .put("a", "1")
         .await
         .err()
-        .context("nobody is there")?;
+        .context("the endpoint is unreachable")?;
     ensure!(
         error.may_retry() && error.to_string().contains("127.0.0.1:1"),
         "{error}"
@@ -153,7 +153,7 @@ async fn members_that_are_not_there_cost_no_request() -> Result<()> {
     Ok(())
 }
 
-/// Writes until told to stop, and returns what was acknowledged and what nobody knows of.
+/// Writes until stopped. Returns the acknowledged keys and those with an unknown outcome.
 async fn write(
     client: Client,
     writer: usize,
@@ -178,7 +178,7 @@ async fn write(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_go_on_when_the_leader_is_killed_and_none_is_made_twice() -> Result<()> {
+async fn writes_continue_without_duplicates_across_failovers() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let (stop, end) = tokio::sync::watch::channel(false);
     let mut writers = Vec::new();
@@ -191,7 +191,7 @@ async fn writes_go_on_when_the_leader_is_killed_and_none_is_made_twice() -> Resu
     }
     let reader = client(cluster.urls())?;
     for _ in 0..2 {
-        shake(&mut cluster, &reader).await?;
+        bounce_leader(&mut cluster, &reader).await?;
     }
     stop.send_replace(true);
     let (mut acknowledged, mut unknown) = (0, 0);
@@ -214,7 +214,7 @@ async fn writes_go_on_when_the_leader_is_killed_and_none_is_made_twice() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_reads_its_own_writes_on_every_member() -> Result<()> {
+async fn session_reads_own_writes_on_every_member() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let writer = client(cluster.urls())?;
     let members: Vec<Client> = cluster
@@ -231,7 +231,7 @@ async fn a_session_reads_its_own_writes_on_every_member() -> Result<()> {
             ensure!(found.value == value, "{found:?} after {value}");
         }
     }
-    // Without a leader there is no new revision, and what is known is still read.
+    // Without a quorum, local reads still return the last applied state.
     let leader = cluster.leader(DEADLINE)?;
     let [one, other] = cluster.others(leader)[..] else {
         bail!("three members");

@@ -1,4 +1,4 @@
-//! The Rust client against real processes: one node, and three whose leader is killed while they are asked.
+//! Tests of the Rust client against real processes: a single server, and three members whose leader is killed.
 
 mod access;
 mod brokers;
@@ -15,21 +15,21 @@ use anyhow::Result;
 use harness::Cluster;
 use placement_client::{Client, Options};
 
-/// Longest any one step may take, on a machine that runs other tests too.
+/// Timeout for any step on a busy machine.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// A client that waits for longer than any election takes here.
+/// A client whose deadline outlasts any election.
 fn client(urls: impl IntoIterator<Item = String>) -> Result<Client> {
     Ok(Options::new(urls).deadline(DEADLINE).client()?)
 }
 
-/// Kills the leader, waits until somebody is served again, and starts it anew.
-async fn shake(cluster: &mut Cluster, client: &Client) -> Result<()> {
+/// Kills the leader, waits until writes succeed again, and restarts it.
+async fn bounce_leader(cluster: &mut Cluster, client: &Client) -> Result<()> {
     let leader = cluster.leader(DEADLINE)?;
     cluster.kill(leader)?;
-    // The first one may have been sent to the dead.
+    // The first attempt may have gone to the killed member.
     while let Err(error) = client.put("served", "again").await {
-        println!("asking again: {error}");
+        println!("retrying: {error}");
     }
     cluster.restart(leader).map(drop)
 }

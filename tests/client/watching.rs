@@ -1,4 +1,4 @@
-//! Watches: every change once and in order, also when the member that tells them dies.
+//! Watches deliver every change once and in order, even when the serving member fails.
 
 use std::time::Duration;
 
@@ -8,22 +8,22 @@ use placement_client::{Change, Client, Code, Told, Watch, Watcher};
 use protocol::etcdserverpb::CompactionRequest;
 use tokio::time::timeout;
 
-use crate::{DEADLINE, client, shake};
+use crate::{DEADLINE, bounce_leader, client};
 
-/// The next changes: their revision and the keys.
+/// The revision and keys of the next batch of changes.
 async fn next(watcher: &mut Watcher) -> Result<(i64, Vec<String>)> {
-    let told = timeout(DEADLINE, watcher.next())
+    let response = timeout(DEADLINE, watcher.next())
         .await
-        .context("nothing is told")??;
-    let Told::Changes { revision, changes } = told else {
-        anyhow::bail!("{told:?}");
+        .context("no watch event")??;
+    let Told::Changes { revision, changes } = response else {
+        anyhow::bail!("{response:?}");
     };
     let key = |change: &Change| String::from_utf8_lossy(change.key()).into_owned();
     Ok((revision, changes.iter().map(key).collect()))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_tells_what_it_was_asked_for() -> Result<()> {
+async fn watch_honors_its_options() -> Result<()> {
     let server = Server::center()?;
     let client = client([server.url()])?;
     let first = client.put("a/1", "old").await?;
@@ -52,7 +52,7 @@ async fn a_watch_tells_what_it_was_asked_for() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_compacted_is_told_and_the_watch_goes_on() -> Result<()> {
+async fn watch_reports_compaction_and_continues() -> Result<()> {
     let server = Server::center()?;
     let client = client([server.url()])?;
     let first = client.put("a", "0").await?;
@@ -67,18 +67,18 @@ async fn what_was_compacted_is_told_and_the_watch_goes_on() -> Result<()> {
     };
     wire::kv(&server.url()).await?.compact(compact).await?;
     let mut watcher = client.watch(Watch::key("a").from(first)).await?;
-    let told = timeout(DEADLINE, watcher.next()).await??;
-    let Told::Compacted { from, until: begin } = told else {
-        anyhow::bail!("{told:?}");
+    let response = timeout(DEADLINE, watcher.next()).await??;
+    let Told::Compacted { from, until: start } = response else {
+        anyhow::bail!("{response:?}");
     };
-    ensure!(from == first && begin >= until, "from {from} until {begin}");
-    for revision in begin..=last {
+    ensure!(from == first && start >= until, "from {from} until {start}");
+    for revision in start..=last {
         ensure!(next(&mut watcher).await?.0 == revision);
     }
     Ok(())
 }
 
-/// Writes one key after the other, and one that says that it was the last. What may have been written is written again.
+/// Writes `keys` keys and then an end marker, retrying writes whose outcome is unknown.
 async fn write(client: Client, keys: usize) {
     for number in 0..keys {
         while client.put(format!("k/{number:05}"), "1").await.is_err() {}
@@ -98,23 +98,23 @@ async fn watches_skip_and_repeat_nothing_when_members_are_killed() -> Result<()>
     let writing = tokio::spawn(write(client(cluster.urls())?, KEYS));
     let reader = client(cluster.urls())?;
     let mut rounds = 0;
-    // Each takes some seconds, in which little is written.
+    // Each failover takes seconds, during which little is written.
     while !writing.is_finished() && rounds < 5 {
-        shake(&mut cluster, &reader).await?;
+        bounce_leader(&mut cluster, &reader).await?;
         rounds += 1;
     }
     writing.await?;
-    let mut told = Vec::new();
+    let mut response = Vec::new();
     for watcher in watchers {
-        told.push(timeout(DEADLINE, watcher).await???);
+        response.push(timeout(DEADLINE, watcher).await???);
     }
-    // The truth: every version of every key, by its revision.
+    // Ground truth: the total number of versions of all keys.
     let now = client(cluster.urls())?.list("k/").all().await?;
     let versions: i64 = now.iter().map(|item| item.version).sum();
-    for revisions in &told {
+    for revisions in &response {
         ensure!(
-            *revisions == told[0],
-            "two watches were told different things"
+            *revisions == response[0],
+            "two watches received different events"
         );
         ensure!(
             revisions.is_sorted_by(|one, next| one < next),
@@ -122,18 +122,18 @@ async fn watches_skip_and_repeat_nothing_when_members_are_killed() -> Result<()>
         );
         ensure!(
             i64::try_from(revisions.len())? == versions,
-            "{} changes told, {versions} made",
+            "{} changes received, {versions} made",
             revisions.len()
         );
     }
     println!(
-        "{versions} changes told {} times over {rounds} leaders",
-        told.len()
+        "{versions} changes received {} times over {rounds} leaders",
+        response.len()
     );
     Ok(())
 }
 
-/// All revisions until that of the last key.
+/// Collects revisions up to that of the end marker.
 async fn follow(mut watcher: Watcher) -> Result<Vec<i64>> {
     let mut revisions = Vec::new();
     loop {
@@ -146,11 +146,11 @@ async fn follow(mut watcher: Watcher) -> Result<Vec<i64>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_leaves_a_member_that_hangs() -> Result<()> {
+async fn watch_fails_over_from_hung_member() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let urls = cluster.urls();
     let mut watchers = Vec::new();
-    // One of them is at the member that will hang, wherever clients begin.
+    // With three watchers, one is served by the member that will hang.
     for first in 0..3 {
         let only = client([urls[first].clone()])?;
         only.put("warm", "up").await?;
@@ -161,15 +161,15 @@ async fn a_watch_leaves_a_member_that_hangs() -> Result<()> {
     cluster.pause(follower)?;
     let written = client([cluster.url(leader)?])?.put("a", "1").await?;
     for watcher in &mut watchers {
-        let told = timeout(Duration::from_secs(30), next(watcher)).await;
-        ensure!(told.context("it waits for a member that hangs")??.0 == written);
+        let response = timeout(Duration::from_secs(30), next(watcher)).await;
+        ensure!(response.context("it waits for a member that hangs")??.0 == written);
     }
     cluster.resume(follower)?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_that_makes_no_sense_is_refused() -> Result<()> {
+async fn invalid_watch_is_rejected() -> Result<()> {
     let server = Server::center()?;
     let client = client([server.url()])?;
     let error = client.watch(Watch::key("a".repeat(1 << 20))).await.err();

@@ -1,4 +1,4 @@
-//! Brokers that fall silent, and a center whose leader is killed while it deals with that.
+//! Broker failover, including a Raft leader failure at the same time.
 
 use std::time::Duration;
 
@@ -18,11 +18,11 @@ const BROKERS: u32 = 6;
 /// From the fence to the last new leader.
 const FAILOVER_WORST_BUSY: Duration = Duration::from_secs(10);
 
-/// Shorter times than in production, so that the test need not wait; longer than a busy machine takes for a heartbeat.
+/// Shorter than the defaults to speed up the test, but long enough for heartbeats on a busy machine.
 const CONFIG: &str = "[placement]\nlease_ms = 2000\nheartbeat_ms = 250\n";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_broker_is_replaced_although_the_center_loses_its_leader() -> Result<()> {
+async fn dead_broker_fails_over_despite_raft_leader_failure() -> Result<()> {
     let mut center = Cluster::start(Plan {
         config: CONFIG.to_owned(),
         ..Plan::default()
@@ -43,7 +43,7 @@ async fn a_dead_broker_is_replaced_although_the_center_loses_its_leader() -> Res
     api.create_group(group).await?;
     let before = shards(&mut api).await?;
 
-    // Without trouble first, for the figures.
+    // First with a healthy center, to print the failover time.
     let took = failover(&mut api, &mut fleet, 1).await?;
     println!(
         "{took:?} from the fence to the last of {} new leaders",
@@ -51,7 +51,7 @@ async fn a_dead_broker_is_replaced_although_the_center_loses_its_leader() -> Res
     );
     ensure!(took <= FAILOVER_WORST_BUSY, "{took:?}");
 
-    // Then the center's leader goes down together with a broker.
+    // Then the Raft leader fails together with a broker.
     let between = shards(&mut api).await?;
     center.kill(leader)?;
     failover(&mut api, &mut fleet, 2).await?;
@@ -72,10 +72,10 @@ async fn a_dead_broker_is_replaced_although_the_center_loses_its_leader() -> Res
         .collect();
     ensure!(
         fenced == [1, 2],
-        "only the dead were given up on: {fenced:?}"
+        "only dead brokers may be fenced: {fenced:?}"
     );
 
-    // Who comes back serves again, with the new leader as with the old one.
+    // A returning broker serves again under the new Raft leader.
     center.restart(leader)?;
     fleet.start(1, 2).await?;
     let back = nodes(&mut api).await?;
@@ -84,7 +84,7 @@ async fn a_dead_broker_is_replaced_although_the_center_loses_its_leader() -> Res
     Ok(())
 }
 
-/// Kills a broker and waits until others lead its shards; returns how long that took from the fence on.
+/// Kills a broker and waits until its shards have new leaders. Returns the time since it was fenced.
 async fn failover(
     api: &mut PlacementServiceClient<Channel>,
     fleet: &mut Fleet,
@@ -92,21 +92,21 @@ async fn failover(
 ) -> Result<Duration> {
     let mut left = led_by(&shards(api).await?, node);
     ensure!(left > 0, "broker {node} leads something");
-    let wish = WatchClusterRequest {
+    let request = WatchClusterRequest {
         cluster: cluster(),
         ..WatchClusterRequest::default()
     };
-    let mut news = api.watch_cluster(wish).await?.into_inner();
+    let mut stream = api.watch_cluster(request).await?.into_inner();
     let mut led = std::collections::BTreeSet::new();
     let mut killed = false;
     let mut fenced = None;
     let watching = async {
         loop {
-            let told = news.message().await?.context("the watch goes on")?;
-            for change in told.changes {
+            let response = stream.message().await?.context("the watch goes on")?;
+            for change in response.changes {
                 match change.change {
-                    Some(change::Change::Node(told))
-                        if told.id == node && told.state() == NodeState::Fenced =>
+                    Some(change::Change::Node(response))
+                        if response.id == node && response.state() == NodeState::Fenced =>
                     {
                         fenced.get_or_insert_with(Instant::now);
                     }
@@ -122,7 +122,7 @@ async fn failover(
                     _ => {}
                 }
             }
-            if told.complete && !killed {
+            if response.complete && !killed {
                 fleet.kill(node);
                 killed = true;
             }

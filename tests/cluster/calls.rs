@@ -1,4 +1,4 @@
-//! The calls of a recorded history as requests of the etcd API.
+//! Translates the calls of a recorded history into etcd requests.
 
 use harness::client::{self, Kv};
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -9,16 +9,16 @@ use protocol::etcdserverpb::{
 use simulator::linear::{Answer, Call};
 use tonic::Status;
 
-/// Asks a member what a call says.
-pub async fn ask(kv: &mut Kv, call: &Call, serializable: bool) -> Result<Answer, Status> {
+/// Executes `call` on a member.
+pub async fn execute(kv: &mut Kv, call: &Call, serializable: bool) -> Result<Answer, Status> {
     match call {
         Call::Read { key } => {
             let request = RangeRequest {
                 serializable,
                 ..client::get(key.clone())
             };
-            let answer = kv.range(request).await?.into_inner();
-            Ok(Answer::Value(first_value(&answer.kvs)))
+            let response = kv.range(request).await?.into_inner();
+            Ok(Answer::Value(first_value(&response.kvs)))
         }
         Call::Write {
             key,
@@ -59,8 +59,8 @@ pub async fn ask(kv: &mut Kv, call: &Call, serializable: bool) -> Result<Answer,
                 success: read.chain(written).collect(),
                 ..TxnRequest::default()
             };
-            let answer = kv.txn(request).await?.into_inner();
-            let values = answer.responses.iter().take(reads.len()).map(range_value);
+            let response = kv.txn(request).await?.into_inner();
+            let values = response.responses.iter().take(reads.len()).map(range_value);
             Ok(Answer::Values(values.collect()))
         }
     }
@@ -98,7 +98,7 @@ fn write(key: &str, value: Option<&str>) -> RequestOp {
     }
 }
 
-/// That a key has a value, or does not exist.
+/// Compares a key with `value`; `None` requires the key to be absent.
 fn compare(key: &str, value: Option<&str>) -> Compare {
     let (target, union) = match value {
         Some(value) => (

@@ -1,5 +1,5 @@
-//! Wall clocks that jump, by a day and back, on the leader and on all others: nobody calls an election, leases keep
-//! their time, only a dead broker is fenced, and what clients see stays linearizable. Needs libfaketime.
+//! Wall clocks jump by a day in both directions, on the leader and on the followers. There must be no election, leases
+//! keep their TTL, only a dead broker is fenced, and the history stays linearizable. Needs libfaketime.
 
 use anyhow::{Result, ensure};
 use harness::cluster::Plan;
@@ -11,19 +11,19 @@ use protocol::etcdserverpb::{LeaseGrantRequest, LeaseTimeToLiveRequest, PutReque
 use crate::record::{Clients, Mix};
 use crate::steps::DEADLINE;
 
-/// Answers between two jumps.
-const ANSWERS: u64 = 300;
+/// Responses between two jumps.
+const RESPONSES: u64 = 300;
 const DAY: i64 = 86_400;
 
 const BROKERS: u32 = 3;
-/// Dies right before the leader's clock is put back: by that clock it was heard in the future.
+/// Killed just before the leader's clock is set back, which puts its last heartbeat in the future.
 const VICTIM: u32 = 2;
 
 /// Longer than the test may take, and far shorter than any jump.
 const TTL: i64 = 3600;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clocks_that_jump_change_nothing() -> Result<()> {
+async fn wall_clock_jumps_have_no_effect() -> Result<()> {
     let cluster = Cluster::start(Plan {
         with_clocks: true,
         ..Plan::default()
@@ -53,7 +53,7 @@ async fn clocks_that_jump_change_nothing() -> Result<()> {
         (&[leader], 0),
     ];
     for (moved, seconds) in jumps {
-        clients.answered_more(ANSWERS, DEADLINE).await?;
+        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
         if seconds < 0 {
             brokers.kill(VICTIM);
         }
@@ -67,8 +67,8 @@ async fn clocks_that_jump_change_nothing() -> Result<()> {
             wait::until_async("the fence of a dead broker", DEADLINE, is_fenced).await?;
         }
     }
-    clients.answered_more(ANSWERS, DEADLINE).await?;
-    clients.finish(DEADLINE).await?.judge()?;
+    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+    clients.finish(DEADLINE).await?.ensure_linearizable()?;
     let fenced = brokers.all_fenced();
     ensure!(fenced == [VICTIM], "brokers {fenced:?} were fenced");
     let left = LeaseTimeToLiveRequest {
@@ -81,16 +81,16 @@ async fn clocks_that_jump_change_nothing() -> Result<()> {
         (1..=TTL).contains(&left.ttl) && left.keys.len() == 1,
         "{left:?}"
     );
-    let standing = cluster.standing(leader)?;
+    let status = cluster.standing(leader)?;
     ensure!(
-        standing.leads && standing.term == term,
-        "an election: {standing:?}, before in term {term}"
+        status.leads && status.term == term,
+        "an election: {status:?}, before in term {term}"
     );
     cluster.converged(&cluster.ids(), DEADLINE)?;
     Ok(())
 }
 
-/// Whether a member goes by its new time, by the age that it gives the first entry of its log.
+/// Whether a member sees the new time, judging by the reported age of its oldest log entry.
 fn is_set(cluster: &Cluster, id: u64, seconds: i64) -> bool {
     let status = cluster.ask(id, "/v1/status").unwrap_or_default();
     let day_ms = DAY as u64 * 1000;

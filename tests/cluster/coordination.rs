@@ -1,5 +1,5 @@
-//! Processes coordinate on members that do not lead, while the leader goes away: locks stay exclusive with rising
-//! tokens, names pass on, and whoever watches misses nothing.
+//! Coordination through followers while the leader is killed: locks stay exclusive with increasing tokens, names are
+//! released, and watchers miss nothing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,9 +18,9 @@ use crate::steps::DEADLINE;
 use harness::fleet::{Fleet, cluster};
 
 const WORKERS: i64 = 4;
-/// Times that each worker takes the lock.
+/// Lock acquisitions per worker.
 const TURNS: usize = 25;
-/// Far beyond the time that this test takes.
+/// Much longer than the test.
 const TTL: i64 = 600;
 
 type Client = CoordinationServiceClient<Channel>;
@@ -38,7 +38,7 @@ fn holder(lease: i64) -> Option<Holder> {
     })
 }
 
-/// What all workers share: the place that the lock guards.
+/// The shared state that the lock protects.
 #[derive(Default)]
 struct Guarded {
     is_taken: AtomicBool,
@@ -46,7 +46,7 @@ struct Guarded {
     turns: AtomicU64,
 }
 
-/// Takes the lock again and again, on one member after the other. Returns the tokens that it had.
+/// Acquires the lock repeatedly, switching members on errors. Returns the fencing tokens it held.
 async fn work(urls: Vec<String>, lease: i64, guarded: Arc<Guarded>) -> Result<Vec<u64>> {
     let mut tokens = Vec::new();
     let mut at = lease as usize;
@@ -68,7 +68,7 @@ async fn work(urls: Vec<String>, lease: i64, guarded: Arc<Guarded>) -> Result<Ve
             }) => claim.token,
             Ok(_) => continue,
             Err(status) => {
-                println!("worker {lease} asks another member after {status}");
+                println!("worker {lease} switches members after {status}");
                 wait::back_off().await;
                 at += 1;
                 api = connect(&urls[at % urls.len()]).await?;
@@ -102,24 +102,24 @@ async fn work(urls: Vec<String>, lease: i64, guarded: Arc<Guarded>) -> Result<Ve
     Ok(tokens)
 }
 
-/// Follows the lock until it has seen a revision; returns every holder's lease with its token, in order.
+/// Watches the lock up to revision `until`. Returns each holder's lease and token, in order.
 async fn watch(url: String, after: u64, until: Arc<AtomicU64>) -> Result<Vec<(i64, u64)>> {
     let mut api = connect(&url).await?;
     let filter = Filter {
         kinds: vec![Kind::Lock.into()],
         ..Filter::default()
     };
-    let wish = WatchRegistryRequest {
+    let request = WatchRegistryRequest {
         cluster: cluster(),
         filter: Some(filter),
         after_revision: after,
     };
-    let mut news = api.watch_registry(wish).await?.into_inner();
+    let mut stream = api.watch_registry(request).await?.into_inner();
     let mut seen: Vec<(i64, u64)> = Vec::new();
     loop {
-        let told = news.message().await?.context("the watch goes on")?;
-        ensure!(!told.reset, "it knows where it was");
-        for event in told.events {
+        let response = stream.message().await?.context("the watch goes on")?;
+        ensure!(!response.reset, "it knows where it was");
+        for event in response.events {
             let Some(registry_event::Event::Set(Entry {
                 entry: Some(entry::Entry::Claim(claim)),
             })) = event.event
@@ -134,13 +134,13 @@ async fn watch(url: String, after: u64, until: Arc<AtomicU64>) -> Result<Vec<(i6
                 seen.push((lease, claim.token));
             }
         }
-        if told.revision >= until.load(Ordering::SeqCst) {
+        if response.revision >= until.load(Ordering::SeqCst) {
             return Ok(seen);
         }
     }
 }
 
-/// Adds to a counter, on any member that answers; returns the revision.
+/// Increments a counter on any available member and returns the revision.
 async fn mark(urls: &[String]) -> Result<u64> {
     for url in urls.iter().cycle() {
         let request = AddCounterRequest {
@@ -159,7 +159,7 @@ async fn mark(urls: &[String]) -> Result<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_is_exclusive_and_every_holder_is_told_while_the_leader_is_killed() -> Result<()> {
+async fn lock_is_exclusive_and_watched_across_failover() -> Result<()> {
     let mut center = Cluster::three()?;
     let leader = center.leader(DEADLINE)?;
     let others = center.others(leader);
@@ -173,11 +173,11 @@ async fn a_lock_is_exclusive_and_every_holder_is_told_while_the_leader_is_killed
             .lease_grant(LeaseGrantRequest { ttl: TTL, id })
             .await?;
     }
-    let begin = mark(&urls).await?;
+    let start = mark(&urls).await?;
     let until = Arc::new(AtomicU64::new(u64::MAX));
     let watching = urls
         .iter()
-        .map(|url| tokio::spawn(watch(url.clone(), begin, Arc::clone(&until))));
+        .map(|url| tokio::spawn(watch(url.clone(), start, Arc::clone(&until))));
     let watching: Vec<_> = watching.collect();
     let guarded = Arc::new(Guarded::default());
     let mut workers = JoinSet::new();
@@ -202,7 +202,7 @@ async fn a_lock_is_exclusive_and_every_holder_is_told_while_the_leader_is_killed
         .map(|(token, lease)| (lease, token))
         .collect();
     until.store(mark(&urls).await?, Ordering::SeqCst);
-    // Whoever has seen the last mark already is told once more.
+    // One more event wakes watchers that have already seen the previous mark.
     mark(&urls).await?;
     for watching in watching {
         let seen = tokio::time::timeout(DEADLINE, watching).await???;
@@ -210,17 +210,20 @@ async fn a_lock_is_exclusive_and_every_holder_is_told_while_the_leader_is_killed
             seen.is_sorted_by(|one, next| one.1 < next.1),
             "tokens rise: {seen:?}"
         );
-        // Who waited while its member was asked elsewhere may have had the lock once more without knowing.
+        // A waiter that retried on another member may have held the lock an extra time without knowing.
         let mut seen = seen.into_iter();
         for holder in &had {
-            ensure!(seen.any(|told| told == *holder), "{holder:?} was not told");
+            ensure!(
+                seen.any(|reported| reported == *holder),
+                "{holder:?} was not reported"
+            );
         }
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_name_of_a_dead_broker_is_free_although_the_leader_died_with_it() -> Result<()> {
+async fn dead_brokers_name_is_released_despite_leader_failure() -> Result<()> {
     let mut center = Cluster::three()?;
     let leader = center.leader(DEADLINE)?;
     let others = center.others(leader);
@@ -251,11 +254,11 @@ async fn the_name_of_a_dead_broker_is_free_although_the_leader_died_with_it() ->
     };
     let mut api = connect(&urls[0]).await?;
     let first = api.acquire(register(&nodes[0], 0)).await?.into_inner();
-    ensure!(first.acquired, "nobody had it");
-    let told = api.acquire(register(&nodes[1], 0)).await?.into_inner();
+    ensure!(first.acquired, "the name was free");
+    let rival = api.acquire(register(&nodes[1], 0)).await?.into_inner();
     ensure!(
-        !told.acquired && told.claim == first.claim,
-        "a no tells who has it"
+        !rival.acquired && rival.claim == first.claim,
+        "a failed acquire returns the current holder"
     );
     fleet.kill(nodes[0].id);
     center.kill(leader)?;
@@ -266,15 +269,15 @@ async fn the_name_of_a_dead_broker_is_free_although_the_leader_died_with_it() ->
                 .await
                 .map(tonic::Response::into_inner)
             {
-                Ok(answer) if answer.acquired => return answer,
+                Ok(response) if response.acquired => return response,
                 Ok(_) => {}
-                Err(status) => println!("ask again after {status}"),
+                Err(status) => println!("retrying after {status}"),
             }
             wait::back_off().await;
         }
     };
     let second = tokio::time::timeout(DEADLINE, taking).await?;
-    let token = |answer: &AcquireResponse| answer.claim.as_ref().map(|claim| claim.token);
+    let token = |response: &AcquireResponse| response.claim.as_ref().map(|claim| claim.token);
     ensure!(token(&second) > token(&first), "a greater token");
     Ok(())
 }

@@ -1,6 +1,5 @@
-//! Disks that are full or broken: the member on one ends and says why, or waits, and loses nothing; the others go on,
-//! and what clients see through all of them stays linearizable. Needs root and loop devices; elsewhere these tests say
-//! why they are skipped.
+//! Full and failing disks. The affected member exits with the cause, or waits, and loses nothing; the others continue,
+//! and the history stays linearizable. Needs root and loop devices.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +12,11 @@ use protocol::etcdserverpb::RangeRequest;
 use crate::record::{Clients, Mix};
 use crate::steps::{DEADLINE, load};
 
-/// Room for the log files that are laid out at the start, and for the state of a test.
+/// Enough for the preallocated log files and the test's state.
 const DISK_BYTES: u64 = 320 << 20;
 
-/// Answers between the events of a test.
-const ANSWERS: u64 = 150;
+/// Responses between two steps of a test.
+const RESPONSES: u64 = 150;
 
 /// Small files, so that a full disk is noticed soon.
 const SMALL_FILES: &str = "[storage]\nwrite_buffer_mib = 1";
@@ -36,8 +35,8 @@ fn on_disks(config: &str) -> Result<Option<Cluster>> {
     Cluster::start(plan).map(Some)
 }
 
-/// Waits until a member has ended because of its disk, and checks that it says so.
-fn ended_by_its_disk(cluster: &mut Cluster, id: u64, reason: &str) -> Result<()> {
+/// Waits for a member to exit with `reason`.
+fn expect_disk_exit(cluster: &mut Cluster, id: u64, reason: &str) -> Result<()> {
     let process = cluster.member_mut(id)?.process();
     let status = process.wait(DEADLINE)?;
     let printed = process.printed();
@@ -50,64 +49,64 @@ fn ended_by_its_disk(cluster: &mut Cluster, id: u64, reason: &str) -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_disk_is_full_ends_and_comes_back_when_there_is_room() -> Result<()> {
+async fn leader_exits_on_full_disk_and_recovers() -> Result<()> {
     let Some(mut cluster) = on_disks(SMALL_FILES)? else {
         return Ok(());
     };
     let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
-    clients.answered_more(ANSWERS, DEADLINE).await?;
+    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
     let full = cluster.leader(DEADLINE)?;
     cluster.disk(full)?.fill(0)?;
-    // What the clients write would fit for a while.
+    // The recording clients alone would take long to hit the limit.
     let load = load(&cluster, "full", 1).await?;
-    ended_by_its_disk(&mut cluster, full, "No space left on device")?;
+    expect_disk_exit(&mut cluster, full, "No space left on device")?;
     let record = load.finish(DEADLINE).await?;
     ensure!(record.refused.is_empty(), "{:?}", record.refused.first());
     cluster.leader_among(&cluster.others(full), DEADLINE)?;
-    clients.answered_more(ANSWERS, DEADLINE).await?;
-    cluster.disk(full)?.relieve()?;
+    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+    cluster.disk(full)?.free_space()?;
     cluster.restart(full)?;
-    clients.answered_more(ANSWERS, DEADLINE).await?;
-    clients.finish(DEADLINE).await?.judge()?;
+    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+    clients.finish(DEADLINE).await?.ensure_linearizable()?;
     cluster.converged(&cluster.ids(), DEADLINE)?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_disk_fails_ends_and_comes_back_with_what_was_synced() -> Result<()> {
+async fn leader_exits_on_io_error_and_recovers_synced_data() -> Result<()> {
     let Some(mut cluster) = on_disks("")? else {
         return Ok(());
     };
     let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
-    clients.answered_more(ANSWERS, DEADLINE).await?;
+    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
     let broken = cluster.leader(DEADLINE)?;
-    // Every operation answers EIO from now on, and what was not synced is gone.
+    // From here on all I/O fails with EIO, and unsynced data is lost.
     if !cluster.disk(broken)?.cut_power()? {
         println!("skipped: python3 is not installed, nothing here can break a disk");
         return Ok(());
     }
-    ended_by_its_disk(&mut cluster, broken, "Input/output error")?;
+    expect_disk_exit(&mut cluster, broken, "Input/output error")?;
     cluster.leader_among(&cluster.others(broken), DEADLINE)?;
-    clients.answered_more(ANSWERS, DEADLINE).await?;
+    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
     cluster.disk(broken)?.remount()?;
     cluster.restart(broken)?;
-    clients.answered_more(ANSWERS, DEADLINE).await?;
-    clients.finish(DEADLINE).await?.judge()?;
+    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+    clients.finish(DEADLINE).await?.ensure_linearizable()?;
     cluster.converged(&cluster.ids(), DEADLINE)?;
     Ok(())
 }
 
-/// Keeps so little of the log that a member that was down needs a snapshot.
+/// Retains so little log that a member that was down needs a snapshot.
 const SHORT_LOG: &str = "[raft]\nlog_retention_entries = 1\n[storage]\nwrite_buffer_mib = 1";
 
-/// The state that the snapshot brings, in values of 1 MiB that cannot be compressed.
+/// Snapshot size, in incompressible 1 MiB values.
 const VALUES: u64 = 115;
 
-/// What is left on the disk: enough to start; too little for the snapshot, even with the room of the old log files.
+/// Free space: enough to start, but too little for the snapshot even after the old log files are deleted.
 const ROOM_BYTES: u64 = 50 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_that_does_not_fit_leaves_the_old_state_as_it_was() -> Result<()> {
+async fn oversized_snapshot_leaves_old_state_intact() -> Result<()> {
     let Some(mut cluster) = on_disks(SHORT_LOG)? else {
         return Ok(());
     };
@@ -128,7 +127,7 @@ async fn a_snapshot_that_does_not_fit_leaves_the_old_state_as_it_was() -> Result
             .await?;
     }
     let cut = || Some(cluster.standing(leader).ok()?.first > applied + 1).filter(|cut| *cut);
-    wait::until("the log to be cut", DEADLINE, cut)?;
+    wait::until("log truncation", DEADLINE, cut)?;
     cluster.disk(absent)?.fill(ROOM_BYTES)?;
     cluster.respawn(absent)?;
     wait::until("the refusal of the snapshot", DEADLINE, || {
@@ -137,17 +136,17 @@ async fn a_snapshot_that_does_not_fit_leaves_the_old_state_as_it_was() -> Result
             |line: &str| line.contains("was not taken") && line.contains("No space left on device");
         printed.lines().any(refused).then_some(())
     })?;
-    let standing = cluster.standing(absent)?;
-    ensure!(standing.applied == applied, "{standing:?}, not {applied}");
+    let status = cluster.standing(absent)?;
+    ensure!(status.applied == applied, "{status:?}, not {applied}");
     let local = RangeRequest {
         serializable: true,
         ..client::get("key")
     };
     let mut behind = client::kv(&cluster.url(absent)?).await?;
-    let answer = behind.range(local).await?.into_inner();
-    let found = answer.kvs.first().context("the old state")?;
+    let response = behind.range(local).await?.into_inner();
+    let found = response.kvs.first().context("the old state")?;
     ensure!(found.value == "old", "{found:?}");
-    cluster.disk(absent)?.relieve()?;
+    cluster.disk(absent)?.free_space()?;
     cluster.ready(absent)?;
     cluster.converged(&cluster.ids(), DEADLINE)?;
     Ok(())

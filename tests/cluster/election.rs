@@ -1,4 +1,4 @@
-//! The leader goes away under load, without warning and with.
+//! Leader crashes and graceful leader shutdowns under load.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use harness::load::{Load, Plan};
 use harness::{Cluster, history};
 
-use crate::steps::{DEADLINE, is_acceptance, judge, load, revision, rounds, sorted};
+use crate::steps::{DEADLINE, is_acceptance, load, revision, rounds, sorted, verify_members};
 
 /// By the product's own promise, at the default times of 100 and 1000 ms.
 const ELECTION_MEDIAN: Duration = Duration::from_millis(1200);
@@ -26,7 +26,7 @@ const HAND_OVER_GAP_BUSY: Duration = Duration::from_millis(900);
 const WRITES: u64 = 1500;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_go_on_soon_after_the_leader_is_killed_and_none_is_lost() -> Result<()> {
+async fn writes_resume_without_loss_after_leader_is_killed() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let mut times = Vec::new();
     let mut acknowledged = 0;
@@ -47,7 +47,7 @@ async fn writes_go_on_soon_after_the_leader_is_killed_and_none_is_lost() -> Resu
         ensure!(time <= ELECTION_WORST_BUSY, "{time:?} without a write");
         times.push(time);
         cluster.restart(leader)?;
-        judge(&cluster, &prefix, base, &record).await?;
+        verify_members(&cluster, &prefix, base, &record).await?;
         acknowledged += record.acknowledged.len();
     }
     let times = sorted(times);
@@ -61,7 +61,7 @@ async fn writes_go_on_soon_after_the_leader_is_killed_and_none_is_lost() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_told_to_stop_hands_over_first() -> Result<()> {
+async fn leader_transfers_leadership_before_stopping() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let mut gaps = Vec::new();
     for round in 0..rounds(2) {
@@ -69,14 +69,14 @@ async fn a_leader_that_is_told_to_stop_hands_over_first() -> Result<()> {
         let leader = cluster.leader(DEADLINE)?;
         let base = revision(&cluster, leader).await?;
         let load = load(&cluster, &prefix, WRITES).await?;
-        let told = Instant::now();
+        let stopped_at = Instant::now();
         let status = cluster.stop(leader)?;
         let before = load.acknowledged();
         load.reached(before + WRITES, DEADLINE).await?;
         let record = load.finish(DEADLINE).await?;
         ensure!(status.code() == Some(0), "{status}");
         let gap = record
-            .longest_gap_after(told)
+            .longest_gap_after(stopped_at)
             .context("a write after the stop")?;
         println!(
             "round {round}: member {leader} stopped, longest gap {gap:?}, {} of unknown outcome",
@@ -84,7 +84,7 @@ async fn a_leader_that_is_told_to_stop_hands_over_first() -> Result<()> {
         );
         gaps.push(gap);
         cluster.restart(leader)?;
-        judge(&cluster, &prefix, base, &record).await?;
+        verify_members(&cluster, &prefix, base, &record).await?;
     }
     let gaps = sorted(gaps);
     println!("longest gaps {gaps:?}");
@@ -101,12 +101,12 @@ async fn a_leader_that_is_told_to_stop_hands_over_first() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_members_killed_at_once_lose_nothing() -> Result<()> {
+async fn killing_all_members_loses_nothing() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let leader = cluster.leader(DEADLINE)?;
     let base = revision(&cluster, leader).await?;
     let plan = Plan {
-        patience: Duration::from_millis(100),
+        retry_timeout: Duration::from_millis(100),
         ..Plan::of_cluster(&cluster.urls(), "all")
     };
     let load = Load::start(&plan).await?;
@@ -121,10 +121,10 @@ async fn all_members_killed_at_once_lose_nothing() -> Result<()> {
     for id in cluster.ids() {
         cluster.ready(id)?;
     }
-    // The clients gave up their last writes while nobody was there; none of those may be found.
+    // The clients abandoned their last writes while the cluster was down; none of those may appear.
     let url = cluster.url(leader)?;
-    let verdict = history::verify(&url, "all", base, &record.acknowledged, &record).await?;
-    println!("{verdict:?}, {} refused", record.refused.len());
+    let summary = history::verify(&url, "all", base, &record.acknowledged, &record).await?;
+    println!("{summary:?}, {} refused", record.refused.len());
     cluster.converged(&cluster.ids(), DEADLINE)?;
     Ok(())
 }

@@ -14,9 +14,9 @@ use harness::{Cluster, client, wait};
 use protocol::etcdserverpb::{RequestOp, TxnRequest, request_op};
 use tokio::task::JoinSet;
 
-use crate::steps::{DEADLINE, judge, revision};
+use crate::steps::{DEADLINE, revision, verify_members};
 
-/// Enough to see that every step works.
+/// Default size, enough to exercise every step.
 const KEYS: u64 = 20_000;
 
 /// From here on, a run is one of acceptance.
@@ -28,19 +28,18 @@ const SLOWER_MAX: f64 = 2.0;
 /// Longest time without any answer, where other tests take the processors away.
 const GAP_MAX: Duration = Duration::from_secs(6);
 
-/// As many as one transaction takes.
+/// Maximum operations per transaction.
 const BATCH: u64 = 128;
 
 const VALUE_BYTES: usize = 256;
 
-/// Bytes of a key with its value in a snapshot, about.
+/// Approximate size of one key-value pair in a snapshot.
 const PAIR_BYTES: u64 = 300;
 
-/// What a step of many keys may take.
+/// Timeout for a step that scales with the number of keys.
 const STEP_DEADLINE: Duration = Duration::from_secs(300);
 
-/// So little of the log that whoever joins, or was away, needs a snapshot; and that at a rate at which it can be
-/// watched.
+/// Short log retention forces snapshots for new and returning members; the rate limit makes their progress observable.
 fn config(keys: u64) -> String {
     let (entries, rate) = (keys / 100, (keys * PAIR_BYTES / 2).min(32 << 20));
     format!(
@@ -49,7 +48,7 @@ fn config(keys: u64) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_with_many_keys_moves_to_other_members_under_load() -> Result<()> {
+async fn large_cluster_migrates_to_new_members_under_load() -> Result<()> {
     let keys = count_from("GROWTH_KEYS", KEYS);
     let mut cluster = Cluster::start(Plan {
         config: config(keys),
@@ -57,7 +56,7 @@ async fn a_cluster_with_many_keys_moves_to_other_members_under_load() -> Result<
     })?;
     let first = cluster.leader(DEADLINE)?;
     let [second, third] = cluster.others(first)[..] else {
-        anyhow::bail!("three founders");
+        anyhow::bail!("expected three members");
     };
     fill(&cluster.urls(), keys).await?;
     let base = revision(&cluster, first).await?;
@@ -67,16 +66,16 @@ async fn a_cluster_with_many_keys_moves_to_other_members_under_load() -> Result<
         ..Writes::of_cluster(&cluster.urls(), "growth")
     };
     let load = Load::start(&plan).await?;
-    // Connections and caches are warm after these.
+    // Warm up connections and caches.
     load.reached(1000, DEADLINE).await?;
-    let calm = Instant::now();
+    let baseline_start = Instant::now();
     load.reached(1000 + keys / 20, STEP_DEADLINE).await?;
 
-    // Who joins before that gets everything from the log.
+    // A member that joined before the first truncation would catch up from the log.
     let cut = || Some(cluster.standing(first).ok()?.first > 1).filter(|cut| *cut);
-    wait::until("the log to be cut for the first time", STEP_DEADLINE, cut)?;
+    wait::until("log truncation for the first time", STEP_DEADLINE, cut)?;
 
-    let begin = Instant::now();
+    let start = Instant::now();
     cluster.begin_joining(4, second)?;
     let sent = || snapshot_under_way(&cluster, first, 4);
     let (sent, total) = wait::until("a snapshot under way", STEP_DEADLINE, sent)?;
@@ -87,14 +86,14 @@ async fn a_cluster_with_many_keys_moves_to_other_members_under_load() -> Result<
         let status = cluster.ask(5, "/v1/status").ok()?;
         (status["voters"].as_array()?.len() == 5).then_some(())
     })?;
-    println!("five vote after {:?}", begin.elapsed());
+    println!("five vote after {:?}", start.elapsed());
 
     let applied = cluster.standing(third)?.applied;
     cluster.kill(third)?;
     let before = load.acknowledged();
     load.reached(before + keys / 10, STEP_DEADLINE).await?;
     let cut = || Some(cluster.standing(first).ok()?.first > applied + 200).filter(|cut| *cut);
-    wait::until("the log to be cut", STEP_DEADLINE, cut)?;
+    wait::until("log truncation", STEP_DEADLINE, cut)?;
     let took = cluster.restart(third)?;
     ensure!(
         cluster.standing(third)?.first > applied,
@@ -110,14 +109,14 @@ async fn a_cluster_with_many_keys_moves_to_other_members_under_load() -> Result<
     load.reached(before + 1000, DEADLINE).await?;
     let record = load.finish(DEADLINE).await?;
 
-    let quiet = record.p99(calm..begin).context("writes before")?;
-    let busy = record.p99(begin..end).context("writes meanwhile")?;
-    let gap = record.longest_gap_after(begin).context("writes")?;
+    let quiet = record.p99(baseline_start..start).context("writes before")?;
+    let busy = record.p99(start..end).context("writes meanwhile")?;
+    let gap = record.longest_gap_after(start).context("writes")?;
     println!(
         "{keys} keys, all done in {:?}; p99 of writes {quiet:?} before, {busy:?} meanwhile, longest gap {gap:?}",
-        end - begin
+        end - start
     );
-    judge(&cluster, "growth", base, &record).await?;
+    verify_members(&cluster, "growth", base, &record).await?;
     ensure!(gap <= GAP_MAX, "{gap:?} without a write");
     if keys >= ACCEPTANCE_KEYS {
         let slower = busy.as_secs_f64() / quiet.as_secs_f64();
@@ -129,19 +128,18 @@ async fn a_cluster_with_many_keys_moves_to_other_members_under_load() -> Result<
     Ok(())
 }
 
-/// Bytes sent and about all bytes of the snapshot that is on its way to a member, by what one of the others
-/// tells.
-fn snapshot_under_way(cluster: &Cluster, asked: u64, to: u64) -> Option<(u64, u64)> {
-    let view = cluster.ask(asked, "/v1/members").ok()?;
+/// Bytes sent and estimated total of the snapshot in transit to member `to`, as reported by member `via`.
+fn snapshot_under_way(cluster: &Cluster, via: u64, to: u64) -> Option<(u64, u64)> {
+    let view = cluster.ask(via, "/v1/members").ok()?;
     let mut members = view["members"].as_array()?.iter();
     let member = members.find(|member| member["id"] == to)?;
     let snapshot = &member["progress"]["snapshot"];
     Some((snapshot[0].as_u64()?, snapshot[1].as_u64()?))
 }
 
-/// Writes that many keys, through all members.
+/// Writes `keys` keys through all members.
 async fn fill(urls: &[String], keys: u64) -> Result<()> {
-    let begin = Instant::now();
+    let start = Instant::now();
     let mut writers = JoinSet::new();
     let count = 16;
     for number in 0..count {
@@ -163,7 +161,7 @@ async fn fill(urls: &[String], keys: u64) -> Result<()> {
     while let Some(done) = writers.join_next().await {
         done.context("a writer panicked")??;
     }
-    println!("{keys} keys written in {:?}", begin.elapsed());
+    println!("{keys} keys written in {:?}", start.elapsed());
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Locks asked for on members that do not lead, while the leader goes away.
+//! Locks requested through followers while the leader fails.
 
 use anyhow::{Context, Result, ensure};
 use harness::fleet::cluster;
@@ -20,16 +20,16 @@ use tonic::{Code, Status};
 
 use crate::steps::DEADLINE;
 
-/// Far beyond the time that this test takes.
+/// Much longer than the test.
 const TTL: i64 = 600;
 
-async fn patient(url: &str) -> Result<Channel> {
+async fn long_timeout_channel(url: &str) -> Result<Channel> {
     let endpoint = Endpoint::from_shared(url.to_owned())?.timeout(DEADLINE);
     Ok(endpoint.connect().await?)
 }
 
 async fn lock_client(url: &str) -> Result<LockClient<Channel>> {
-    Ok(LockClient::new(patient(url).await?))
+    Ok(LockClient::new(long_timeout_channel(url).await?))
 }
 
 async fn grant(url: &str) -> Result<()> {
@@ -42,7 +42,7 @@ async fn grant(url: &str) -> Result<()> {
     Ok(())
 }
 
-async fn taken(url: String, lease: i64) -> Result<LockResponse> {
+async fn acquire_lock(url: String, lease: i64) -> Result<LockResponse> {
     let request = LockRequest {
         name: "l".into(),
         lease,
@@ -50,7 +50,7 @@ async fn taken(url: String, lease: i64) -> Result<LockResponse> {
     Ok(lock_client(&url).await?.lock(request).await?.into_inner())
 }
 
-async fn places(url: &str) -> Result<i64> {
+async fn queue_length(url: &str) -> Result<i64> {
     let request = RangeRequest {
         range_end: "l0".into(),
         count_only: true,
@@ -60,10 +60,10 @@ async fn places(url: &str) -> Result<i64> {
     Ok(reply.into_inner().count)
 }
 
-/// Waits until so many places are taken.
+/// Waits until the lock's queue has `count` entries.
 async fn queued(url: &str, count: i64) -> Result<()> {
     let queued = async {
-        while places(url).await? != count {
+        while queue_length(url).await? != count {
             wait::back_off().await;
         }
         anyhow::Ok(())
@@ -71,8 +71,8 @@ async fn queued(url: &str, count: i64) -> Result<()> {
     tokio::time::timeout(DEADLINE, queued).await?
 }
 
-/// Takes a lock of the registry, and waits for it if somebody else has it.
-async fn claimed(url: String, lease: i64) -> Result<AcquireResponse> {
+/// Acquires a registry lock, waiting if it is held.
+async fn acquire_claim(url: String, lease: i64) -> Result<AcquireResponse> {
     let owner = Owner {
         owner: Some(owner::Owner::Lease(lease)),
     };
@@ -87,7 +87,7 @@ async fn claimed(url: String, lease: i64) -> Result<AcquireResponse> {
         wait_ms: 1_000 * TTL as u64,
         hold_ms: 0,
     };
-    let mut registry = CoordinationServiceClient::new(patient(&url).await?);
+    let mut registry = CoordinationServiceClient::new(long_timeout_channel(&url).await?);
     Ok(registry.acquire(request).await?.into_inner())
 }
 
@@ -96,22 +96,22 @@ fn revision(reply: &LockResponse) -> Result<i64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_passes_on_in_order_when_the_leader_is_killed() -> Result<()> {
+async fn lock_is_granted_in_order_across_failover() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let leader = cluster.leader(DEADLINE)?;
     let others = cluster.others(leader);
     let urls = [cluster.url(others[0])?, cluster.url(others[1])?];
     grant(&urls[0]).await?;
-    let mut held = taken(urls[0].clone(), 1).await?;
+    let mut held = acquire_lock(urls[0].clone(), 1).await?;
     let mut waiters = Vec::new();
     for (lease, url) in [(2, &urls[0]), (3, &urls[1])] {
-        waiters.push((lease, tokio::spawn(taken(url.clone(), lease))));
+        waiters.push((lease, tokio::spawn(acquire_lock(url.clone(), lease))));
         queued(&urls[0], lease).await?;
     }
     cluster.kill(leader)?;
     for (lease, waiter) in waiters {
         ensure!(!waiter.is_finished(), "lease {lease} before its turn");
-        // The first time this waits for the next leader.
+        // The first unlock waits for the new leader.
         let key = held.key.clone();
         let mut client = lock_client(&urls[1]).await?;
         while let Err(status) = client.unlock(UnlockRequest { key: key.clone() }).await {
@@ -126,20 +126,20 @@ async fn a_lock_passes_on_in_order_when_the_leader_is_killed() -> Result<()> {
     Ok(())
 }
 
-/// Waits until somebody waits for a lock of the registry.
+/// Waits until a registry lock has a waiter.
 async fn awaited(url: &str) -> Result<()> {
-    let mut registry = CoordinationServiceClient::new(patient(url).await?);
+    let mut registry = CoordinationServiceClient::new(long_timeout_channel(url).await?);
     let is_awaited = |found: &Entry| match &found.entry {
         Some(entry::Entry::Claim(claim)) => !claim.waiting.is_empty(),
         _ => false,
     };
     let awaited = async {
         loop {
-            let question = ListRegistryRequest {
+            let request = ListRegistryRequest {
                 cluster: cluster(),
                 ..ListRegistryRequest::default()
             };
-            let listed = registry.list_registry(question).await?.into_inner();
+            let listed = registry.list_registry(request).await?.into_inner();
             if listed.entries.iter().any(is_awaited) {
                 return anyhow::Ok(());
             }
@@ -149,12 +149,12 @@ async fn awaited(url: &str) -> Result<()> {
     tokio::time::timeout(DEADLINE, awaited).await?
 }
 
-/// A request that waits at a member without a leader is told that nobody can say what becomes of it, and not by the
-/// impatience of its client.
-async fn unheard<T>(what: &str, waited: impl Future<Output = Result<T>>) -> Result<()> {
-    let told = tokio::time::timeout(DEADLINE / 2, waited).await;
-    let told = told.with_context(|| format!("the {what} waits for what it cannot hear"))?;
-    let error = told.err().context("nobody could tell it")?;
+/// Checks that a request blocked on a leaderless member is failed by the server, before the client's own timeout.
+async fn expect_unavailable<T>(what: &str, waited: impl Future<Output = Result<T>>) -> Result<()> {
+    let response = tokio::time::timeout(DEADLINE / 2, waited).await;
+    let response =
+        response.with_context(|| format!("the {what} is still blocked on the isolated member"))?;
+    let error = response.err().context("succeeded without a leader")?;
     let code = error.downcast_ref::<Status>().map(Status::code);
     let codes = [Some(Code::Unavailable), Some(Code::DeadlineExceeded)];
     ensure!(codes.contains(&code), "{what}: {error:?}");
@@ -162,35 +162,35 @@ async fn unheard<T>(what: &str, waited: impl Future<Output = Result<T>>) -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waits_at_a_member_that_is_cut_off_hears_so_and_keeps_its_place() -> Result<()> {
+async fn waiter_on_isolated_member_fails_and_keeps_queue_position() -> Result<()> {
     let center = Cluster::three_with_network()?;
     let others = center.others(center.leader(DEADLINE)?);
-    let (cut, well) = (center.url(others[0])?, center.url(others[1])?);
-    grant(&well).await?;
+    let (isolated, healthy) = (center.url(others[0])?, center.url(others[1])?);
+    grant(&healthy).await?;
     let create = CreateClusterRequest { cluster: cluster() };
-    let mut placement = PlacementServiceClient::new(client::connect(&well).await?);
+    let mut placement = PlacementServiceClient::new(client::connect(&healthy).await?);
     placement.create_cluster(create).await?;
-    claimed(well.clone(), 1).await?;
-    let claim = tokio::spawn(claimed(cut.clone(), 2));
-    awaited(&cut).await?;
-    let held = taken(well.clone(), 1).await?;
-    let first = tokio::spawn(taken(cut.clone(), 2));
-    queued(&cut, 2).await?;
-    let second = tokio::spawn(taken(well.clone(), 3));
-    queued(&cut, 3).await?;
-    let mut elections = ElectionClient::new(patient(&cut).await?);
+    acquire_claim(healthy.clone(), 1).await?;
+    let claim = tokio::spawn(acquire_claim(isolated.clone(), 2));
+    awaited(&isolated).await?;
+    let held = acquire_lock(healthy.clone(), 1).await?;
+    let first = tokio::spawn(acquire_lock(isolated.clone(), 2));
+    queued(&isolated, 2).await?;
+    let second = tokio::spawn(acquire_lock(healthy.clone(), 3));
+    queued(&isolated, 3).await?;
+    let mut elections = ElectionClient::new(long_timeout_channel(&isolated).await?);
     let name = "l".into();
     let leaders = elections.observe(LeaderRequest { name }).await?;
     let mut leaders = leaders.into_inner();
     ensure!(leaders.message().await?.context("a leader")?.kv.is_some());
 
     center.network()?.isolate(others[0]);
-    unheard("lock", async { first.await? }).await?;
-    unheard("claim", async { claim.await? }).await?;
-    unheard("observer", async { Ok(leaders.message().await?) }).await?;
-    let again = tokio::spawn(taken(well.clone(), 2));
+    expect_unavailable("lock", async { first.await? }).await?;
+    expect_unavailable("claim", async { claim.await? }).await?;
+    expect_unavailable("observer", async { Ok(leaders.message().await?) }).await?;
+    let again = tokio::spawn(acquire_lock(healthy.clone(), 2));
     let key = held.key;
-    let mut locks = lock_client(&well).await?;
+    let mut locks = lock_client(&healthy).await?;
     locks.unlock(UnlockRequest { key }).await?;
     ensure!(again.await??.key == "l/2" && !second.is_finished());
     Ok(())

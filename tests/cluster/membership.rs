@@ -1,17 +1,17 @@
-//! The members of a cluster change under load.
+//! Membership changes under load.
 
 use anyhow::{Result, ensure};
 use harness::cluster::Plan;
 use harness::{Cluster, wait};
 
 use crate::record::{Clients, Mix};
-use crate::steps::{DEADLINE, judge, load, revision};
+use crate::steps::{DEADLINE, load, revision, verify_members};
 
 /// Writes acknowledged between two changes.
 const WRITES: u64 = 500;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_join_by_a_follower_and_the_first_ones_leave_under_load() -> Result<()> {
+async fn members_join_via_follower_and_initial_members_leave() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let base = revision(&cluster, 1).await?;
     let load = load(&cluster, "grow", WRITES).await?;
@@ -21,7 +21,7 @@ async fn members_join_by_a_follower_and_the_first_ones_leave_under_load() -> Res
         let before = load.acknowledged();
         load.reached(before + WRITES, DEADLINE).await?;
     }
-    // The leader first: it must hand over before it goes.
+    // Remove the leader first: it must transfer leadership before it exits.
     let second = cluster.others(first)[0];
     for leaving in [first, second] {
         cluster.remove(leaving, 5, DEADLINE)?;
@@ -32,29 +32,29 @@ async fn members_join_by_a_follower_and_the_first_ones_leave_under_load() -> Res
     let members = cluster.ask(5, "/v1/members")?;
     let count = members["members"].as_array().map(Vec::len);
     ensure!(count == Some(3), "{members}");
-    judge(&cluster, "grow", base, &record).await
+    verify_members(&cluster, "grow", base, &record).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_clients_see_while_members_change_is_linearizable() -> Result<()> {
+async fn history_is_linearizable_during_membership_changes() -> Result<()> {
     let mut cluster = Cluster::three_with_network()?;
     let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
     let first = cluster.leader(DEADLINE)?;
     cluster.join(4, cluster.others(first)[0])?;
-    clients.answered_more(200, DEADLINE).await?;
-    // The change and the loss of a voter at once.
+    clients.wait_for_responses(200, DEADLINE).await?;
+    // Change the membership while a voter is unreachable.
     let lost = cluster.others(first)[1];
     cluster.network()?.isolate(lost);
     cluster.remove(first, 4, DEADLINE)?;
-    clients.answered_more(200, DEADLINE).await?;
+    clients.wait_for_responses(200, DEADLINE).await?;
     cluster.network()?.heal();
-    clients.finish(DEADLINE).await?.judge()?;
+    clients.finish(DEADLINE).await?.ensure_linearizable()?;
     cluster.converged(&cluster.ids(), DEADLINE)?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_was_down_when_it_was_removed_ends_when_it_is_back() -> Result<()> {
+async fn member_removed_while_down_exits_on_restart() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let leader = cluster.leader(DEADLINE)?;
     let absent = cluster.others(leader)[0];
@@ -64,11 +64,11 @@ async fn a_member_that_was_down_when_it_was_removed_ends_when_it_is_back() -> Re
     cluster.removed(absent, DEADLINE)
 }
 
-/// Keeps so little of the log that a member that is down for some seconds falls behind its beginning.
+/// Retains so little log that a member that is down for a few seconds needs a snapshot.
 const SHORT_LOG: &str = "[raft]\nlog_retention_entries = 1\n[storage]\nwrite_buffer_mib = 1";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_fell_behind_the_log_comes_back_by_a_snapshot_under_load() -> Result<()> {
+async fn lagging_member_catches_up_by_snapshot_under_load() -> Result<()> {
     let mut cluster = Cluster::start(Plan {
         config: SHORT_LOG.to_owned(),
         ..Plan::default()
@@ -79,9 +79,9 @@ async fn a_member_that_fell_behind_the_log_comes_back_by_a_snapshot_under_load()
     let load = load(&cluster, "snapshot", WRITES).await?;
     let applied = cluster.standing(absent)?.applied;
     cluster.kill(absent)?;
-    // Behind what it may have had besides what it had applied.
+    // Allow for entries that it had stored but not yet applied.
     let cut = || Some(cluster.standing(leader).ok()?.first > applied + 200).filter(|cut| *cut);
-    wait::until("the log to be cut", DEADLINE, cut)?;
+    wait::until("log truncation", DEADLINE, cut)?;
     let took = cluster.restart(absent)?;
     let before = load.acknowledged();
     load.reached(before + WRITES, DEADLINE).await?;
@@ -91,5 +91,5 @@ async fn a_member_that_fell_behind_the_log_comes_back_by_a_snapshot_under_load()
         cluster.standing(absent)?.first > applied,
         "it caught up from the log"
     );
-    judge(&cluster, "snapshot", base, &record).await
+    verify_members(&cluster, "snapshot", base, &record).await
 }

@@ -1,5 +1,5 @@
-//! The leader is cut off, in each direction, or stands still: the others go on, and what clients see through
-//! all members, the one in trouble included, stays linearizable.
+//! The leader is partitioned, in either direction, or paused. The others continue, and the history seen through all
+//! members, including the affected one, stays linearizable.
 
 use std::time::Duration;
 
@@ -9,76 +9,77 @@ use harness::{Cluster, client, wait};
 use crate::record::{Clients, Mix};
 use crate::steps::{DEADLINE, rounds};
 
-/// Answers between the events of a test.
-const ANSWERS: u64 = 150;
+/// Responses between two steps of a test.
+const RESPONSES: u64 = 150;
 
 #[derive(Clone, Copy, Debug)]
-enum Cut {
+enum Partition {
     BothWays,
-    /// The leader is not heard.
+    /// The leader's outgoing messages are blocked.
     Out,
-    /// The leader does not hear.
+    /// The leader's incoming messages are blocked.
     In,
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_cut_off_both_ways_is_replaced() -> Result<()> {
-    cut_the_leader(Cut::BothWays).await
+async fn isolated_leader_is_replaced() -> Result<()> {
+    partition_leader(Partition::BothWays).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_not_heard_is_replaced() -> Result<()> {
-    cut_the_leader(Cut::Out).await
+async fn leader_that_cannot_send_is_replaced() -> Result<()> {
+    partition_leader(Partition::Out).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_does_not_hear_is_replaced() -> Result<()> {
-    cut_the_leader(Cut::In).await
+async fn leader_that_cannot_receive_is_replaced() -> Result<()> {
+    partition_leader(Partition::In).await
 }
 
-async fn cut_the_leader(cut: Cut) -> Result<()> {
+async fn partition_leader(partition: Partition) -> Result<()> {
     let cluster = Cluster::three_with_network()?;
     let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
     for round in 0..rounds(1) {
-        clients.answered_more(ANSWERS, DEADLINE).await?;
+        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
         let old = cluster.leader(DEADLINE)?;
         let network = cluster.network()?;
         for other in cluster.others(old) {
-            match cut {
-                Cut::BothWays => network.isolate(old),
-                Cut::Out => network.hold(old, other),
-                Cut::In => network.hold(other, old),
+            match partition {
+                Partition::BothWays => network.isolate(old),
+                Partition::Out => network.hold(old, other),
+                Partition::In => network.hold(other, old),
             }
         }
         let new = cluster.leader_among(&cluster.others(old), DEADLINE)?;
-        clients.answered_more(ANSWERS, DEADLINE).await?;
-        no_old_answer(&cluster, (old, new), round).await?;
+        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+        check_no_stale_read(&cluster, (old, new), round).await?;
         network.heal();
         println!("round {round}: member {new} leads instead of {old}");
         let healed = || cluster.leader(Duration::ZERO).ok();
         wait::until("one leader for all", DEADLINE, healed)?;
     }
-    clients.answered_more(ANSWERS, DEADLINE).await?;
+    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
     let history = clients.finish(DEADLINE).await?;
-    history.judge().with_context(|| format!("{cut:?}"))?;
+    history
+        .ensure_linearizable()
+        .with_context(|| format!("{partition:?}"))?;
     cluster.converged(&cluster.ids(), DEADLINE)?;
     Ok(())
 }
 
-/// A write at the new leader, then a linearizable read at the old one: it may fail, but it may not answer
-/// what was before the write.
-async fn no_old_answer(cluster: &Cluster, (old, new): (u64, u64), round: u64) -> Result<()> {
+/// Writes at the new leader, then reads linearizably at the old one. The read may fail but must not be stale.
+async fn check_no_stale_read(cluster: &Cluster, (old, new): (u64, u64), round: u64) -> Result<()> {
     let value = round.to_string();
     let mut writer = client::kv(&cluster.url(new)?).await?;
     writer.put(client::put("stale", value.clone())).await?;
     let mut reader = client::kv(&cluster.url(old)?).await?;
     match reader.range(client::get("stale")).await {
-        Ok(answer) => {
-            let kvs = answer.into_inner().kvs;
+        Ok(response) => {
+            let kvs = response.into_inner().kvs;
             let found = kvs.first().map(|item| item.value.clone());
             ensure!(
                 found.as_deref() == Some(value.as_bytes()),
-                "member {old} answers {found:?}"
+                "member {old} returned {found:?}"
             );
         }
         Err(status) => println!("member {old}, cut off: {}", status.message()),
@@ -87,28 +88,28 @@ async fn no_old_answer(cluster: &Cluster, (old, new): (u64, u64), round: u64) ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_stood_still_gives_no_old_answers() -> Result<()> {
+async fn paused_leader_serves_no_stale_reads() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
     for round in 0..rounds(2) {
-        clients.answered_more(ANSWERS, DEADLINE).await?;
+        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
         let old = cluster.leader(DEADLINE)?;
-        // Its clients' requests are under way in it, and are answered after the pause.
+        // Requests in flight on it are answered after the pause.
         cluster.pause(old)?;
         let new = cluster.leader_among(&cluster.others(old), DEADLINE)?;
-        clients.answered_more(ANSWERS, DEADLINE).await?;
+        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
         cluster.resume(old)?;
-        no_old_answer(&cluster, (old, new), round).await?;
+        check_no_stale_read(&cluster, (old, new), round).await?;
         println!("round {round}: member {new} led while {old} stood still");
     }
-    clients.answered_more(ANSWERS, DEADLINE).await?;
-    clients.finish(DEADLINE).await?.judge()?;
+    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+    clients.finish(DEADLINE).await?.ensure_linearizable()?;
     cluster.converged(&cluster.ids(), DEADLINE)?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_and_breaking_network_loses_nothing() -> Result<()> {
+async fn slow_and_flaky_network_loses_nothing() -> Result<()> {
     let cluster = Cluster::three_with_network()?;
     let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
     let network = cluster.network()?;
@@ -117,18 +118,18 @@ async fn a_slow_and_breaking_network_loses_nothing() -> Result<()> {
         let others = cluster.others(leader);
         network.delay(leader, others[0], Duration::from_millis(40));
         network.delay(others[1], leader, Duration::from_millis(20));
-        clients.answered_more(ANSWERS, DEADLINE).await?;
-        // One way alone, from the leader to one follower, harms nobody but the follower.
+        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+        // A one-way partition from the leader to a follower affects only that follower.
         network.hold(leader, others[1]);
-        clients.answered_more(ANSWERS, DEADLINE).await?;
+        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
         network.sever(leader, others[0]);
         network.sever(leader, others[1]);
-        clients.answered_more(ANSWERS, DEADLINE).await?;
+        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
         network.heal();
         println!("round {round} done");
     }
-    clients.answered_more(ANSWERS, DEADLINE).await?;
-    clients.finish(DEADLINE).await?.judge()?;
+    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+    clients.finish(DEADLINE).await?.ensure_linearizable()?;
     cluster.converged(&cluster.ids(), DEADLINE)?;
     Ok(())
 }

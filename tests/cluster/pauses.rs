@@ -1,6 +1,5 @@
-//! Members of the center hang, and die, while brokers live: none of them may be taken for dead, and none of their
-//! shards gets another leader. `CHAOS_SECONDS` sets how long; the acceptance run takes 600. `CHAOS_SEED` repeats its
-//! choices.
+//! Members are paused and killed while all brokers stay alive. No broker may be fenced and no shard may change leader.
+//! `CHAOS_SECONDS` sets the duration (600 for an acceptance run) and `CHAOS_SEED` the seed.
 
 use std::time::{Duration, Instant};
 
@@ -17,24 +16,24 @@ use crate::steps::DEADLINE;
 
 const BROKERS: u32 = 12;
 const SHARDS: u32 = 300;
-/// Longer than the lease of a broker, and than the center needs for another leader.
+/// Longer than a broker lease and than a Raft election.
 const PAUSE_MS_MAX: u64 = 6_000;
-/// Between two disturbances, in which all must come right again.
+/// Maximum recovery time between two faults.
 const REST_MS_MAX: u64 = 4_000;
-/// Keys written meanwhile: some, so that leaders have something to lose.
+/// A light write load, so that leaders have entries in flight.
 const WRITERS: usize = 2;
 const WRITER_REST: Duration = Duration::from_millis(20);
 
-/// What was done to the members.
+/// Counts of injected faults.
 #[derive(Debug, Default)]
-struct Done {
+struct FaultCounts {
     leaders_paused: u32,
     others_paused: u32,
     leaders_killed: u32,
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_broker_that_lives_is_fenced_whatever_befalls_the_center() -> Result<()> {
+async fn live_brokers_are_never_fenced_during_member_faults() -> Result<()> {
     let time = Duration::from_secs(count_from("CHAOS_SECONDS", 12));
     let mut random = Random::new(Random::seed_from("CHAOS_SEED"));
     let center = Cluster::three()?;
@@ -65,8 +64,8 @@ async fn no_broker_that_lives_is_fenced_whatever_befalls_the_center() -> Result<
     let load = Load::start(&plan).await?;
 
     let runtime = Handle::current();
-    // Blocks while it waits, and the brokers go on.
-    let disturbing = move || disturb(center, time, &mut random, &runtime);
+    // This blocks, so run it off the threads that drive the brokers.
+    let disturbing = move || inject_faults(center, time, &mut random, &runtime);
     let (center, done) = tokio::task::spawn_blocking(disturbing).await??;
     let record = load.finish(DEADLINE).await?;
     println!("{time:?}: {done:?}, {} writes", record.acknowledged.len());
@@ -80,20 +79,20 @@ async fn no_broker_that_lives_is_fenced_whatever_befalls_the_center() -> Result<
         );
     }
 
-    // And one that is dead is found out.
+    // A broker that really dies is still fenced.
     fleet.kill(1);
     let found = || fleet.fenced(1).is_some();
     wait::until_async("the fence of a dead broker", DEADLINE, found).await
 }
 
-/// One thing after the other happens to the members. All of them run again when it returns.
-fn disturb(
+/// Injects one fault after another for `time`. All members are running when it returns.
+fn inject_faults(
     mut center: Cluster,
     time: Duration,
     random: &mut Random,
     runtime: &Handle,
-) -> Result<(Cluster, Done)> {
-    let (end, mut done) = (Instant::now() + time, Done::default());
+) -> Result<(Cluster, FaultCounts)> {
+    let (end, mut done) = (Instant::now() + time, FaultCounts::default());
     let rest = |millis| runtime.block_on(wait::rest(Duration::from_millis(millis)));
     while Instant::now() < end {
         let leader = center.leader(DEADLINE).context("a leader between pauses")?;

@@ -1,4 +1,4 @@
-//! Reads and writes through members that do not lead and hear of everything late.
+//! Reads and writes through lagging followers.
 
 use std::time::Duration;
 
@@ -11,21 +11,21 @@ use tonic::Request;
 use crate::record::{Clients, Mix};
 use crate::steps::DEADLINE;
 
-/// How late the follower hears of everything. Much longer than an answer takes without it.
-const LATE: Duration = Duration::from_millis(300);
+/// Replication delay to the follower; much longer than a normal request.
+const LAG: Duration = Duration::from_millis(300);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_lags_answers_old_only_where_that_was_asked_for() -> Result<()> {
+async fn lagging_follower_is_stale_only_for_serializable_reads() -> Result<()> {
     let cluster = Cluster::three_with_network()?;
     let leader = cluster.leader(DEADLINE)?;
     let follower = cluster.others(leader)[0];
     let mut at_leader = client::kv(&cluster.url(leader)?).await?;
     let mut at_follower = client::kv(&cluster.url(follower)?).await?;
     at_leader.put(client::put("key", "0")).await?;
-    // Everybody has the first value before the way gets slow.
+    // Let all members apply the first value before delaying the link.
     cluster.converged(&cluster.ids(), DEADLINE)?;
-    cluster.network()?.delay(leader, follower, LATE);
-    let mut old = 0;
+    cluster.network()?.delay(leader, follower, LAG);
+    let mut stale = 0;
     for number in 1..=5 {
         let value = number.to_string();
         let header = at_leader.put(client::put("key", value.clone())).await?;
@@ -35,7 +35,7 @@ async fn a_follower_that_lags_answers_old_only_where_that_was_asked_for() -> Res
             ..client::get("key")
         };
         let seen = value_of(at_follower.range(local.clone()).await?.into_inner());
-        old += u64::from(seen != value);
+        stale += u64::from(seen != value);
         let mut session = Request::new(local);
         session
             .metadata_mut()
@@ -43,7 +43,7 @@ async fn a_follower_that_lags_answers_old_only_where_that_was_asked_for() -> Res
         let seen = value_of(at_follower.range(session).await?.into_inner());
         ensure!(
             seen == value,
-            "a session read of {value} at {revision} answers {seen}"
+            "a session read of {value} at {revision} returned {seen}"
         );
 
         let value = format!("{number}-again");
@@ -51,23 +51,23 @@ async fn a_follower_that_lags_answers_old_only_where_that_was_asked_for() -> Res
         let seen = value_of(at_follower.range(client::get("key")).await?.into_inner());
         ensure!(
             seen == value,
-            "a linearizable read of {value} answers {seen}"
+            "a linearizable read of {value} returned {seen}"
         );
     }
     // Without this the reads above prove nothing.
-    ensure!(old > 0, "the follower never lagged");
+    ensure!(stale > 0, "the follower never lagged");
     Ok(())
 }
 
-fn value_of(answer: protocol::etcdserverpb::RangeResponse) -> String {
-    let item = answer.kvs.first();
+fn value_of(response: protocol::etcdserverpb::RangeResponse) -> String {
+    let item = response.kvs.first();
     item.map_or(String::new(), |item| {
         String::from_utf8_lossy(&item.value).into_owned()
     })
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_member_takes_writes_and_has_applied_what_it_answers() -> Result<()> {
+async fn followers_forward_writes_and_read_them_back() -> Result<()> {
     let cluster = Cluster::three()?;
     let leader = cluster.leader(DEADLINE)?;
     for follower in cluster.others(leader) {
@@ -78,7 +78,7 @@ async fn any_member_takes_writes_and_has_applied_what_it_answers() -> Result<()>
             let seen = value_of(kv.range(client::get(key)).await?.into_inner());
             ensure!(
                 seen == value,
-                "member {follower} answers {seen} after the write of {value}"
+                "member {follower} returned {seen} after the write of {value}"
             );
         }
     }
@@ -90,17 +90,17 @@ async fn any_member_takes_writes_and_has_applied_what_it_answers() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_checker_sees_that_local_reads_of_a_member_that_lags_are_old() -> Result<()> {
+async fn checker_detects_stale_serializable_reads() -> Result<()> {
     let cluster = Cluster::three_with_network()?;
     let leader = cluster.leader(DEADLINE)?;
     let network = cluster.network()?;
-    network.delay(leader, cluster.others(leader)[0], LATE);
+    network.delay(leader, cluster.others(leader)[0], LAG);
     let mix = Mix {
         serializable: true,
         ..Mix::default()
     };
     let clients = Clients::start(&cluster.urls(), mix).await?;
-    clients.answered_more(500, DEADLINE).await?;
+    clients.wait_for_responses(500, DEADLINE).await?;
     let history = clients.finish(DEADLINE).await?;
     let verdict = history.verdict();
     ensure!(matches!(verdict, Verdict::Violation { .. }), "{verdict:?}");

@@ -1,5 +1,5 @@
-//! Clients that read, write, swap and batch through all members, and the history of all they asked and were
-//! told, which the checker of the simulator judges.
+//! Clients that read, write, compare-and-swap and batch through all members, and record a history for the simulator's
+//! linearizability checker.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,19 +12,19 @@ use harness::{binary, wait};
 use simulator::linear::{Answer, Call, Operation, Verdict, check};
 use tokio::task::JoinSet;
 
-use crate::calls::ask;
+use crate::calls::execute;
 
-/// Bounds the search of each group of keys; ten times what the longest of these histories has needed.
+/// Search limit per group of keys; ten times what the longest of these histories has needed.
 const STEPS_MAX: u64 = 20_000_000;
 
-/// How many clients do what on how many keys.
+/// Workload parameters.
 #[derive(Clone, Copy, Debug)]
 pub struct Mix {
-    /// Clients, each with one operation under way.
+    /// Number of clients, each with one operation in flight.
     pub clients: usize,
-    /// Keys; few, so that clients meet on them.
+    /// Number of keys; few, so that clients contend.
     pub keys: u64,
-    /// Reads of what a member has, instead of linearizable ones.
+    /// Use serializable instead of linearizable reads.
     pub serializable: bool,
 }
 
@@ -38,7 +38,7 @@ impl Default for Mix {
     }
 }
 
-/// Running clients. Dropping it aborts them.
+/// Running clients, aborted on drop.
 #[derive(Debug)]
 pub struct Clients {
     tasks: JoinSet<()>,
@@ -47,7 +47,7 @@ pub struct Clients {
 
 #[derive(Debug)]
 struct Shared {
-    begin: Instant,
+    start: Instant,
     stop: AtomicBool,
     answered: AtomicU64,
     operations: Mutex<Vec<Operation>>,
@@ -55,11 +55,11 @@ struct Shared {
 
 impl Shared {
     fn now(&self) -> u64 {
-        self.begin.elapsed().as_nanos() as u64
+        self.start.elapsed().as_nanos() as u64
     }
 }
 
-/// What all clients asked and were told.
+/// The requests and responses of all clients.
 #[derive(Debug)]
 pub struct History(pub Vec<Operation>);
 
@@ -71,7 +71,7 @@ impl Clients {
             members.push(client::kv(url).await?);
         }
         let shared = Arc::new(Shared {
-            begin: Instant::now(),
+            start: Instant::now(),
             stop: AtomicBool::new(false),
             answered: AtomicU64::new(0),
             operations: Mutex::default(),
@@ -94,15 +94,15 @@ impl Clients {
         Ok(Self { tasks, shared })
     }
 
-    /// Waits until that many more operations were answered well.
-    pub async fn answered_more(&self, count: u64, deadline: Duration) -> Result<()> {
+    /// Waits for `count` more successful operations.
+    pub async fn wait_for_responses(&self, count: u64, deadline: Duration) -> Result<()> {
         let answered = || self.shared.answered.load(Ordering::Acquire);
         let wanted = answered() + count;
-        let what = format!("{count} more answers");
+        let what = format!("{count} more responses");
         wait::until_async(&what, deadline, || answered() >= wanted).await
     }
 
-    /// Lets the clients end their present operations and answers what they saw.
+    /// Waits for operations in flight and returns the history.
     pub async fn finish(mut self, deadline: Duration) -> Result<History> {
         self.shared.stop.store(true, Ordering::Release);
         let all = async {
@@ -113,7 +113,7 @@ impl Clients {
         };
         match tokio::time::timeout(deadline, all).await {
             Ok(joined) => joined?,
-            Err(_) => bail!("clients still wait for an answer after {deadline:?}"),
+            Err(_) => bail!("clients are still waiting after {deadline:?}"),
         }
         let mut operations = self
             .shared
@@ -125,29 +125,28 @@ impl Clients {
 }
 
 impl History {
-    /// What the checker says.
+    /// Runs the linearizability checker.
     pub fn verdict(&self) -> Verdict {
         check(&self.0, STEPS_MAX)
     }
 
-    /// Fails unless there is an order that explains every answer. A history that contradicts itself is kept in
-    /// a file.
-    pub fn judge(&self) -> Result<()> {
+    /// Fails unless the history is linearizable. A failing history is saved to a file.
+    pub fn ensure_linearizable(&self) -> Result<()> {
         let operations = &self.0;
-        let told = |answer: fn(&Option<Answer>) -> bool| {
+        let count = |answer: fn(&Option<Answer>) -> bool| {
             let operations = operations.iter();
             operations
                 .filter(|operation| answer(&operation.answer))
                 .count()
         };
-        let unknown = told(Option::is_none);
-        let refused = told(|answer| *answer == Some(Answer::NotApplied));
-        let begin = Instant::now();
+        let unknown = count(Option::is_none);
+        let refused = count(|answer| *answer == Some(Answer::NotApplied));
+        let start = Instant::now();
         let verdict = self.verdict();
         println!(
             "{} operations, {unknown} of unknown outcome, {refused} refused: {verdict:?}, checked in {:?}",
             operations.len(),
-            begin.elapsed()
+            start.elapsed()
         );
         if verdict != Verdict::Linearizable {
             let file = binary::scratch()?.join(format!("history-{}.json", std::process::id()));
@@ -162,10 +161,10 @@ impl History {
 struct Client {
     number: usize,
     members: Vec<Kv>,
-    /// The member it asks; the next one after an error.
+    /// The member it normally uses; advances after an error.
     home: usize,
     random: Random,
-    /// The value of each key as it saw it last, for swaps that have a chance.
+    /// The last value seen for each key, so that compare-and-swaps can succeed.
     seen: Vec<Option<String>>,
     writes: u64,
     serializable: bool,
@@ -176,13 +175,13 @@ impl Client {
     async fn run(mut self) {
         while !self.shared.stop.load(Ordering::Acquire) {
             let call = self.next();
-            // Mostly one member, so that there is always somebody at the one that is in trouble.
+            // Mostly stick to one member, so that a faulty member always has clients.
             let member = match self.random.one_in(8) {
                 true => self.random.below(self.members.len() as u64) as usize,
                 false => self.home,
             };
             let invoked = self.shared.now();
-            let outcome = ask(&mut self.members[member], &call, self.serializable).await;
+            let outcome = execute(&mut self.members[member], &call, self.serializable).await;
             let returned = self.shared.now();
             let failed = outcome.is_err();
             let answer = match outcome {
@@ -225,7 +224,7 @@ impl Client {
                 expected: self.seen[slot].clone(),
                 value: Some(self.unique()),
             },
-            // Always the same pairs, so that the checker may take each pair by itself.
+            // Fixed pairs let the checker verify each pair independently.
             _ => {
                 let pair = [key(slot & !1), key(slot | 1)];
                 let writes = pair.iter().map(|key| (key.clone(), Some(self.unique())));
@@ -237,7 +236,7 @@ impl Client {
         }
     }
 
-    /// A value that nobody else writes, or now and then none.
+    /// A unique value, or occasionally `None` for a delete.
     fn value(&mut self) -> Option<String> {
         (!self.random.one_in(8)).then(|| self.unique())
     }

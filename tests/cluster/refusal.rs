@@ -1,4 +1,4 @@
-//! Processes that a cluster must not take for its members.
+//! Processes that a cluster must reject as members.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use harness::{Cluster, Kind, Options, Server, client, wait};
 
 use crate::steps::{DEADLINE, load};
 
-/// Lines that a refusal may leave in one log, over some seconds of being tried again and again.
+/// Maximum log lines for one rejection that is retried for several seconds.
 const LINES_MAX: usize = 2;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_with_a_wiped_disk_ends_and_gets_no_vote_under_its_old_number() -> Result<()> {
+async fn wiped_member_exits_and_cannot_vote_under_old_id() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let leader = cluster.leader(DEADLINE)?;
     let wiped = cluster.others(leader)[0];
@@ -31,7 +31,7 @@ async fn a_member_with_a_wiped_disk_ends_and_gets_no_vote_under_its_old_number()
         status.code() == Some(3) && printed.contains("remove the member and join"),
         "{status}: {printed}"
     );
-    // With its vote the other two could lose one and go on; without it they may not.
+    // With its vote the cluster would survive losing another member. It must not.
     let other = cluster
         .others(leader)
         .into_iter()
@@ -44,22 +44,22 @@ async fn a_member_with_a_wiped_disk_ends_and_gets_no_vote_under_its_old_number()
     cluster.restart(other)?;
     kv.put(client::put("k", "v")).await?;
     for id in cluster.ids() {
-        let lines = said(&mut cluster, id, "another data directory")?;
+        let lines = count_log_lines(&mut cluster, id, "another data directory")?;
         let printed = cluster.member_mut(id)?.process().printed();
         ensure!(
             lines <= LINES_MAX,
-            "member {id} says it {lines} times: {printed}"
+            "member {id} logged it {lines} times: {printed}"
         );
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_token_is_refused_and_said_once() -> Result<()> {
+async fn wrong_token_is_rejected_and_logged_once() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let leader = cluster.leader(DEADLINE)?;
     let address = format!("127.0.0.1:{}", cluster.member(leader)?.peer_port());
-    let mut stranger = Server::begin(
+    let mut joiner = Server::begin(
         Kind::Center,
         Options {
             member: Some(Member {
@@ -71,8 +71,8 @@ async fn a_wrong_token_is_refused_and_said_once() -> Result<()> {
             ..Options::default()
         },
     )?;
-    let status = stranger.process().wait(DEADLINE)?;
-    let printed = stranger.process().printed();
+    let status = joiner.process().wait(DEADLINE)?;
+    let printed = joiner.process().printed();
     ensure!(status.code() == Some(1), "{status}: {printed}");
     ensure!(
         printed.contains("token"),
@@ -82,26 +82,26 @@ async fn a_wrong_token_is_refused_and_said_once() -> Result<()> {
     let members = cluster.ask(leader, "/v1/members")?;
     let count = members["members"].as_array().map(Vec::len);
     ensure!(count == Some(3), "{members}");
-    let lines = said(&mut cluster, leader, "token")?;
+    let lines = count_log_lines(&mut cluster, leader, "token")?;
     ensure!(
         (1..=LINES_MAX).contains(&lines),
-        "the member says it {lines} times"
+        "the member logged it {lines} times"
     );
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn why_a_member_is_not_reached_can_be_asked_for() -> Result<()> {
+async fn api_reports_why_member_is_unreachable() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let leader = cluster.leader(DEADLINE)?;
-    let strayed = cluster.others(leader)[0];
-    cluster.stop(strayed)?;
-    let member = cluster.member_mut(strayed)?;
+    let misconfigured = cluster.others(leader)[0];
+    cluster.stop(misconfigured)?;
+    let member = cluster.member_mut(misconfigured)?;
     member.set_token("a-token-of-yesterday");
-    cluster.respawn(strayed)?;
+    cluster.respawn(misconfigured)?;
     let unreachable = |cluster: &Cluster| {
         let member = cluster
-            .ask(leader, &format!("/v1/members/{strayed}"))
+            .ask(leader, &format!("/v1/members/{misconfigured}"))
             .ok()?;
         Some(member["unreachable"].clone())
     };
@@ -109,31 +109,31 @@ async fn why_a_member_is_not_reached_can_be_asked_for() -> Result<()> {
         let reason = unreachable(&cluster)?;
         reason.as_str()?.contains("token").then_some(())
     })?;
-    let asked = cluster.ask(leader, "/v1/status")?;
-    let links = asked["links"].as_array().context("it has links")?;
+    let status = cluster.ask(leader, "/v1/status")?;
+    let links = status["links"].as_array().context("it has links")?;
     let mut reasons = links.iter().filter_map(|link| link["reason"].as_str());
-    ensure!(reasons.any(|reason| reason.contains("token")), "{asked}");
+    ensure!(reasons.any(|reason| reason.contains("token")), "{status}");
     wait::until("the refusal in the log", DEADLINE, || {
-        (said(&mut cluster, leader, "was refused").ok()? > 0).then_some(())
+        (count_log_lines(&mut cluster, leader, "was refused").ok()? > 0).then_some(())
     })?;
-    cluster.stop(strayed)?;
-    cluster.member_mut(strayed)?.set_token(TOKEN);
-    cluster.restart(strayed)?;
+    cluster.stop(misconfigured)?;
+    cluster.member_mut(misconfigured)?.set_token(TOKEN);
+    cluster.restart(misconfigured)?;
     wait::until("the member among the others", DEADLINE, || {
         unreachable(&cluster)?.is_null().then_some(())
     })?;
-    for id in cluster.others(strayed) {
+    for id in cluster.others(misconfigured) {
         // One for each direction.
-        let lines = said(&mut cluster, id, "the cluster token is another one")?;
-        ensure!(lines <= LINES_MAX, "member {id} says it {lines} times");
+        let lines = count_log_lines(&mut cluster, id, "the cluster token is another one")?;
+        ensure!(lines <= LINES_MAX, "member {id} logged it {lines} times");
     }
     let logged = cluster.member(leader)?.everything_logged();
     ensure!(logged.contains("is let in after"), "{logged}");
     Ok(())
 }
 
-/// Lines of a member's standard error, where all its warnings go, that say something.
-fn said(cluster: &mut Cluster, id: u64, what: &str) -> Result<usize> {
+/// Number of lines containing `what` on a member's standard error, where all warnings go.
+fn count_log_lines(cluster: &mut Cluster, id: u64, what: &str) -> Result<usize> {
     let printed = cluster.member_mut(id)?.process().printed();
     Ok(printed.lines().filter(|line| line.contains(what)).count())
 }

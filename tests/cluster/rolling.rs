@@ -1,4 +1,4 @@
-//! Every member is restarted, one after the other, under load.
+//! Rolling restarts under load.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -7,25 +7,25 @@ use anyhow::{Context, Result, ensure};
 use harness::{Cluster, wait};
 
 use crate::record::{Clients, Mix};
-use crate::steps::{DEADLINE, judge, load, revision, rounds};
+use crate::steps::{DEADLINE, load, revision, rounds, verify_members};
 
 /// Writes acknowledged between two restarts.
 const WRITES: u64 = 500;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restarting_all_members_in_turn_fails_nothing_and_leaves_them_equal() -> Result<()> {
+async fn rolling_restart_fails_no_write_and_members_converge() -> Result<()> {
     let mut cluster = Cluster::three()?;
     for round in 0..rounds(1) {
         let prefix = format!("rolling{round}");
         let base = revision(&cluster, 1).await?;
         let load = load(&cluster, &prefix, WRITES).await?;
         for id in cluster.ids() {
-            let what = format!("the leave to restart member {id}");
+            let what = format!("permission to restart member {id}");
             wait::until(&what, DEADLINE, || may_restart(&cluster, id))?;
-            let begin = Instant::now();
+            let start = Instant::now();
             let status = cluster.stop(id)?;
             ensure!(status.code() == Some(0), "member {id}: {status}");
-            let stopped = begin.elapsed();
+            let stopped = start.elapsed();
             let started = cluster.restart(id)?;
             println!("member {id} stopped in {stopped:?}, serves after {started:?}");
             let before = load.acknowledged();
@@ -44,34 +44,34 @@ async fn restarting_all_members_in_turn_fails_nothing_and_leaves_them_equal() ->
             *ends.entry(end).or_insert(0_u64) += 1;
         }
         println!("unknown: {ends:?}");
-        // Every error said what became of the write, or came from a connection that broke.
+        // Every error either reported an unknown outcome or came from a broken connection.
         for lost in &record.unanswered {
             let outcome = lost.status.metadata().get("placement-outcome");
-            let told = outcome.is_some_and(|outcome| outcome == "unknown");
+            let is_reported = outcome.is_some_and(|outcome| outcome == "unknown");
             let broke = std::error::Error::source(&lost.status).is_some();
             ensure!(
-                told || broke,
+                is_reported || broke,
                 "an unclear end of a write: {:?}",
                 lost.status
             );
         }
-        judge(&cluster, &prefix, base, &record).await?;
+        verify_members(&cluster, &prefix, base, &record).await?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_clients_see_of_a_rolling_restart_is_linearizable() -> Result<()> {
+async fn history_is_linearizable_during_rolling_restart() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
     for id in cluster.ids() {
-        clients.answered_more(300, DEADLINE).await?;
+        clients.wait_for_responses(300, DEADLINE).await?;
         cluster.stop(id)?;
-        clients.answered_more(300, DEADLINE).await?;
+        clients.wait_for_responses(300, DEADLINE).await?;
         cluster.restart(id)?;
     }
     let history = clients.finish(DEADLINE).await?;
-    history.judge().context("a rolling restart")?;
+    history.ensure_linearizable().context("a rolling restart")?;
     cluster.converged(&cluster.ids(), DEADLINE)?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What several of these tests do.
+//! Helpers shared by the cluster tests.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use harness::load::{Load, Plan, Record};
 use harness::random::count_from;
 use harness::{Cluster, client, history};
 
-/// Longest any one step may take, on a machine that runs other tests too.
+/// Timeout for any step on a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
 /// From this many rounds on, a run is one of acceptance.
@@ -23,20 +23,25 @@ pub fn is_acceptance() -> bool {
     rounds(0) >= ACCEPTANCE_ROUNDS
 }
 
-/// The revision now.
+/// The current revision at member `at`.
 pub async fn revision(cluster: &Cluster, at: u64) -> Result<i64> {
     client::revision(&mut client::kv(&cluster.url(at)?).await?).await
 }
 
-/// A load of 64 clients spread over all members, well under way.
+/// Starts 64 writers across all members and waits for `acknowledged` writes.
 pub async fn load(cluster: &Cluster, prefix: &str, acknowledged: u64) -> Result<Load> {
     let load = Load::start(&Plan::of_cluster(&cluster.urls(), prefix)).await?;
     load.reached(acknowledged, DEADLINE).await?;
     Ok(load)
 }
 
-/// Compares what a load remembers with what each member tells, and the members with each other.
-pub async fn judge(cluster: &Cluster, prefix: &str, base: i64, record: &Record) -> Result<()> {
+/// Verifies every member against the load's record, and that the members converge.
+pub async fn verify_members(
+    cluster: &Cluster,
+    prefix: &str,
+    base: i64,
+    record: &Record,
+) -> Result<()> {
     ensure!(
         record.refused.is_empty(),
         "{} writes were refused for good, the first by {:?}",
@@ -45,15 +50,15 @@ pub async fn judge(cluster: &Cluster, prefix: &str, base: i64, record: &Record) 
     );
     for id in cluster.ids() {
         let url = cluster.url(id)?;
-        let verdict = history::verify(&url, prefix, base, &record.acknowledged, record).await?;
-        println!("{prefix}: member {id} has {verdict:?}");
+        let summary = history::verify(&url, prefix, base, &record.acknowledged, record).await?;
+        println!("{prefix}: member {id} has {summary:?}");
     }
     let (index, hash) = cluster.converged(&cluster.ids(), DEADLINE)?;
     println!("{prefix}: all members at {index} with {hash}");
     Ok(())
 }
 
-/// A number of times in ascending order, for a line of output.
+/// Sorts durations for printing.
 pub fn sorted(mut times: Vec<Duration>) -> Vec<Duration> {
     times.sort_unstable();
     times

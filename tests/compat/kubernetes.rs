@@ -128,7 +128,7 @@ impl ApiServer {
 
 #[tokio::test]
 #[ignore = "needs kube-apiserver: make compat-test"]
-async fn kube_apiserver_keeps_every_storage_feature_through_a_leader_change() -> Result<()> {
+async fn kube_apiserver_keeps_storage_features_across_failover() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let mut api = ApiServer::start(&cluster)?;
     await_start(&mut api.process, "Serving securely").await?;

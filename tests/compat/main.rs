@@ -1,5 +1,5 @@
-//! Third-party programs against three members, whose leader is killed on the way. `make compat-test` installs the
-//! programs into `COMPAT_DIR` and runs these tests.
+//! Third-party programs against three members, across a leader failure. `make compat-test` installs the programs into
+//! `COMPAT_DIR` and runs these tests.
 
 mod kubernetes;
 mod rabbitmq;
@@ -12,12 +12,12 @@ use anyhow::{Context, Result, ensure};
 use harness::process::Process;
 use harness::{Cluster, wait};
 
-/// Longest that a program may take to start or to recover.
+/// Timeout for a program to start or recover.
 const DEADLINE: Duration = Duration::from_secs(180);
-/// Between attempts, each of which starts a process.
+/// Delay between attempts, each of which starts a process.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A path below the installation.
+/// A path under `COMPAT_DIR`.
 fn installed(path: &str) -> Result<PathBuf> {
     let directory = std::env::var_os("COMPAT_DIR").context("run `make compat-test`")?;
     let path = PathBuf::from(directory).join(path);
@@ -25,7 +25,7 @@ fn installed(path: &str) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// What a command prints, if it succeeds.
+/// Runs a command that must succeed and returns its standard output.
 fn output(command: &mut Command) -> Result<String> {
     let output = command.output()?;
     let errors = String::from_utf8_lossy(&output.stderr);
@@ -60,11 +60,11 @@ async fn await_start(process: &mut Process, text: &str) -> Result<()> {
     Ok(())
 }
 
-/// The leader that the member `asked` follows. Uses `Status`, since the HTTP API may require a login.
-async fn leader(cluster: &Cluster, asked: u64) -> Result<u64> {
-    let mut client = etcd_client::Client::connect([cluster.url(asked)?], None).await?;
+/// The leader according to member `via`. Uses `Status`, since the HTTP API may require a login.
+async fn leader(cluster: &Cluster, via: u64) -> Result<u64> {
+    let mut client = etcd_client::Client::connect([cluster.url(via)?], None).await?;
     let leader = client.status().await?.leader();
-    ensure!(leader != 0, "member {asked} has no leader");
+    ensure!(leader != 0, "member {via} has no leader");
     Ok(leader)
 }
 

@@ -132,7 +132,7 @@ async fn registered(url: &str) -> Result<i64> {
 
 #[tokio::test]
 #[ignore = "needs RabbitMQ: make compat-test"]
-async fn rabbitmq_nodes_find_each_other_through_a_leader_change() -> Result<()> {
+async fn rabbitmq_peer_discovery_works_across_failover() -> Result<()> {
     let mut cluster = Cluster::start(Plan {
         config: CONFIG.to_owned(),
         ..Plan::default()

@@ -1,5 +1,5 @@
-// Stands between the console and the center. `arguments`: how the requests begin that are meant, as `GET /v1/kv`; what
-// becomes of them: `broken`, `held` until this is called again, or the status of an answer; and the body of that.
+// Intercepts the console's requests. `arguments`: the request prefix to match, such as `GET /v1/kv`; the outcome
+// (`broken`, `held` until the next call, or an HTTP status); and the response body.
 
 const [meant, outcome, body] = arguments;
 window.dispatchEvent(new Event('released'));

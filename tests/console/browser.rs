@@ -1,5 +1,5 @@
-//! A headless Chromium that looks at the console as a person does: reads what is seen, clicks what can be clicked, and
-//! waits for what is to come.
+//! A headless Chromium that uses the console like a user: it reads visible text, clicks enabled elements, and waits for
+//! changes.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -15,24 +15,24 @@ use tempfile::TempDir;
 
 use crate::driver::{Driver, Element};
 
-/// Longest that anything may take to be seen.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for anything to appear.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What has to be installed.
+/// Required programs.
 const PROGRAMS: [&str; 2] = ["chromium", "chromedriver"];
 
-/// How the page is looked at: name of the pictures, width, and the colours that are preferred.
-const SIGHTS: [(&str, u32, &str); 3] = [
+/// Screenshot suffix, window width and preferred color scheme.
+const VIEWPORTS: [(&str, u32, &str); 3] = [
     ("wide", 1280, "light"),
     ("dark", 1280, "dark"),
     ("narrow", 360, "light"),
 ];
 
-/// Height of the window, and at most that of pictures.
+/// Window height, and the maximum height of a screenshot.
 const HEIGHT: u64 = 900;
 const HEIGHT_MAX: u64 = 1600;
 
-/// Finds what can be clicked by its label, in the newest dialog if one is open, and near another text if that is given.
+/// Script: finds a clickable element by label, within the topmost dialog if any, and optionally near another text.
 const FIND: &str = "
     const [label, near] = arguments;
     const root = [...document.querySelectorAll('dialog[open]')].at(-1) ?? document;
@@ -43,28 +43,28 @@ const FIND: &str = "
     found?.scrollIntoView({ block: 'center' });
     return found ?? null;";
 
-/// Finds a field of the newest dialog; of a list, the choice.
+/// Script: finds a field of the topmost dialog, or the given option of a select.
 const FIELD: &str = "
     const [name, choice] = arguments;
     const field = [...document.querySelectorAll(`dialog[open] [name=${name}]`)].at(-1);
     return field?.options ? [...field.options].find((option) => option.value === choice) : field;";
 
-/// What a person reads.
+/// Script: returns the visible text.
 const READ: &str =
     "return ([...document.querySelectorAll('dialog[open]')].at(-1) ?? document.body).innerText;";
 
-/// What comes between the console and the center.
-const ANSWERS: &str = include_str!("answers.js");
+/// Script: intercepts the console's requests.
+const INTERCEPT: &str = include_str!("answers.js");
 
-/// What keeps people from using a page.
+/// Script: lists layout and accessibility problems.
 const FAULTS: &str = include_str!("faults.js");
 
 /// A running browser with one window.
 pub struct Browser {
-    // Before the process that it asks, and that before its folder.
+    // Drop order: the session, then chromedriver, then its directory.
     driver: Driver,
     _process: Process,
-    _folder: TempDir,
+    _dir: TempDir,
     base: String,
 }
 
@@ -78,26 +78,26 @@ pub fn is_here() -> bool {
     missing.is_empty()
 }
 
-/// Where the pictures go.
-pub fn pictures() -> Result<PathBuf> {
+/// The screenshot directory.
+pub fn screenshot_dir() -> Result<PathBuf> {
     let scratch = binary::scratch()?;
     let target = scratch
         .ancestors()
         .nth(2)
-        .context("find the target folder")?;
-    let folder = target.join("console-screenshots");
-    fs::create_dir_all(&folder).context("make the folder of pictures")?;
-    Ok(folder)
+        .context("find the target directory")?;
+    let dir = target.join("console-screenshots");
+    fs::create_dir_all(&dir).context("make the directory of pictures")?;
+    Ok(dir)
 }
 
 impl Browser {
     /// Starts a browser and opens the console at `base`.
     pub fn open(base: &str) -> Result<Browser> {
-        let folder = TempDir::new_in(binary::scratch()?)?;
+        let dir = TempDir::new_in(binary::scratch()?)?;
         let mut command = Command::new("chromedriver");
-        command.arg("--port=0").env("HOME", folder.path());
-        let process = Process::spawn("chromedriver", command, &folder.path().join("driver.out"))?;
-        let port = wait::until("the port of chromedriver", PATIENCE, || {
+        command.arg("--port=0").env("HOME", dir.path());
+        let process = Process::spawn("chromedriver", command, &dir.path().join("driver.out"))?;
+        let port = wait::until("the port of chromedriver", TIMEOUT, || {
             let printed = process.printed();
             let (_, port) = printed.split_once("successfully on port ")?;
             port.split_once('.')?.0.parse().ok()
@@ -112,23 +112,23 @@ impl Browser {
         let browser = Browser {
             driver: Driver::start(port, &arguments)?,
             _process: process,
-            _folder: folder,
+            _dir: dir,
             base: base.to_owned(),
         };
-        browser.sight(SIGHTS[0], HEIGHT)?;
+        browser.set_viewport(VIEWPORTS[0], HEIGHT)?;
         browser.driver.go(base)?;
         Ok(browser)
     }
 
-    /// Sets the size of the window and the colours that are preferred.
-    fn sight(&self, (_, width, colours): (&str, u32, &str), height: u64) -> Result<()> {
+    /// Sets the window size and the preferred color scheme.
+    fn set_viewport(&self, (_, width, colors): (&str, u32, &str), height: u64) -> Result<()> {
         let is_phone = width < 600;
         let size =
             json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": is_phone });
-        let colours = json!({ "features": [{ "name": "prefers-color-scheme", "value": colours }] });
+        let colors = json!({ "features": [{ "name": "prefers-color-scheme", "value": colors }] });
         self.driver
-            .tool("Emulation.setDeviceMetricsOverride", &size)?;
-        self.driver.tool("Emulation.setEmulatedMedia", &colours)?;
+            .cdp("Emulation.setDeviceMetricsOverride", &size)?;
+        self.driver.cdp("Emulation.setEmulatedMedia", &colors)?;
         Ok(())
     }
 
@@ -147,9 +147,9 @@ impl Browser {
         Ok(text.as_str().unwrap_or_default().to_owned())
     }
 
-    /// Waits until there is something; what the page says instead is part of the complaint.
-    fn until<T>(&self, what: &str, mut look: impl FnMut() -> Option<T>) -> Result<T> {
-        let found = wait::until(what, PATIENCE, &mut look);
+    /// Polls until `check` returns a value. On timeout, the error includes the page's text.
+    fn until<T>(&self, what: &str, mut check: impl FnMut() -> Option<T>) -> Result<T> {
+        let found = wait::until(what, TIMEOUT, &mut check);
         found.with_context(|| format!("the page says:\n{}", self.read(READ).unwrap_or_default()))
     }
 
@@ -169,15 +169,15 @@ impl Browser {
         })
     }
 
-    /// Has the requests of the console that begin like this come to another end: `broken`, `held`, or the status of an
-    /// answer with this body. Those before do so no longer.
+    /// Intercepts console requests that start with `requests`, replacing any earlier rule. `outcome` is `broken`,
+    /// `held`, or an HTTP status to return with `body`.
     pub fn intercept(&self, requests: &str, outcome: &str, body: &Value) -> Result<()> {
         let arguments = [requests, outcome, &body.to_string()];
-        self.driver.run(ANSWERS, &arguments).map(drop)
+        self.driver.run(INTERCEPT, &arguments).map(drop)
     }
 
-    /// Lets all requests of the console through again, also those that were held.
-    pub fn let_go(&self) -> Result<()> {
+    /// Stops intercepting and releases held requests.
+    pub fn stop_intercepting(&self) -> Result<()> {
         self.intercept("", "", &Value::Null)
     }
 
@@ -189,28 +189,28 @@ impl Browser {
         })
     }
 
-    /// Clicks on what has this label.
+    /// Clicks the element with this label.
     pub fn click(&self, label: &str) -> Result<()> {
         self.click_near("", label)
     }
 
-    /// Clicks on what has this label, in the row or part of the page that holds another text.
+    /// Clicks the element with this label in the row or section that contains `near`.
     pub fn click_near(&self, near: &str, label: &str) -> Result<()> {
-        // The page may change between the look and the click, and a message may be in front for a moment.
+        // Retry: the page may change between lookup and click, or a toast may cover the element.
         self.until(&format!("{label:?} to click near {near:?}"), || {
             let found = self.driver.find(FIND, &[label, near]).ok()??;
             self.driver.click(&found).ok()
         })
     }
 
-    /// Clicks, agrees to the question that follows, and waits until it is done.
-    pub fn agree(&self, near: &str, label: &str, answer: &str) -> Result<()> {
+    /// Clicks, confirms the dialog that opens, and waits for it to close.
+    pub fn confirm(&self, near: &str, label: &str, button: &str) -> Result<()> {
         self.click_near(near, label)?;
-        self.click(answer)?;
+        self.click(button)?;
         self.closed()
     }
 
-    /// Writes into a field of the dialog, chooses from a list, or sets a mark.
+    /// Types into a dialog field, selects an option, or toggles a checkbox.
     pub fn fill(&self, name: &str, value: &str) -> Result<()> {
         let field = || self.driver.find(FIELD, &[name, value]).ok()?;
         let field: Element = self.until(&format!("the field {name}"), field)?;
@@ -223,31 +223,30 @@ impl Browser {
         }
     }
 
-    /// Looks at the page in every way, keeps pictures of it, and checks that it can be used.
-    pub fn picture(&self, name: &str) -> Result<()> {
-        for sight in SIGHTS {
-            self.sight(sight, HEIGHT)?;
-            let faults = self.driver.run(FAULTS, &[&sight.1.to_string()])?;
-            ensure!(faults == json!([]), "{name}, {}: {faults:#}", sight.0);
+    /// Checks the page's usability and saves a screenshot in every viewport.
+    pub fn screenshot(&self, name: &str) -> Result<()> {
+        for viewport in VIEWPORTS {
+            self.set_viewport(viewport, HEIGHT)?;
+            let faults = self.driver.run(FAULTS, &[&viewport.1.to_string()])?;
+            ensure!(faults == json!([]), "{name}, {}: {faults:#}", viewport.0);
             let height = self
                 .driver
                 .run("return document.documentElement.scrollHeight;", &[])?;
-            self.sight(
-                sight,
+            self.set_viewport(
+                viewport,
                 height.as_u64().unwrap_or(HEIGHT).clamp(HEIGHT, HEIGHT_MAX),
             )?;
-            let path = pictures()?.join(format!("{name}-{}.png", sight.0));
-            fs::write(path, self.driver.picture()?).context("keep a picture")?;
+            let path = screenshot_dir()?.join(format!("{name}-{}.png", viewport.0));
+            fs::write(path, self.driver.screenshot()?).context("keep a picture")?;
         }
-        self.sight(SIGHTS[0], HEIGHT)
+        self.set_viewport(VIEWPORTS[0], HEIGHT)
     }
 
-    /// Fails if the page has complained since the last time, other than of what was expected.
-    pub fn is_content(&self, expected: Option<&str>) -> Result<()> {
-        let mut complaints = self.driver.complaints()?;
-        complaints
-            .retain(|complaint| expected.is_none_or(|expected| !complaint.contains(expected)));
-        ensure!(complaints.is_empty(), "the page complains: {complaints:#?}");
+    /// Fails if the browser logged anything since the last call, other than messages containing `expected`.
+    pub fn ensure_no_errors(&self, expected: Option<&str>) -> Result<()> {
+        let mut log_messages = self.driver.log_messages()?;
+        log_messages.retain(|message| expected.is_none_or(|expected| !message.contains(expected)));
+        ensure!(log_messages.is_empty(), "browser log: {log_messages:#?}");
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! The few requests of the W3C WebDriver protocol that these tests need, and two that only chromedriver answers.
+//! The subset of the W3C WebDriver protocol that these tests need, plus two chromedriver extensions.
 
 use std::time::Duration;
 
@@ -7,35 +7,38 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-/// Longest that the browser may take for one request; it may be busy with a page.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for one WebDriver request.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The name under which an element travels, by the standard.
+/// The standard JSON key of an element reference.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 
-/// A session with a window. Dropped, it ends.
+/// A browser session, closed on drop.
 pub struct Driver {
     agent: ureq::Agent,
     session: String,
 }
 
-/// Something on the page.
+/// A reference to a DOM element.
 pub struct Element(String);
 
 impl Driver {
-    /// Has the chromedriver of this port start a browser.
+    /// Starts a browser through the chromedriver on `port`.
     pub fn start(port: u16, arguments: &[&str]) -> Result<Driver> {
         let config = ureq::Agent::config_builder().http_status_as_error(false);
         let mut driver = Driver {
-            agent: config.timeout_global(Some(PATIENCE)).build().into(),
+            agent: config.timeout_global(Some(TIMEOUT)).build().into(),
             session: format!("http://127.0.0.1:{port}/session"),
         };
-        let wishes = json!({
+        let capabilities = json!({
             "browserName": "chrome",
             "goog:chromeOptions": { "args": arguments },
             "goog:loggingPrefs": { "browser": "ALL" },
         });
-        let session = driver.post("", &json!({ "capabilities": { "alwaysMatch": wishes } }))?;
+        let session = driver.post(
+            "",
+            &json!({ "capabilities": { "alwaysMatch": capabilities } }),
+        )?;
         let id = session["sessionId"].as_str().context("a session")?;
         driver.session = format!("{}/{id}", driver.session);
         Ok(driver)
@@ -44,29 +47,29 @@ impl Driver {
     fn post(&self, path: &str, body: &Value) -> Result<Value> {
         let request = self.agent.post(format!("{}{path}", self.session));
         let request = request.header("content-type", "application/json");
-        let mut answer = request
+        let mut response = request
             .send(body.to_string())
             .with_context(|| format!("POST {path}"))?;
-        let body = answer
+        let body = response
             .body_mut()
             .with_config()
             .limit(64 << 20)
             .read_to_string()?;
         let body: Value = serde_json::from_str(&body)?;
         ensure!(
-            answer.status() == 200,
+            response.status() == 200,
             "POST {path}: {}",
             body["value"]["message"]
         );
         Ok(body["value"].clone())
     }
 
-    /// Goes to an address.
+    /// Navigates to `url`.
     pub fn go(&self, url: &str) -> Result<()> {
         self.post("/url", &json!({ "url": url })).map(drop)
     }
 
-    /// Runs a script in the page, and returns what it does.
+    /// Runs a script in the page and returns its result.
     pub fn run(&self, script: &str, arguments: &[&str]) -> Result<Value> {
         self.post(
             "/execute/sync",
@@ -74,19 +77,19 @@ impl Driver {
         )
     }
 
-    /// Runs a script that finds something.
+    /// Runs a script that returns an element or null.
     pub fn find(&self, script: &str, arguments: &[&str]) -> Result<Option<Element>> {
         let found = self.run(script, arguments)?;
         Ok(found[ELEMENT].as_str().map(|id| Element(id.to_owned())))
     }
 
-    /// Clicks as a person does: fails if something else is in front.
+    /// Clicks like a user: fails if the element is covered.
     pub fn click(&self, element: &Element) -> Result<()> {
         self.post(&format!("/element/{}/click", element.0), &json!({}))
             .map(drop)
     }
 
-    /// Replaces what a field holds, key by key.
+    /// Replaces a field's content by typing.
     pub fn write(&self, element: &Element, text: &str) -> Result<()> {
         self.post(&format!("/element/{}/clear", element.0), &json!({}))?;
         let keys = json!({ "text": text });
@@ -94,23 +97,23 @@ impl Driver {
             .map(drop)
     }
 
-    /// What the window shows, as PNG.
-    pub fn picture(&self) -> Result<Vec<u8>> {
-        let taken = self.tool("Page.captureScreenshot", &json!({ "format": "png" }))?;
+    /// A PNG screenshot of the window.
+    pub fn screenshot(&self) -> Result<Vec<u8>> {
+        let taken = self.cdp("Page.captureScreenshot", &json!({ "format": "png" }))?;
         let text = taken["data"].as_str().context("a picture")?;
         STANDARD.decode(text).context("decode the picture")
     }
 
-    /// Uses a tool of Chromium's for developers.
-    pub fn tool(&self, name: &str, parameters: &Value) -> Result<Value> {
+    /// Executes a Chrome DevTools Protocol command.
+    pub fn cdp(&self, name: &str, parameters: &Value) -> Result<Value> {
         self.post(
             "/goog/cdp/execute",
             &json!({ "cmd": name, "params": parameters }),
         )
     }
 
-    /// What the page has complained of since the last time.
-    pub fn complaints(&self) -> Result<Vec<String>> {
+    /// Browser log messages since the last call.
+    pub fn log_messages(&self) -> Result<Vec<String>> {
         let entries = self.post("/se/log", &json!({ "type": "browser" }))?;
         let entries = entries.as_array().context("a list")?.iter();
         Ok(entries
@@ -121,7 +124,7 @@ impl Driver {
 
 impl Drop for Driver {
     fn drop(&mut self) {
-        // A driver that does not answer is killed soon after.
+        // An unresponsive driver is killed right afterwards.
         let _ = self.agent.delete(&self.session).call();
     }
 }

@@ -1,9 +1,9 @@
-// What keeps people from using a page, as a list of complaints. `arguments[0]` is the width of the screen.
+// Returns a list of layout and accessibility problems. `arguments[0]` is the screen width.
 
 const [width] = arguments;
 const faults = [];
 
-// A phone makes its window as wide as the page, so the window cannot be asked.
+// A mobile browser widens its window to fit the page, so the window width is of no use here.
 const { scrollWidth } = document.documentElement;
 if (scrollWidth > width) faults.push(`the page is ${scrollWidth} wide on a screen of ${width}`);
 for (const it of document.querySelectorAll('.scroll, dialog')) {
@@ -17,7 +17,7 @@ for (const it of document.querySelectorAll('button, a, input, select, textarea, 
     if (it.checkVisibility() && !name?.trim()) faults.push(`without a name: ${it.outerHTML.slice(0, 200)}`);
 }
 
-// Contrast, as WCAG 2 reckons it: 4.5 to 1 for text.
+// WCAG 2 contrast: at least 4.5:1 for text.
 const CONTRAST = 4.5;
 const colour = (text) => {
     const [red, green, blue, opacity = 1] = text.match(/[\d.]+/g).map(Number);

@@ -1,5 +1,4 @@
-//! Brokers that say that they are there and do nothing else. What is moved to them never arrives, so that there is time
-//! to cancel it.
+//! Brokers that only send heartbeats. Replicas moved to them never catch up, which leaves time to cancel the move.
 
 use std::time::Duration;
 
@@ -13,26 +12,25 @@ use protocol::placement::v1::{
 use tokio::runtime::Runtime;
 use tokio_stream::wrappers::IntervalStream;
 
-/// How often they say so.
-const PULSE: Duration = Duration::from_millis(500);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The brokers, as long as this lives.
-pub struct Idle {
+/// Running brokers, stopped on drop.
+pub struct IdleBrokers {
     _runtime: Runtime,
 }
 
-impl Idle {
+impl IdleBrokers {
     /// Registers `count` brokers of a cluster `idle:spare`, each in a rack of its own.
-    pub fn start(url: &str, count: u32) -> Result<Idle> {
+    pub fn start(url: &str, count: u32) -> Result<IdleBrokers> {
         let runtime = Runtime::new()?;
         for node in 1..=count {
-            runtime.block_on(begin(url, node))?;
+            runtime.block_on(register(url, node))?;
         }
-        Ok(Idle { _runtime: runtime })
+        Ok(IdleBrokers { _runtime: runtime })
     }
 }
 
-async fn begin(url: &str, node: u32) -> Result<()> {
+async fn register(url: &str, node: u32) -> Result<()> {
     let mut client = PlacementServiceClient::new(client::connect(url).await?);
     let cluster = Some(ClusterName {
         kind: "idle".to_owned(),
@@ -58,8 +56,9 @@ async fn begin(url: &str, node: u32) -> Result<()> {
         applied_revision: registered.revision,
         ..HeartbeatRequest::default()
     };
-    let beats = IntervalStream::new(tokio::time::interval(PULSE)).map(move |_| beat.clone());
-    let mut answers = client.heartbeat(beats).await?.into_inner();
-    tokio::spawn(async move { while let Ok(Some(_)) = answers.message().await {} });
+    let beats =
+        IntervalStream::new(tokio::time::interval(HEARTBEAT_INTERVAL)).map(move |_| beat.clone());
+    let mut responses = client.heartbeat(beats).await?.into_inner();
+    tokio::spawn(async move { while let Ok(Some(_)) = responses.message().await {} });
     Ok(())
 }

@@ -1,36 +1,36 @@
-//! The console in a real browser, before three placement centers with six example brokers: every page shows what is,
-//! every action does what it says. Pictures of all pages are kept in `target/console-screenshots`.
+//! Tests the console in a real browser against three members and six example brokers: the content of every page and the
+//! effect of every action. Screenshots are saved in `target/console-screenshots`.
 
 mod actions;
 mod browser;
 mod driver;
+mod fixture;
 mod idle;
 mod mishaps;
 mod pages;
 mod peers;
-mod place;
 mod proxy;
 
 use anyhow::Result;
 use browser::Browser;
-use place::Place;
+use fixture::Fixture;
 
 #[test]
-fn every_page_shows_what_is_and_every_action_does_what_it_says() -> Result<()> {
+fn all_pages_and_actions_work() -> Result<()> {
     if !browser::is_here() {
         return Ok(());
     }
-    let mut place = Place::start()?;
-    let browser = Browser::open(&place.url()?)?;
-    pages::look(&browser)?;
-    actions::of_brokers(&browser, &place)?;
-    actions::of_moves(&browser, &place)?;
-    actions::of_groups(&browser, &place)?;
-    actions::of_settings(&browser, &place)?;
-    actions::of_coordination(&browser, &place)?;
-    actions::of_data(&browser, &place)?;
-    actions::of_loss(&browser, &mut place)?;
-    actions::of_access(&browser, &place)?;
-    println!("pictures: {}", browser::pictures()?.display());
+    let mut fixture = Fixture::start()?;
+    let browser = Browser::open(&fixture.url()?)?;
+    pages::check_all(&browser)?;
+    actions::check_brokers(&browser, &fixture)?;
+    actions::check_moves(&browser, &fixture)?;
+    actions::check_groups(&browser, &fixture)?;
+    actions::check_settings(&browser, &fixture)?;
+    actions::check_coordination(&browser, &fixture)?;
+    actions::check_data(&browser, &fixture)?;
+    actions::check_loss(&browser, &mut fixture)?;
+    actions::check_access(&browser, &fixture)?;
+    println!("pictures: {}", browser::screenshot_dir()?.display());
     Ok(())
 }

@@ -1,11 +1,11 @@
-//! Every page, with what has to be seen on it.
+//! Every page and its expected content.
 
 use anyhow::{Result, ensure};
 
 use crate::browser::Browser;
-use crate::place::HOSTILE;
+use crate::fixture::HOSTILE;
 
-/// Name of the pictures, address of the page, and some of what is on it.
+/// Screenshot name, route, and expected texts.
 const PAGES: &[(&str, &str, &[&str])] = &[
     (
         "overview",
@@ -102,13 +102,13 @@ const PAGES: &[(&str, &str, &[&str])] = &[
     ),
 ];
 
-/// Looks at all of them.
-pub fn look(browser: &Browser) -> Result<()> {
+/// Visits and checks every page.
+pub fn check_all(browser: &Browser) -> Result<()> {
     for (name, address, texts) in PAGES {
         browser.go(address)?;
         browser.sees(texts)?;
-        browser.picture(name)?;
-        browser.is_content(None)?;
+        browser.screenshot(name)?;
+        browser.ensure_no_errors(None)?;
         let title = browser.title()?;
         ensure!(
             title.ends_with(" – Placement center"),

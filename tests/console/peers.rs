@@ -1,4 +1,4 @@
-//! What brokers say to the center by gRPC, said for them: the example brokers coordinate nothing.
+//! gRPC coordination calls made on behalf of the example brokers, which make none themselves.
 
 use anyhow::{Context, Result};
 use harness::client;
@@ -9,7 +9,7 @@ use protocol::placement::v1::{
 };
 use tokio::runtime::Runtime;
 
-use crate::place::{FLEET, Place};
+use crate::fixture::{FLEET, Fixture};
 
 fn cluster() -> Option<ClusterName> {
     Some(ClusterName {
@@ -18,18 +18,18 @@ fn cluster() -> Option<ClusterName> {
     })
 }
 
-/// The registration under which a broker runs.
-pub fn epoch(place: &Place, node: u32) -> Result<u64> {
-    let told = place.get(&format!("{FLEET}/nodes/{node}"))?;
-    told["epoch"].as_u64().context("a broker that runs")
+/// A broker's current epoch.
+pub fn epoch(fixture: &Fixture, node: u32) -> Result<u64> {
+    let response = fixture.get(&format!("{FLEET}/nodes/{node}"))?;
+    response["epoch"].as_u64().context("a broker that runs")
 }
 
-/// A broker has done what a broadcast says, or could not.
-pub fn answer(place: &Place, broadcast: u64, node: u32, error: &str) -> Result<()> {
+/// Acknowledges a broadcast for a broker; a non-empty `error` reports failure.
+pub fn acknowledge(fixture: &Fixture, broadcast: u64, node: u32, error: &str) -> Result<()> {
     let session = Session {
         cluster: cluster(),
         node,
-        epoch: epoch(place, node)?,
+        epoch: epoch(fixture, node)?,
     };
     let request = AcknowledgeRequest {
         session: Some(session),
@@ -37,20 +37,20 @@ pub fn answer(place: &Place, broadcast: u64, node: u32, error: &str) -> Result<(
         error: error.to_owned(),
     };
     Runtime::new()?.block_on(async {
-        let channel = client::connect(&place.grpc()?).await?;
+        let channel = client::connect(&fixture.grpc()?).await?;
         let mut client = CoordinationServiceClient::new(channel);
         client.acknowledge(request).await?;
         Ok(())
     })
 }
 
-/// Brokers meet at a barrier, and stay there.
-pub fn meet(place: &Place, barrier: &str, nodes: &[u32]) -> Result<()> {
+/// Enters the brokers into a barrier and leaves them there.
+pub fn enter_barrier(fixture: &Fixture, barrier: &str, nodes: &[u32]) -> Result<()> {
     let gather = u32::try_from(nodes.len())?;
     for node in nodes {
         let owner = NodeOwner {
             node: *node,
-            epoch: epoch(place, *node)?,
+            epoch: epoch(fixture, *node)?,
         };
         let instance = Instance {
             service: barrier.to_owned(),
@@ -66,7 +66,7 @@ pub fn meet(place: &Place, barrier: &str, nodes: &[u32]) -> Result<()> {
             gather,
         };
         Runtime::new()?.block_on(async {
-            let channel = client::connect(&place.grpc()?).await?;
+            let channel = client::connect(&fixture.grpc()?).await?;
             let mut client = CoordinationServiceClient::new(channel);
             client.register_instance(request).await?;
             anyhow::Ok(())

@@ -5,23 +5,23 @@ use harness::cluster::Plan;
 use harness::nginx::Nginx;
 
 use crate::browser::{self, Browser};
-use crate::place::Place;
+use crate::fixture::Fixture;
 
 #[test]
-fn the_console_works_under_a_path_of_a_reverse_proxy() -> Result<()> {
+fn console_works_behind_reverse_proxy_path() -> Result<()> {
     if !browser::is_here() {
         return Ok(());
     }
-    let place = Place::empty(Plan {
+    let fixture = Fixture::empty(Plan {
         size: 1,
         ..Plan::default()
     })?;
-    let nginx = Nginx::start(&place.url()?)?;
+    let nginx = Nginx::start(&fixture.url()?)?;
     for path in ["pc", "bare"] {
         let browser = Browser::open(&format!("http://proxy.test:{}/{path}", nginx.port))?;
         browser.sees(&["Overview"])?;
         // Without the trailing slash, the first attempt to load the files fails.
-        browser.is_content((path == "bare").then_some("/console/"))?;
+        browser.ensure_no_errors((path == "bare").then_some("/console/"))?;
         browser.go("events")?;
         browser.sees(&["leads the center"])?;
         browser.go("keys")?;
@@ -31,10 +31,10 @@ fn the_console_works_under_a_path_of_a_reverse_proxy() -> Result<()> {
         browser.click("Make it")?;
         browser.closed()?;
         browser.sees(&["through nginx"])?;
-        let stored = place.get(&format!("/v1/kv/%2F{path}%2F%2Fone"))?;
+        let stored = fixture.get(&format!("/v1/kv/%2F{path}%2F%2Fone"))?;
         ensure!(stored["value"] == "through nginx", "{stored}");
-        browser.picture("proxy")?;
-        browser.is_content(None)?;
+        browser.screenshot("proxy")?;
+        browser.ensure_no_errors(None)?;
     }
     Ok(())
 }

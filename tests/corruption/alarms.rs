@@ -12,7 +12,7 @@ use protocol::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use crate::steps::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn alarms_act_as_in_etcd_and_survive_a_restart() -> Result<()> {
+async fn alarms_match_etcd_and_survive_restart() -> Result<()> {
     for kind in [Kind::Etcd, Kind::Center] {
         let mut server = Server::start(kind, Options::default())?;
         let etcdctl =
@@ -53,7 +53,7 @@ async fn alarms_act_as_in_etcd_and_survive_a_restart() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_with_a_corrupt_alarm_hands_over_and_ends_its_watches() -> Result<()> {
+async fn corrupt_alarm_transfers_leadership_and_ends_watches() -> Result<()> {
     let cluster = Cluster::three()?;
     let corrupt = cluster.leader(DEADLINE)?;
     let other = cluster.member(cluster.others(corrupt)[0])?;

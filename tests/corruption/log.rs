@@ -1,19 +1,19 @@
-//! A Raft log that is corrupt, or has lost its end.
+//! A corrupt or truncated Raft log.
 
 use anyhow::Result;
 use harness::{Cluster, Server, wait};
 
-use crate::steps::{DEADLINE, assert_keys, copy, corrupt_value, flip, put, refusal};
+use crate::steps::{DEADLINE, assert_keys, copy, corrupt_value, expect_corruption_exit, flip, put};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_with_a_corrupt_log_record_refuses_to_start_and_changes_nothing() -> Result<()> {
+async fn corrupt_log_record_prevents_start_and_changes_nothing() -> Result<()> {
     let mut server = Server::center()?;
     put(&server, 0..20).await?;
     server.kill()?;
     for number in [10, 19] {
         let (file, at) = corrupt_value(&server.data().join("raft"), number)?;
         server.respawn()?;
-        assert_eq!(refusal(&mut server)?, Some(1));
+        assert_eq!(expect_corruption_exit(&mut server)?, Some(1));
         flip(&file, at)?;
     }
     server.restart()?;
@@ -21,7 +21,7 @@ async fn a_member_with_a_corrupt_log_record_refuses_to_start_and_changes_nothing
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_corrupt_follower_and_a_lagging_one_form_no_majority() -> Result<()> {
+async fn corrupt_and_lagging_followers_form_no_quorum() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let leader = cluster.leader(DEADLINE)?;
     let (corrupt, lagging) = (cluster.others(leader)[0], cluster.others(leader)[1]);
@@ -32,14 +32,14 @@ async fn a_corrupt_follower_and_a_lagging_one_form_no_majority() -> Result<()> {
     corrupt_value(&cluster.member(corrupt)?.data().join("raft"), 10)?;
     cluster.respawn(lagging)?;
     cluster.respawn(corrupt)?;
-    refusal(cluster.member_mut(corrupt)?)?;
+    expect_corruption_exit(cluster.member_mut(corrupt)?)?;
     cluster.restart(leader)?;
     cluster.ready(lagging)?;
     assert_keys(cluster.member(lagging)?, 20).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_whose_disk_was_rolled_back_stops_for_good() -> Result<()> {
+async fn rolled_back_follower_stops_permanently() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let leader = cluster.leader(DEADLINE)?;
     let (lossy, healthy) = (cluster.others(leader)[0], cluster.others(leader)[1]);
@@ -54,9 +54,9 @@ async fn a_follower_whose_disk_was_rolled_back_stops_for_good() -> Result<()> {
     copy(&older, &data)?;
 
     cluster.respawn(lossy)?;
-    refusal(cluster.member_mut(lossy)?)?;
+    expect_corruption_exit(cluster.member_mut(lossy)?)?;
     cluster.respawn(lossy)?;
-    assert_eq!(refusal(cluster.member_mut(lossy)?)?, Some(3));
+    assert_eq!(expect_corruption_exit(cluster.member_mut(lossy)?)?, Some(3));
     wait::until("the restart check to refuse", DEADLINE, || {
         let check = cluster
             .ask(leader, &format!("/v1/members/{healthy}/check"))

@@ -1,4 +1,4 @@
-//! A state with a bad checksum, or one that differs from the other members'.
+//! State with a bad checksum, or that has diverged from the other members.
 
 use std::process::Command;
 
@@ -12,7 +12,7 @@ use storage::{DataDir, Family, OpenOptions, Read};
 use crate::steps::*;
 
 /// The column families of data format 1.
-const FAMILIES: &[Family] = &[
+const COLUMN_FAMILIES: &[Family] = &[
     Family("kv_current"),
     Family("kv_history"),
     Family("kv_revision"),
@@ -33,7 +33,7 @@ fn checked_cluster() -> Result<Cluster> {
     })
 }
 
-/// A running member in whose `directory` a byte of the largest table file was flipped, in a block that is not cached.
+/// Starts a member and flips a byte in an uncached block of the largest table file in `directory`.
 async fn with_corrupt_table(directory: &str) -> Result<Server> {
     let options = Options {
         config: FREQUENT_CHECKS.to_owned(),
@@ -59,7 +59,7 @@ async fn with_corrupt_table(directory: &str) -> Result<Server> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_corrupt_table_fails_every_health_check_before_a_client_reads_it() -> Result<()> {
+async fn corrupt_table_fails_health_checks_before_any_read() -> Result<()> {
     let server = with_corrupt_table("state").await?;
     assert!(await_check(&server, 503)?.contains("checksum mismatch"));
     let status = |path| probe(&server, path).map(|(status, _)| status);
@@ -83,14 +83,14 @@ async fn a_corrupt_table_fails_every_health_check_before_a_client_reads_it() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_corrupt_table_of_the_log_is_found_before_a_follower_needs_it() -> Result<()> {
+async fn corrupt_log_table_is_detected_proactively() -> Result<()> {
     let server = with_corrupt_table("raft").await?;
     assert!(await_check(&server, 503)?.contains("checksum mismatch"));
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_whose_state_diverges_raises_corrupt_until_it_is_replaced() -> Result<()> {
+async fn diverged_member_raises_corrupt_alarm_until_replaced() -> Result<()> {
     let mut cluster = checked_cluster()?;
     let leader = cluster.leader(DEADLINE)?;
     let (diverged, healthy) = (cluster.others(leader)[0], cluster.others(leader)[1]);
@@ -98,14 +98,18 @@ async fn a_member_whose_state_diverges_raises_corrupt_until_it_is_replaced() -> 
     cluster.converged(&cluster.ids(), DEADLINE)?;
     cluster.stop(diverged)?;
     {
-        // Through the database, so that all checksums hold.
+        // Write through the database, so that all checksums stay valid.
         let (_directory, mut stores) = DataDir::open(
             &cluster.member(diverged)?.data(),
-            &OpenOptions::new(FAMILIES),
+            &OpenOptions::new(COLUMN_FAMILIES),
         )?;
-        let other = stores.state.view().get(FAMILIES[0], b"key/0001")?;
+        let other = stores.state.view().get(COLUMN_FAMILIES[0], b"key/0001")?;
         let mut batch = stores.writer.begin();
-        batch.put(FAMILIES[0], b"key/0002", &other.context("a stored key")?);
+        batch.put(
+            COLUMN_FAMILIES[0],
+            b"key/0002",
+            &other.context("a stored key")?,
+        );
         batch.commit_housekeeping()?;
         stores.state.flush()?;
     }
@@ -123,7 +127,7 @@ async fn a_member_whose_state_diverges_raises_corrupt_until_it_is_replaced() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_hash_alike_under_writes_and_compactions() -> Result<()> {
+async fn state_hashes_agree_under_writes_and_compactions() -> Result<()> {
     let cluster = checked_cluster()?;
     let leader = cluster.leader(DEADLINE)?;
     let hashes = || {

@@ -1,4 +1,4 @@
-//! What the corruption tests share: known keys, copies of data directories, flipped bytes and probes.
+//! Helpers shared by the corruption tests: known keys, data directory copies, byte flips and probes.
 
 use std::fs;
 use std::ops::Range;
@@ -14,15 +14,15 @@ use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 use protocol::etcdserverpb::{AlarmRequest, AlarmType, RangeRequest};
 
 pub const DEADLINE: Duration = Duration::from_secs(60);
-/// Configuration for checks in quick succession.
+/// Configures frequent corruption checks.
 pub const FREQUENT_CHECKS: &str = "[storage]\ncorruption_check_interval_ms = 100";
 
-/// Differs enough from its neighbours to survive compression as it is.
+/// A value distinct enough to appear verbatim in compressed files.
 pub fn value(number: u64) -> String {
     format!("{:016x}", (number + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15))
 }
 
-/// Puts the keys of these numbers, one acknowledged write each.
+/// Puts the numbered keys, one acknowledged write each.
 pub async fn put(server: &Server, numbers: Range<u64>) -> Result<()> {
     let mut kv = client::kv(&server.url()).await?;
     for number in numbers {
@@ -68,7 +68,7 @@ pub fn position(file: &Path, text: &str) -> Result<Option<u64>> {
     Ok(found.map(|at| at as u64))
 }
 
-/// Flips a byte of a key's value in every file of `directory` that holds it; returns the first such place.
+/// Flips a byte of a key's value in every file of `directory` that holds it. Returns the first file and offset.
 pub fn corrupt_value(directory: &Path, number: u64) -> Result<(PathBuf, u64)> {
     let mut first = None;
     for file in files(directory)? {
@@ -97,8 +97,8 @@ pub fn copy(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Waits for the process to end, checks that it names corruption and its remedy, and returns its exit code.
-pub fn refusal(server: &mut Server) -> Result<Option<i32>> {
+/// Waits for the process to exit, checks that it reports corruption and the remedy, and returns its exit code.
+pub fn expect_corruption_exit(server: &mut Server) -> Result<Option<i32>> {
     let status = server.process().wait(DEADLINE)?;
     let printed = server.process().printed();
     let last = printed.lines().rfind(|line| line.contains("ERROR"));

@@ -1,5 +1,5 @@
-//! Flips one byte at a time across the files of a killed member. Every case must end with all acknowledged writes, or
-//! with a refusal that names corruption. `CORRUPTION_FLIPS` sets the flips per file, `CORRUPTION_SEED` their offsets.
+//! Flips one byte at a time across the files of a killed member. In every case the member must either serve all
+//! acknowledged writes or report corruption. `CORRUPTION_FLIPS` sets the flips per file, `CORRUPTION_SEED` the seed.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,7 +12,7 @@ use harness::{Cluster, Server, wait};
 
 use crate::steps::*;
 
-/// Keys in table files, and keys in all: the rest is in the write-ahead log alone.
+/// Keys flushed to table files, and total keys; the rest are only in the write-ahead log.
 const FLUSHED: u64 = 40;
 const KEYS: u64 = 60;
 
@@ -23,14 +23,14 @@ enum Outcome {
     CorruptAlarm,
 }
 
-/// Where to flip, relative to the data directory.
-fn places(data: &Path) -> Result<Vec<(PathBuf, u64)>> {
+/// Files (relative to the data directory) and offsets to flip.
+fn flip_targets(data: &Path) -> Result<Vec<(PathBuf, u64)>> {
     let mut random = Random::new(Random::seed_from("CORRUPTION_SEED"));
     let flips = count_from("CORRUPTION_FLIPS", 0);
-    let mut places = Vec::new();
+    let mut flip_targets = Vec::new();
     for file in [files(&data.join("raft"))?, files(&data.join("state"))?].concat() {
         let name = file.file_name().context("a name")?.to_string_lossy();
-        // A WAL file is mostly filler: most flips go to its part in use, up to a little past the last write.
+        // A WAL file is mostly padding, so most flips target its used part, up to just past the last write.
         let in_use = position(&file, &value(KEYS - 1))?.map(|at| (at + 200, (5 * flips).max(3)));
         let is_data = name.ends_with(".sst") || name.starts_with("MANIFEST");
         let count = match flips {
@@ -41,18 +41,19 @@ fn places(data: &Path) -> Result<Vec<(PathBuf, u64)>> {
         let length = fs::metadata(&file)?.len();
         for (end, count) in in_use.into_iter().chain([(length, count)]) {
             let relative = file.strip_prefix(data)?;
-            places.extend((0..count).map(|_| (relative.to_owned(), random.below(end.min(length)))));
+            flip_targets
+                .extend((0..count).map(|_| (relative.to_owned(), random.below(end.min(length)))));
         }
     }
-    Ok(places)
+    Ok(flip_targets)
 }
 
-/// How the start of a member with a flipped byte ends. Fails on a read that misses a write.
+/// Classifies how a member with a flipped byte starts. Fails if a read misses a write.
 async fn outcome(server: &mut Server) -> Result<Outcome> {
     let end = Instant::now() + DEADLINE;
     loop {
         if server.process().ended()?.is_some() {
-            refusal(server)?;
+            expect_corruption_exit(server)?;
             return Ok(Outcome::RefusedToStart);
         }
         let read = values(server).await;
@@ -103,7 +104,7 @@ fn saved(server: &Server) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_flipped_byte_loses_a_write_of_a_single_member() -> Result<()> {
+async fn flipped_byte_loses_no_write_on_single_member() -> Result<()> {
     let mut server = Server::center()?;
     put(&server, 0..FLUSHED).await?;
     server.stop()?;
@@ -112,7 +113,7 @@ async fn no_flipped_byte_loses_a_write_of_a_single_member() -> Result<()> {
     server.kill()?;
     copy(&server.data(), &saved(&server))?;
     let mut counts = Counts::default();
-    for (file, at) in places(&saved(&server))? {
+    for (file, at) in flip_targets(&saved(&server))? {
         server.kill()?;
         copy(&saved(&server), &server.data())?;
         flip(&server.data().join(&file), at)?;
@@ -127,9 +128,9 @@ async fn no_flipped_byte_loses_a_write_of_a_single_member() -> Result<()> {
     Ok(())
 }
 
-/// The leader stays down and the third member lacks the last writes, so only the corrupt member can bring them.
+/// The leader stays down and the third member lacks the last writes, so only the corrupt member has them.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_flipped_byte_loses_a_write_of_a_cluster() -> Result<()> {
+async fn flipped_byte_loses_no_write_in_cluster() -> Result<()> {
     let mut cluster = Cluster::three()?;
     let leader = cluster.leader(DEADLINE)?;
     let (corrupt, lagging) = (cluster.others(leader)[0], cluster.others(leader)[1]);
@@ -144,7 +145,7 @@ async fn no_flipped_byte_loses_a_write_of_a_cluster() -> Result<()> {
         copy(&cluster.member(id)?.data(), &saved(cluster.member(id)?))?;
     }
     let mut counts = Counts::default();
-    for (file, at) in places(&saved(cluster.member(corrupt)?))? {
+    for (file, at) in flip_targets(&saved(cluster.member(corrupt)?))? {
         for id in [corrupt, lagging] {
             cluster.kill(id)?;
             copy(&saved(cluster.member(id)?), &cluster.member(id)?.data())?;

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use etcd_client::Client;
 use harness::{Kind, Options, Server};
 
-/// A server with restricted access, and a client that has not logged in.
+/// A server with authentication enabled, and an anonymous client.
 async fn restricted(config: &str) -> Result<(Server, Client)> {
     let options = Options {
         config: config.to_owned(),
@@ -23,14 +23,14 @@ fn needs_user<T>(response: Result<T, etcd_client::Error>) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn status_needs_a_login_by_default() -> Result<()> {
+async fn status_needs_login_by_default() -> Result<()> {
     let (_server, mut client) = restricted("").await?;
     ensure!(needs_user(client.status().await));
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_setting_opens_status_alone() -> Result<()> {
+async fn anonymous_status_opens_only_status() -> Result<()> {
     let (server, mut client) = restricted("auth.anonymous_status = true").await?;
     ensure!(client.status().await?.leader() == 1);
     ensure!(needs_user(client.get("key", None).await));

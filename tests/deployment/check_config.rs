@@ -1,4 +1,4 @@
-//! `--check-config` and `doctor` refuse what a start refuses, and what they approve starts.
+//! `--check-config` and `doctor` accept exactly the configurations with which the server starts.
 
 use std::fs;
 use std::net::TcpListener;
@@ -7,8 +7,8 @@ use anyhow::{Result, ensure};
 
 use crate::host::{Host, printed, stop, succeed};
 
-/// Both tools must refuse the configuration with these lines, and name the cause.
-fn is_refused(host: &Host, lines: &str, cause: &str) -> Result<()> {
+/// Checks that both tools reject the configuration `lines` and name `cause`.
+fn ensure_rejected(host: &Host, lines: &str, cause: &str) -> Result<()> {
     host.configure(lines)?;
     let checks = [
         (host.server().arg("--check-config").output()?, 2),
@@ -28,13 +28,13 @@ fn client_ports_in_nodes_are_named_as_the_cause() -> Result<()> {
     for (port, key) in [(host.grpc_port, "grpc_port"), (host.http_port, "http_port")] {
         let nodes = [1, 2, 3].map(|id| format!("{id} = \"127.0.0.{id}:{port}\""));
         let nodes = format!("nodes = {{ {} }}", nodes.join(", "));
-        is_refused(&host, &nodes, &format!("has this node's {key}"))?;
+        ensure_rejected(&host, &nodes, &format!("has this node's {key}"))?;
     }
     Ok(())
 }
 
 #[test]
-fn the_doctor_finds_the_client_port_of_another_member() -> Result<()> {
+fn doctor_detects_client_port_in_join_list() -> Result<()> {
     let (host, other) = (Host::new()?, Host::new()?);
     let _server = other.serve()?;
     let ports = [other.grpc_port, other.http_port, other.peer_port];
@@ -47,7 +47,7 @@ fn the_doctor_finds_the_client_port_of_another_member() -> Result<()> {
 }
 
 #[test]
-fn what_a_start_would_refuse_is_refused() -> Result<()> {
+fn checks_reject_what_startup_rejects() -> Result<()> {
     let host = Host::new()?;
     stop(host.serve()?)?;
     fs::write(host.volume("other", 0o2775)?.join("notes.txt"), "")?;
@@ -68,14 +68,14 @@ fn what_a_start_would_refuse_is_refused() -> Result<()> {
         ("log.log_config = \"absent.yaml\"", "absent.yaml"),
     ];
     for (lines, cause) in table {
-        is_refused(&host, lines, cause)?;
+        ensure_rejected(&host, lines, cause)?;
     }
     host.share(&host.path("data/raft/CURRENT"), 0o000)?;
-    is_refused(&host, "", "CURRENT: Permission denied")
+    ensure_rejected(&host, "", "CURRENT: Permission denied")
 }
 
 #[test]
-fn a_port_in_use_is_a_warning_and_a_running_server_is_not_disturbed() -> Result<()> {
+fn port_in_use_is_warning_and_running_server_is_undisturbed() -> Result<()> {
     let host = Host::new()?;
     let taken = TcpListener::bind(("127.0.0.1", host.http_port))?;
     let output = succeed(host.server().arg("--check-config"))?;
@@ -88,7 +88,7 @@ fn a_port_in_use_is_a_warning_and_a_running_server_is_not_disturbed() -> Result<
 }
 
 #[test]
-fn a_file_with_units_and_urls_is_the_same_as_the_clean_one_and_starts() -> Result<()> {
+fn units_and_urls_are_normalized() -> Result<()> {
     let host = Host::new()?;
     let values = |lines: String| -> Result<String> {
         host.configure(&lines)?;
@@ -109,7 +109,7 @@ fn a_file_with_units_and_urls_is_the_same_as_the_clean_one_and_starts() -> Resul
 }
 
 #[test]
-fn the_log_configuration_takes_quoted_numbers_a_tilde_and_a_byte_order_mark() -> Result<()> {
+fn log_config_accepts_quoted_numbers_tilde_and_bom() -> Result<()> {
     let host = Host::new()?;
     let lines = [
         "\u{feff}root: { level: info, appenders: [file] }",

@@ -1,4 +1,4 @@
-//! A machine as a container platform prepares it: a working directory, free ports, and a user without privileges.
+//! A host as a container platform prepares it: a working directory, free ports, and an unprivileged user.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
@@ -12,7 +12,7 @@ use harness::server::{START_DEADLINE, STOP_DEADLINE};
 use harness::{binary, ports, wait};
 use tempfile::TempDir;
 
-/// User and group of the programs when the tests run as root, whom no permission stops.
+/// User and group of the programs when the tests run as root, which would bypass permission checks.
 const NOBODY: u32 = 65_534;
 
 /// A working directory with both programs, `node.toml` and a home directory.
@@ -42,7 +42,7 @@ impl Host {
         ];
         for (name, program) in programs {
             if fs::hard_link(&program, host.path(name)).is_err() {
-                // By another process: a file that any thread here has open for writing cannot be executed.
+                // Copy in a subprocess: a file that any thread here has open for writing cannot be executed.
                 succeed(Command::new("cp").arg(program).arg(host.path(name)))?;
             }
         }
@@ -56,7 +56,7 @@ impl Host {
         self.directory.path().join(name)
     }
 
-    /// Makes a directory that belongs to whoever runs the tests, and to the group of the programs.
+    /// Creates a directory owned by the test user and by the programs' group.
     pub fn volume(&self, name: &str, mode: u32) -> Result<PathBuf> {
         let path = self.path(name);
         fs::create_dir_all(&path)?;
@@ -124,7 +124,7 @@ impl Host {
     }
 }
 
-/// Stops a server in order, and returns all that it printed.
+/// Stops a server gracefully and returns its output.
 pub fn stop(mut server: Process) -> Result<String> {
     server.signal(Signal::Terminate)?;
     ensure!(

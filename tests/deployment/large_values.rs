@@ -39,9 +39,9 @@ fn ctl(server: &Server) -> Result<Command> {
     Ok(command)
 }
 
-fn start(folder: Option<&TempDir>) -> Result<Server> {
+fn start(dir: Option<&TempDir>) -> Result<Server> {
     let options = Options {
-        folder: folder.map(|folder| folder.path().to_owned()),
+        dir: dir.map(|dir| dir.path().to_owned()),
         config: LIMITS.to_owned(),
         ..Options::default()
     };
@@ -53,7 +53,7 @@ fn body(mut response: ureq::http::Response<ureq::Body>) -> Result<Vec<u8>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn they_are_forwarded_replicated_watched_and_sent_in_snapshots() -> Result<()> {
+async fn large_values_are_forwarded_replicated_watched_and_snapshotted() -> Result<()> {
     let mut cluster = Cluster::start(Plan {
         config: format!("{LIMITS}[raft]\nlog_retention_entries = 1\nelection_ms = '3s'"),
         ..Plan::default()
@@ -98,11 +98,11 @@ async fn they_are_forwarded_replicated_watched_and_sent_in_snapshots() -> Result
     for _ in 0..2 {
         center.put(value(0), "").await?;
     }
-    // The log is cut only behind a flush, which 64 MiB of commands bring about.
+    // The log is truncated only after a flush, which takes 64 MiB of commands.
     for fill in 3..=5 {
         center.put("c", value(fill)).await?;
     }
-    wait::until("the log to be cut", DEADLINE, || {
+    wait::until("log truncation", DEADLINE, || {
         let is_cut = |id| cluster.standing(id).is_ok_and(|it| it.first > left_at + 3);
         (is_cut(leader) && is_cut(follower)).then_some(())
     })?;
@@ -114,8 +114,8 @@ async fn they_are_forwarded_replicated_watched_and_sent_in_snapshots() -> Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn they_pass_rest_the_gateway_the_command_line_and_a_backup() -> Result<()> {
-    let (server, folder) = (start(None)?, TempDir::new_in(binary::scratch()?)?);
+async fn large_values_pass_rest_gateway_cli_and_backup() -> Result<()> {
+    let (server, dir) = (start(None)?, TempDir::new_in(binary::scratch()?)?);
     let rest = format!("{}/v1/kv/rest", server.http_url());
     ureq::put(&rest).send(&value(b'r')[..])?;
     let page = ctl(&server)?.args(["api", "GET", "/v1/kv/rest"]).output()?;
@@ -132,7 +132,7 @@ async fn they_pass_rest_the_gateway_the_command_line_and_a_backup() -> Result<()
     let range: serde_json::Value = serde_json::from_slice(&range)?;
     ensure!(range["kvs"][0]["value"] == encoded);
 
-    let file = folder.path().join("value");
+    let file = dir.path().join("value");
     fs::write(&file, value(b'c'))?;
     succeed(
         ctl(&server)?
@@ -145,12 +145,12 @@ async fn they_pass_rest_the_gateway_the_command_line_and_a_backup() -> Result<()
     let refused = library(server.url())?.put("over", vec![0; LIMIT]).await;
     ensure!(refused.is_err_and(|error| error.to_string().contains("too large")));
 
-    let backup = folder.path().join("backup");
+    let backup = dir.path().join("backup");
     succeed(ctl(&server)?.args(["snapshot", "save"]).arg(&backup))?;
     let mut restore = ctl(&server)?;
     restore.args(["snapshot", "restore", "--cluster-name=test", "--data-path"]);
-    succeed(restore.arg(folder.path().join("data")).arg(&backup))?;
-    let restored = start(Some(&folder))?;
+    succeed(restore.arg(dir.path().join("data")).arg(&backup))?;
+    let restored = start(Some(&dir))?;
     for (key, fill) in [("rest", b'r'), ("gateway", b'g'), ("ctl", b'c')] {
         let url = format!("{}/v1/kv/{key}?raw=true", restored.http_url());
         ensure!(body(ureq::get(url).call()?)? == value(fill), "{key}");

@@ -1,4 +1,4 @@
-//! The server as platforms and operators set it up: volumes, `--check-config`, and the settings that open something up.
+//! Deployment tests: volumes, `--check-config`, and settings that relax a default.
 
 mod anonymous_status;
 mod check_config;

@@ -1,4 +1,4 @@
-//! The plain listener for probes and Prometheus.
+//! The plaintext listener for probes and Prometheus.
 
 use anyhow::{Result, ensure};
 use harness::ports;
@@ -6,7 +6,7 @@ use harness::ports;
 use crate::host::{Host, stop, succeed};
 
 #[test]
-fn health_and_metrics_need_no_certificate_and_nothing_else_is_served() -> Result<()> {
+fn metrics_port_serves_only_health_and_metrics_without_tls() -> Result<()> {
     let host = Host::new()?;
     succeed(&mut host.ctl("cert init"))?;
     succeed(&mut host.ctl("cert issue member 1"))?;

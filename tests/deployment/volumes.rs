@@ -1,5 +1,5 @@
-//! Directories and files whose owner and mode the platform decides. Run as root, the tests make them root's and start
-//! the programs as another user; otherwise only the modes differ from what the server would choose.
+//! Directories and files whose owner and mode the platform decides. When run as root, the tests create them as root and
+//! start the programs as another user; otherwise only the modes differ from the server's own choice.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
@@ -23,7 +23,7 @@ fn get_and_stop(host: &Host) -> Result<String> {
 }
 
 #[test]
-fn group_write_access_granted_between_starts_is_no_obstacle() -> Result<()> {
+fn group_write_access_added_between_starts_is_accepted() -> Result<()> {
     let host = Host::new()?;
     put_and_stop(&host)?;
     let directories = ["data", "logs"].map(|name| host.path(name));
@@ -33,7 +33,7 @@ fn group_write_access_granted_between_starts_is_no_obstacle() -> Result<()> {
 }
 
 #[test]
-fn a_pod_with_volumes_and_secrets_of_root_serves() -> Result<()> {
+fn server_runs_with_root_owned_volumes_and_secrets() -> Result<()> {
     let host = Host::new()?;
     host.volume("data", 0o2775)?;
     host.volume("data/lost+found", 0o700)?;
@@ -65,7 +65,7 @@ fn a_pod_with_volumes_and_secrets_of_root_serves() -> Result<()> {
 }
 
 #[test]
-fn a_directory_that_everyone_may_write_to_is_closed_or_gets_a_warning() -> Result<()> {
+fn world_writable_directory_is_fixed_or_warned_about() -> Result<()> {
     let host = Host::new()?;
     let data = host.volume("data", 0o777)?;
     put_and_stop(&host)?;
@@ -76,7 +76,7 @@ fn a_directory_that_everyone_may_write_to_is_closed_or_gets_a_warning() -> Resul
 }
 
 #[test]
-fn a_backup_is_restored_into_a_volume_that_cannot_be_replaced() -> Result<()> {
+fn backup_restores_into_mount_point() -> Result<()> {
     let host = Host::new()?;
     let server = host.serve()?;
     succeed(&mut host.ctl("kv put color blue"))?;
@@ -105,7 +105,7 @@ fn a_backup_is_restored_into_a_volume_that_cannot_be_replaced() -> Result<()> {
 }
 
 #[test]
-fn a_tilde_is_the_home_directory_unless_an_earlier_version_stored_data_under_it() -> Result<()> {
+fn tilde_expands_unless_literal_directory_has_data() -> Result<()> {
     let host = Host::new()?;
     host.configure("data_path = \"~/data\"\nlog.log_path = \"~/logs\"")?;
     put_and_stop(&host)?;

@@ -79,7 +79,7 @@ fn status_messages_have_plain_spaces() -> Result<()> {
         let response = wire.call(path, &data)?;
         assert!(response.status().1.starts_with(text), "{response:?}");
     }
-    // Refused before it reaches a service.
+    // Rejected before it reaches a service.
     wire.headers.push(("min-revision", "x"));
     let response = wire.call(RANGE, &plain(&get("key")))?;
     let (_, text) = response.status();
@@ -88,7 +88,7 @@ fn status_messages_have_plain_spaces() -> Result<()> {
 }
 
 #[test]
-fn gzip_requests_are_served_within_the_size_limit() -> Result<()> {
+fn gzip_requests_are_served_within_size_limit() -> Result<()> {
     let server = Server::center()?;
     let mut wire = Wire::connect(&server)?;
     wire.headers.push(("grpc-encoding", "gzip"));

@@ -24,7 +24,7 @@ fn becomes_positive(server: &Server, series: &str) -> Result<()> {
 }
 
 #[test]
-fn the_metrics_of_etcds_alerts_follow_what_happens() -> Result<()> {
+fn etcd_alert_metrics_track_activity() -> Result<()> {
     let now = || anyhow::Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64());
     let before = now()?;
     let mut cluster = Cluster::three()?;

@@ -21,7 +21,7 @@ fn put_succeeds(wire: &mut Wire) -> Result<()> {
 }
 
 #[test]
-fn requests_cancelled_during_a_pause_keep_the_connection() -> Result<()> {
+fn requests_cancelled_during_pause_keep_connection() -> Result<()> {
     let mut server = Server::center()?;
     let mut wire = Wire::connect(&server)?;
     put_succeeds(&mut wire)?;
@@ -41,7 +41,7 @@ fn requests_cancelled_during_a_pause_keep_the_connection() -> Result<()> {
 }
 
 #[test]
-fn a_reset_flood_ends_its_connection_only() -> Result<()> {
+fn reset_flood_closes_only_its_connection() -> Result<()> {
     let server = Server::center()?;
     let (mut flood, mut other) = (Wire::connect(&server)?, Wire::connect(&server)?);
     put_succeeds(&mut other)?;
@@ -55,7 +55,7 @@ fn a_reset_flood_ends_its_connection_only() -> Result<()> {
 }
 
 #[test]
-fn messages_that_arrive_after_their_refusal_keep_the_connection() -> Result<()> {
+fn data_after_rejection_keeps_connection() -> Result<()> {
     let server = Server::center()?;
     let mut wire = Wire::connect(&server)?;
     wire.headers.push(("min-revision", "refused at once"));
@@ -97,7 +97,7 @@ fn one_stream_per_watcher_works_up_to_the_watcher_limit() -> Result<()> {
 }
 
 #[test]
-fn a_burst_of_puts_waits_for_slots_instead_of_being_refused() -> Result<()> {
+fn put_burst_is_queued_not_rejected() -> Result<()> {
     let server = server("[limits]\nconcurrent_streams_max = 8\nproposals_count_max = 32")?;
     let mut wire = Wire::connect(&server)?;
     let data = plain(&put("key", "value"));
@@ -133,7 +133,7 @@ fn lock_waiters_do_not_block_the_unlock() -> Result<()> {
 
 /// Go's client renews all its leases at once, with one frame each.
 #[test]
-fn a_burst_of_small_messages_keeps_the_connection() -> Result<()> {
+fn small_message_burst_keeps_connection() -> Result<()> {
     let server = Server::center()?;
     let mut wire = Wire::connect(&server)?;
     wire.call(GRANT, &plain(&LeaseGrantRequest { ttl: 600, id: 1 }))?;

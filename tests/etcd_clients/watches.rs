@@ -31,7 +31,7 @@ fn create_at(key: &'static str, start_revision: i64) -> WatchRequest {
 }
 
 #[test]
-fn the_version_satisfies_kubernetes() -> Result<()> {
+fn reported_version_satisfies_kubernetes() -> Result<()> {
     let server = Server::center()?;
     let status =
         Wire::connect(&server)?.call("/etcdserverpb.Maintenance/Status", &framed(0, &[]))?;
@@ -71,7 +71,7 @@ fn progress_reaches_revisions_without_events_on_every_member() -> Result<()> {
 }
 
 #[test]
-fn a_delete_at_the_compacted_revision_is_delivered() -> Result<()> {
+fn delete_at_compacted_revision_is_delivered() -> Result<()> {
     let server = Server::center()?;
     let mut wire = Wire::connect(&server)?;
     wire.call(PUT, &plain(&put("key", "")))?;
@@ -97,7 +97,7 @@ fn a_delete_at_the_compacted_revision_is_delivered() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watcher_without_valid_credentials_is_refused_in_the_stream() -> Result<()> {
+async fn unauthenticated_watch_is_rejected_in_stream() -> Result<()> {
     let server = Server::center()?;
     let mut client = Client::connect([server.url()], None).await?;
     client.user_add("root", "secret", None).await?;
@@ -114,7 +114,7 @@ async fn a_watcher_without_valid_credentials_is_refused_in_the_stream() -> Resul
         wire.headers.extend(token.map(|token| ("token", token)));
         wire.headers.push(("hasleader", "true"));
         let watch = wire.open(WATCH);
-        // The stream stays open after a refusal.
+        // The stream stays open after a rejection.
         for _ in 0..2 {
             wire.send(watch, &plain(&create_at("key", 1)));
             let response: WatchResponse = wire.data(watch)?.message()?;

@@ -27,7 +27,7 @@ const END_HEADERS: u8 = 4;
 const CANCEL: u32 = 8;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What has arrived on a stream.
+/// The headers and data received on a stream.
 #[derive(Debug, Default)]
 pub struct Response {
     /// Headers and trailers, as they were sent.
@@ -46,10 +46,10 @@ impl Response {
     /// The last message.
     pub fn message<M: Message + Default>(&self) -> Result<M> {
         let (mut rest, mut last) = (&self.data[..], None);
-        while let Some((prefix, behind)) = rest.split_at_checked(5) {
+        while let Some((prefix, tail)) = rest.split_at_checked(5) {
             let length = u32::from_be_bytes(prefix[1..].try_into()?) as usize;
-            let (message, behind) = behind.split_at(length);
-            (last, rest) = (Some(message), behind);
+            let (message, tail) = tail.split_at(length);
+            (last, rest) = (Some(message), tail);
         }
         Ok(M::decode(last.ok_or_else(|| anyhow!("{self:?}"))?)?)
     }
@@ -58,7 +58,7 @@ impl Response {
 /// One connection. Frames are buffered until [`Wire::flush`] or [`Wire::response`].
 pub struct Wire {
     pub authority: String,
-    /// Further headers of every request.
+    /// Extra headers for every request.
     pub headers: Vec<(&'static str, &'static str)>,
     socket: BufReader<TcpStream>,
     unsent: Vec<u8>,
@@ -178,7 +178,7 @@ impl Wire {
         Ok(self.responses.remove(&stream).unwrap_or_default())
     }
 
-    /// Takes one frame; fails if it ends the connection or resets `awaited`.
+    /// Reads one frame. Fails if it closes the connection or resets stream `awaited`.
     fn receive(&mut self, awaited: u32) -> Result<()> {
         let mut head = [0; 9];
         self.socket.read_exact(&mut head)?;

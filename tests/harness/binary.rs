@@ -1,4 +1,4 @@
-//! Where the programs under test are: built when missing or older than the sources, looked up otherwise.
+//! Locates the binaries under test, and rebuilds them if they are missing or stale.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 
-/// What tests start, below the folder of finished programs.
+/// Binaries that tests start, relative to the profile directory.
 const PROGRAMS: [&str; 5] = [
     "placement-center",
     "placement-ctl",
@@ -32,20 +32,20 @@ pub fn example(name: &str) -> Result<PathBuf> {
     Ok(built()?.join("examples").join(name))
 }
 
-/// A program of this system found through `PATH`.
+/// Looks up a program on the `PATH`.
 pub fn installed(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
     std::env::split_paths(&path)
-        .map(|folder| folder.join(name))
+        .map(|dir| dir.join(name))
         .find(|candidate| candidate.is_file())
 }
 
-/// A folder for test data inside the build directory: on a real disk, out of version control, and
-/// removed by `cargo clean` should a killed test leave something behind.
+/// A directory for test data under the build directory: on a real disk, outside version control, and removed by `cargo
+/// clean` if a killed test leaves files behind.
 pub fn scratch() -> Result<PathBuf> {
-    let folder = profile_folder()?.join("test-data");
-    fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
-    Ok(folder)
+    let dir = profile_dir()?.join("test-data");
+    fs::create_dir_all(&dir).with_context(|| format!("create {}", dir.display()))?;
+    Ok(dir)
 }
 
 /// The root of the workspace.
@@ -62,40 +62,40 @@ fn named(variable: &str, name: &str) -> Result<PathBuf> {
     Ok(built()?.join(name))
 }
 
-/// The folder of finished programs, all of them up to date.
+/// The profile directory, with all binaries up to date.
 fn built() -> Result<&'static Path> {
     static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    let folder = BUILT.get_or_init(|| build_if_stale().map_err(|error| format!("{error:#}")));
-    folder.as_deref().map_err(|text| anyhow!("{text}"))
+    let dir = BUILT.get_or_init(|| build_if_stale().map_err(|error| format!("{error:#}")));
+    dir.as_deref().map_err(|text| anyhow!("{text}"))
 }
 
-/// The folder of finished programs, after a build if one of them is missing or older than a source.
+/// Builds the binaries if one is missing or older than a source file. Returns the profile directory.
 fn build_if_stale() -> Result<PathBuf> {
-    let folder = profile_folder()?;
-    let programs = PROGRAMS.map(|name| modified(&folder.join(name)));
+    let dir = profile_dir()?;
+    let programs = PROGRAMS.map(|name| modified(&dir.join(name)));
     let built = programs.into_iter().min().flatten();
-    // Cargo leaves a program alone when a changed source is none of its own; the mark remembers that.
-    let checked = built.map(|built| built.max(modified(&mark(&folder)).unwrap_or(built)));
+    // Cargo does not touch a binary when an unrelated source changes; the stamp file records that check.
+    let checked = built.map(|built| built.max(modified(&stamp_file(&dir)).unwrap_or(built)));
     if checked.is_none() || newest_source()? > checked {
-        build(&folder)?;
+        build(&dir)?;
     }
-    Ok(folder)
+    Ok(dir)
 }
 
-/// The file whose age tells when the programs were last known to be up to date.
-fn mark(folder: &Path) -> PathBuf {
-    folder.join(".programs-up-to-date")
+/// The stamp file, whose mtime is when the binaries were last known to be up to date.
+fn stamp_file(dir: &Path) -> PathBuf {
+    dir.join(".programs-up-to-date")
 }
 
-fn build(folder: &Path) -> Result<()> {
-    let target = folder.parent().context("find the target folder")?;
-    // Made before the build: a source changed while it runs must count as newer.
-    let begun = folder.join(format!(".programs-build-{}", std::process::id()));
-    fs::write(&begun, "").context("mark the begin of a build")?;
+fn build(dir: &Path) -> Result<()> {
+    let target = dir.parent().context("find the target directory")?;
+    // Created before the build, so that a source changed during the build counts as newer.
+    let new_stamp = dir.join(format!(".programs-build-{}", std::process::id()));
+    fs::write(&new_stamp, "").context("mark the begin of a build")?;
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    // What is said here is about the package of this test. Some build scripts would run again for it, and everything
-    // that needs them would be compiled once more.
+    // These variables describe the test's own package. Inheriting them would rerun some build scripts and recompile
+    // their dependents.
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
         let of_package = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
@@ -104,11 +104,11 @@ fn build(folder: &Path) -> Result<()> {
         }
     }
     // The profile of the running test or benchmark.
-    let profile = match folder.file_name().and_then(|name| name.to_str()) {
+    let profile = match dir.file_name().and_then(|name| name.to_str()) {
         Some("debug") | None => "dev",
         Some(name) => name,
     };
-    // The whole workspace, as `make test` does: its crates are then built with the same features, and so only once.
+    // Build the whole workspace, like `make test`, so that features are unified and nothing is compiled twice.
     let output = command
         .args(["build", "--locked", "--profile", profile])
         .args(["--workspace", "--bins", "--examples"])
@@ -123,15 +123,15 @@ fn build(folder: &Path) -> Result<()> {
             String::from_utf8_lossy(&output.stderr)
         );
     }
-    fs::rename(&begun, mark(folder)).context("mark the end of a build")
+    fs::rename(&new_stamp, stamp_file(dir)).context("mark the end of a build")
 }
 
 /// `target/debug` or `target/release`, found from the path of the running test or benchmark.
-fn profile_folder() -> Result<PathBuf> {
+fn profile_dir() -> Result<PathBuf> {
     let program = std::env::current_exe().context("find the running program")?;
-    let folder = program.parent().and_then(Path::parent);
-    Ok(folder
-        .context("the running program lies in no build folder")?
+    let dir = program.parent().and_then(Path::parent);
+    Ok(dir
+        .context("the running program lies in no build directory")?
         .to_path_buf())
 }
 
@@ -139,16 +139,16 @@ fn modified(path: &Path) -> Option<SystemTime> {
     fs::metadata(path).and_then(|data| data.modified()).ok()
 }
 
-/// When the newest source of the programs changed.
+/// The newest modification time of any source file.
 fn newest_source() -> Result<Option<SystemTime>> {
     let root = workspace();
     let mut newest = modified(&root.join("Cargo.lock")).max(modified(&root.join("Cargo.toml")));
-    let mut folders = vec![root.join("src"), root.join("example")];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).with_context(|| format!("read {}", folder.display()))? {
+    let mut pending = vec![root.join("src"), root.join("example")];
+    while let Some(dir) = pending.pop() {
+        for entry in fs::read_dir(&dir).with_context(|| format!("read {}", dir.display()))? {
             let path = entry?.path();
             if path.is_dir() {
-                folders.push(path);
+                pending.push(path);
             } else {
                 newest = newest.max(modified(&path));
             }

@@ -1,4 +1,4 @@
-//! Example brokers as real processes under a cluster of the placement center, and their clients.
+//! Runs example brokers and their clients as real processes.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,49 +12,52 @@ use crate::process::{Process, Signal};
 use crate::server::Kind;
 use crate::{Cluster, binary, ports};
 
-/// Longest a client of the brokers may take to end by itself.
+/// Timeout for a broker client to exit.
 const CLIENT_DEADLINE: Duration = Duration::from_secs(120);
 
-/// The name under which the brokers register; their kind is `example`.
+/// The cluster name that the brokers register under; its kind is `example`.
 pub const CLUSTER: &str = "test";
 
-/// Started brokers. Dropping it kills them and removes their data.
+/// Running brokers. Dropping it kills them and removes their data.
 #[derive(Debug)]
 pub struct Brokers {
-    // Before the folder: processes go first.
+    // Dropped before the directory.
     processes: BTreeMap<u32, Process>,
-    places: BTreeMap<u32, (String, u16)>,
+    racks_and_ports: BTreeMap<u32, (String, u16)>,
     center: String,
-    /// The cluster that they name, [`CLUSTER`] at first.
+    /// The cluster name to register under; [`CLUSTER`] by default.
     pub cluster: String,
-    /// Further flags of the brokers that start from now on.
+    /// Extra flags for brokers started from now on.
     pub flags: Vec<String>,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Brokers {
-    /// None yet.
+    /// An empty set of brokers that will connect to `center`.
     pub fn under(center: &Cluster) -> Result<Self> {
         Ok(Self {
             processes: BTreeMap::new(),
-            places: BTreeMap::new(),
+            racks_and_ports: BTreeMap::new(),
             center: center.urls().join(","),
             cluster: CLUSTER.to_owned(),
             flags: Vec::new(),
-            folder: TempDir::new_in(binary::scratch()?).context("make a folder for brokers")?,
+            dir: TempDir::new_in(binary::scratch()?).context("make a directory for brokers")?,
         })
     }
 
     /// Starts a broker in a rack for the first time.
     pub fn add(&mut self, node: u32, rack: &str) -> Result<()> {
         let port = ports::free(Kind::Center)?.grpc;
-        self.places.insert(node, (rack.to_owned(), port));
+        self.racks_and_ports.insert(node, (rack.to_owned(), port));
         self.start(node)
     }
 
-    /// Starts a broker that has ended, with the data that it left.
+    /// Restarts a stopped broker on its existing data.
     pub fn start(&mut self, node: u32) -> Result<()> {
-        let (rack, port) = self.places.get(&node).context("a broker that was added")?;
+        let (rack, port) = self
+            .racks_and_ports
+            .get(&node)
+            .context("a broker that was added")?;
         let mut command = self.command("serve")?;
         command
             .args(["--node", &node.to_string(), "--rack", rack])
@@ -62,7 +65,7 @@ impl Brokers {
             .arg("--data")
             .arg(self.data(node))
             .args(&self.flags);
-        let output = self.folder.path().join(format!("broker{node}.out"));
+        let output = self.dir.path().join(format!("broker{node}.out"));
         let process = Process::spawn(&format!("broker {node}"), command, &output)?;
         self.processes.insert(node, process);
         Ok(())
@@ -70,36 +73,36 @@ impl Brokers {
 
     /// The data directory of a broker.
     pub fn data(&self, node: u32) -> PathBuf {
-        self.folder.path().join(format!("broker{node}"))
+        self.dir.path().join(format!("broker{node}"))
     }
 
     /// The numbers of the shards of a group that acknowledge a write.
     pub fn probe(&self, group: &str) -> Result<Vec<u32>> {
         let mut command = self.command("probe")?;
         command.args(["--group", group]);
-        let printed = run("probe", command, &self.folder.path().join("probe.out"))?;
+        let printed = run("probe", command, &self.dir.path().join("probe.out"))?;
         let (_, list) = printed.rsplit_once(": ").context("a list of shards")?;
         Ok(serde_json::from_str(list)?)
     }
 
-    /// Checks that every record that the last load on a group has had acknowledged is served.
+    /// Checks that every record acknowledged to the group's last load is still served.
     pub fn check(&self, group: &str) -> Result<String> {
         let mut check = self.command("check")?;
         check.arg("--acknowledged").arg(self.acknowledged(group));
-        run("check", check, &self.folder.path().join("check.out"))
+        run("check", check, &self.dir.path().join("check.out"))
     }
 
     /// The file in which a load on a group lists the acknowledged records.
     pub fn acknowledged(&self, group: &str) -> PathBuf {
-        self.folder.path().join(format!("acknowledged-{group}"))
+        self.dir.path().join(format!("acknowledged-{group}"))
     }
 
-    /// Kills a broker as `kill -9` does.
+    /// Kills a broker with SIGKILL.
     pub fn kill(&mut self, node: u32) -> Result<()> {
         self.process(node)?.kill()
     }
 
-    /// Asks a broker to stop and waits for that.
+    /// Sends SIGTERM to a broker and waits for it to exit.
     pub fn stop(&mut self, node: u32, deadline: Duration) -> Result<ExitStatus> {
         let process = self.process(node)?;
         process.signal(Signal::Terminate)?;
@@ -112,16 +115,16 @@ impl Brokers {
         process.with_context(|| format!("there is no broker {node}"))
     }
 
-    /// Makes a group once all brokers that were added serve.
+    /// Creates a group once all added brokers are serving.
     pub fn create_group(&self, name: &str, shards: u32) -> Result<()> {
         let mut command = self.command("create")?;
         command
             .args(["--group", name, "--shards", &shards.to_string()])
-            .args(["--brokers", &self.places.len().to_string()]);
-        run("create", command, &self.folder.path().join("create.out")).map(drop)
+            .args(["--brokers", &self.racks_and_ports.len().to_string()]);
+        run("create", command, &self.dir.path().join("create.out")).map(drop)
     }
 
-    /// Begins to write records to a group.
+    /// Starts writing records to a group.
     pub fn load(&self, group: &str, clients: usize) -> Result<Load> {
         let acknowledged = self.acknowledged(group);
         let mut command = self.command("load")?;
@@ -129,13 +132,13 @@ impl Brokers {
             .args(["--group", group, "--clients", &clients.to_string()])
             .arg("--acknowledged")
             .arg(&acknowledged);
-        let process = Process::spawn("load", command, &self.folder.path().join("load.out"))?;
+        let process = Process::spawn("load", command, &self.dir.path().join("load.out"))?;
         let mut check = self.command("check")?;
         check.arg("--acknowledged").arg(acknowledged);
         Ok(Load {
             process,
             check,
-            output: self.folder.path().join("check.out"),
+            output: self.dir.path().join("check.out"),
         })
     }
 
@@ -146,7 +149,7 @@ impl Brokers {
     }
 }
 
-/// Runs a client to its end, and returns what it printed.
+/// Runs a client to completion and returns its output.
 fn run(name: &str, command: Command, output: &Path) -> Result<String> {
     let mut process = Process::spawn(name, command, output)?;
     let status = process.wait(CLIENT_DEADLINE)?;
@@ -164,7 +167,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// Ends it without a check. Returns what it has printed.
+    /// Stops the load without verification and returns its output.
     pub fn stop(&mut self) -> Result<String> {
         self.process.signal(Signal::Terminate)?;
         let status = self.process.wait(CLIENT_DEADLINE)?;
@@ -173,7 +176,7 @@ impl Load {
         Ok(printed)
     }
 
-    /// Ends it, and checks that every acknowledged record is still there. Returns what both have printed.
+    /// Stops the load and verifies that every acknowledged record survives. Returns the output of both steps.
     pub fn finish(mut self) -> Result<String> {
         let printed = self.stop()?;
         Ok(printed + &run("check", self.check, &self.output)?)

@@ -1,4 +1,4 @@
-//! Connections and small calls over the generated etcd v3 client, which both servers understand.
+//! Helpers for the generated etcd v3 client, which works with both servers.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use protocol::etcdserverpb::{PutRequest, RangeRequest};
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-/// Longest a test waits for a connection or for one ordinary answer.
+/// Timeout for connecting and for an ordinary call.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Largest answer accepted; larger than any that a test asks for.
+/// Response size limit; larger than any test needs.
 const DECODE_BYTES_MAX: usize = 64 << 20;
 
 /// The client of the KV service.
 pub type Kv = KvClient<Channel>;
 
-/// Opens a connection of its own to `url`.
+/// Opens a new connection to `url`.
 pub async fn connect(url: &str) -> Result<Channel> {
     Endpoint::from_shared(url.to_owned())
         .context("parse the address")?
@@ -32,7 +32,7 @@ pub async fn connect(url: &str) -> Result<Channel> {
         .with_context(|| format!("connect to {url}"))
 }
 
-/// A KV client on a connection of its own.
+/// A KV client on a new connection.
 pub async fn kv(url: &str) -> Result<Kv> {
     Ok(over(connect(url).await?))
 }
@@ -59,8 +59,7 @@ pub fn get(key: impl Into<Bytes>) -> RangeRequest {
     }
 }
 
-/// Whether an error says that its request had no effect and never will have: by the server's own word, or
-/// because no connection was made on which it could have been sent.
+/// Whether a failed request is certain to have no effect: the server said so, or the connection was refused.
 pub fn was_not_applied(status: &Status) -> bool {
     let outcome = status.metadata().get("placement-outcome");
     if outcome.is_some_and(|outcome| outcome == "not-applied") {
@@ -85,19 +84,19 @@ pub fn prefix_end(prefix: &[u8]) -> Bytes {
             return end.into();
         }
     }
-    // No key is above a prefix of nothing but 0xff: the range is open.
+    // A prefix of only 0xff bytes has no upper bound.
     Bytes::from_static(b"\0")
 }
 
-/// The store's revision now, by a linearizable read.
+/// The current revision, by a linearizable read.
 pub async fn revision(kv: &mut Kv) -> Result<i64> {
-    let answer = kv
+    let response = kv
         .range(get("revision-probe"))
         .await
         .context("read the revision")?;
-    let header = answer
+    let header = response
         .into_inner()
         .header
-        .context("the answer has no header")?;
+        .context("the response has no header")?;
     Ok(header.revision)
 }

@@ -1,5 +1,4 @@
-//! The wall clock of one server, which a test can set: libfaketime. What only ever goes
-//! forward stays the machine's.
+//! Controls a server's wall clock through libfaketime. The monotonic clock is unaffected.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,18 +6,18 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-/// Where Debian puts the library, and where it puts itself.
-const FOLDERS: [&str; 4] = [
+/// Install locations of the Debian package and of a source build.
+const LIBRARY_DIRS: [&str; 4] = [
     "/usr/lib/x86_64-linux-gnu/faketime",
     "/usr/lib/aarch64-linux-gnu/faketime",
     "/usr/lib/faketime",
     "/usr/local/lib/faketime",
 ];
 
-/// A setting is seen within this time.
+/// A clock change takes effect within this time.
 pub const SEEN_WITHIN: Duration = Duration::from_secs(1);
 
-/// The clock of a server whose files are in one folder.
+/// The wall clock of one server.
 #[derive(Clone, Debug)]
 pub struct Clock {
     file: PathBuf,
@@ -26,28 +25,28 @@ pub struct Clock {
 
 /// The library to preload.
 pub fn library() -> Result<PathBuf> {
-    let found = FOLDERS.map(|folder| Path::new(folder).join("libfaketimeMT.so.1"));
+    let found = LIBRARY_DIRS.map(|dir| Path::new(dir).join("libfaketimeMT.so.1"));
     let found = found.into_iter().find(|library| library.is_file());
     found.context("libfaketime is not installed: `bin/setup.sh test` installs it")
 }
 
 impl Clock {
-    /// The clock of the server in `folder`.
-    pub fn of(folder: &Path) -> Self {
+    /// The clock of the server in the given directory.
+    pub fn of(dir: &Path) -> Self {
         Self {
-            file: folder.join("clock"),
+            file: dir.join("clock"),
         }
     }
 
-    /// Puts it so many seconds ahead of the machine's, or behind.
+    /// Sets the offset from the real clock, in seconds.
     pub fn set(&self, seconds: i64) -> Result<()> {
-        // Renamed into place: the server reads it at any time.
+        // Rename into place, because the server may read the file at any time.
         let written = self.file.with_extension("new");
         fs::write(&written, format!("{seconds:+}\n")).context("set a clock")?;
         fs::rename(&written, &self.file).context("set a clock")
     }
 
-    /// What has a program go by this clock.
+    /// Environment variables that make a process use this clock.
     pub(crate) fn environment(&self) -> Result<Vec<(String, String)>> {
         let library = library()?;
         let text = |path: &Path| path.display().to_string();

@@ -1,4 +1,4 @@
-//! A cluster of real server processes on this machine, and what a test does to it.
+//! A local cluster of real server processes, with fault injection.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,28 +16,28 @@ use crate::server::{Kind, Options, Server};
 use crate::settings::{Member, Origin};
 use crate::{binary, ports, wait};
 
-/// The secret that all members of a test share.
+/// The cluster token of all test clusters.
 pub const TOKEN: &str = "a-token-for-tests-only";
 
-/// Longest a question to a member may take.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for an HTTP request to a member.
+const HTTP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What kind of cluster.
+/// Cluster configuration.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Which program. A cluster of etcd is for load alone: it cannot be asked where it stands.
+    /// The server implementation. An etcd cluster only supports load; status queries do not work on it.
     pub kind: Kind,
-    /// Founding members, numbered from 1.
+    /// Number of initial members, numbered from 1.
     pub size: u64,
-    /// Whether members reach each other through proxies that a test can break.
+    /// Route peer traffic through fault-injecting proxies.
     pub with_network: bool,
-    /// Further lines of every member's configuration; `{id}` stands for its number.
+    /// Extra configuration lines for every member; `{id}` is replaced by the member ID.
     pub config: String,
-    /// Founders whose data has a disk of its own, and the bytes of that.
+    /// Initial members that get a dedicated disk, and its size in bytes.
     pub disks: BTreeMap<u64, u64>,
-    /// Whether each member has a wall clock of its own.
+    /// Give each member a controllable wall clock.
     pub with_clocks: bool,
-    /// Another build of the placement center for the members to start with.
+    /// A different server binary to start the members with.
     pub program: Option<PathBuf>,
 }
 
@@ -55,10 +55,10 @@ impl Default for Plan {
     }
 }
 
-/// Where one member stands, by its own account.
+/// A member's self-reported Raft status.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Standing {
-    /// Whether it thinks that it leads.
+pub struct RaftStatus {
+    /// Whether it considers itself the leader.
     pub leads: bool,
     /// Its term.
     pub term: u64,
@@ -73,12 +73,12 @@ pub struct Standing {
 /// Running members. Dropping it kills them and removes their data.
 #[derive(Debug)]
 pub struct Cluster {
-    // Before the folder, the disks and the network: processes go first.
+    // Dropped before the disks, the network and the directory.
     members: BTreeMap<u64, Server>,
     disks: BTreeMap<u64, Disk>,
     network: Option<Network>,
     plan: Plan,
-    folder: TempDir,
+    dir: TempDir,
     agent: ureq::Agent,
 }
 
@@ -88,7 +88,7 @@ impl Cluster {
         Self::start(Plan::default())
     }
 
-    /// Three members behind a network that can be broken.
+    /// Three members behind fault-injecting proxies.
     pub fn three_with_network() -> Result<Self> {
         Self::start(Plan {
             with_network: true,
@@ -96,10 +96,10 @@ impl Cluster {
         })
     }
 
-    /// Starts all founders and waits until all of them serve.
+    /// Starts the initial members and waits until all are ready.
     pub fn start(plan: Plan) -> Result<Self> {
         let ids = 1..=plan.size;
-        let folder = TempDir::new_in(binary::scratch()?).context("make a folder for a cluster")?;
+        let dir = TempDir::new_in(binary::scratch()?).context("make a directory for a cluster")?;
         let network = match plan.with_network {
             true => Some(Network::new(ids.clone())?),
             false => None,
@@ -108,7 +108,7 @@ impl Cluster {
         for id in ids.clone() {
             chosen.insert(id, ports::free(plan.kind)?);
         }
-        let founders = match &network {
+        let initial_members = match &network {
             Some(network) => network.addresses().clone(),
             None => {
                 let own =
@@ -117,8 +117,8 @@ impl Cluster {
             }
         };
         let agent = ureq::Agent::config_builder()
-            .timeout_global(Some(ASK_TIMEOUT))
-            // What a refusal says is worth more than its number.
+            .timeout_global(Some(HTTP_TIMEOUT))
+            // Keep the body of error responses.
             .http_status_as_error(false)
             .build()
             .into();
@@ -127,17 +127,17 @@ impl Cluster {
             disks: BTreeMap::new(),
             network,
             plan,
-            folder,
+            dir,
             agent,
         };
         for (id, bytes) in cluster.plan.disks.clone() {
-            let image = cluster.folder.path().join(format!("disk{id}.img"));
-            let mount = cluster.folder.path().join(format!("node{id}/data"));
+            let image = cluster.dir.path().join(format!("disk{id}.img"));
+            let mount = cluster.dir.path().join(format!("node{id}/data"));
             let disk = Disk::format_at(image, mount, bytes)?;
             cluster.disks.insert(id, disk);
         }
         for (id, ports) in chosen {
-            let options = cluster.options(id, Origin::Founder(founders.clone()))?;
+            let options = cluster.options(id, Origin::Initial(initial_members.clone()))?;
             let server = Server::begin_on(cluster.plan.kind, options, ports)?;
             cluster.members.insert(id, server);
             cluster.register(id)?;
@@ -149,15 +149,15 @@ impl Cluster {
     }
 
     fn options(&self, id: u64, origin: Origin) -> Result<Options> {
-        let folder = self.folder.path().join(format!("node{id}"));
-        std::fs::create_dir_all(&folder).context("make a member's folder")?;
+        let dir = self.dir.path().join(format!("node{id}"));
+        std::fs::create_dir_all(&dir).context("make a member's directory")?;
         let peer_address = match (&self.network, &origin) {
             (Some(network), Origin::Joiner(_)) => network.addresses().get(&id).cloned(),
-            // A founder is reached where the list of founders says.
+            // An initial member's address comes from the member list.
             _ => None,
         };
         Ok(Options {
-            folder: Some(folder),
+            dir: Some(dir),
             config: self.plan.config.replace("{id}", &id.to_string()),
             member: Some(Member {
                 node_id: id,
@@ -178,12 +178,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// The numbers of all members that were ever started here.
+    /// The IDs of all members, running or not.
     pub fn ids(&self) -> Vec<u64> {
         self.members.keys().copied().collect()
     }
 
-    /// The numbers of all but one.
+    /// The IDs of all members except `id`.
     pub fn others(&self, id: u64) -> Vec<u64> {
         let ids = self.members.keys().copied();
         ids.filter(|other| *other != id).collect()
@@ -220,53 +220,53 @@ impl Cluster {
             .context("this cluster has no network to break")
     }
 
-    /// The disk of a member that has one of its own.
+    /// A member's dedicated disk.
     pub fn disk(&mut self, id: u64) -> Result<&mut Disk> {
         let disk = self.disks.get_mut(&id);
         disk.with_context(|| format!("member {id} has no disk of its own"))
     }
 
-    /// Kills a member as `kill -9` does.
+    /// Kills a member with SIGKILL.
     pub fn kill(&mut self, id: u64) -> Result<()> {
         self.member_mut(id)?.kill()
     }
 
-    /// Asks a member to stop and waits for that.
+    /// Sends SIGTERM to a member and waits for it to exit.
     pub fn stop(&mut self, id: u64) -> Result<ExitStatus> {
         self.member_mut(id)?.stop()
     }
 
-    /// Stops a member where it is, as a machine that hangs.
+    /// Suspends a member with SIGSTOP.
     pub fn pause(&mut self, id: u64) -> Result<()> {
         self.member_mut(id)?.process().signal(Signal::Pause)
     }
 
-    /// Lets a paused member go on.
+    /// Resumes a paused member.
     pub fn resume(&mut self, id: u64) -> Result<()> {
         self.member_mut(id)?.process().signal(Signal::Resume)
     }
 
-    /// Starts an ended member again, and answers how long it took until it served.
+    /// Restarts a member and returns the time until it was ready.
     pub fn restart(&mut self, id: u64) -> Result<Duration> {
-        let begin = Instant::now();
+        let start = Instant::now();
         self.respawn(id)?;
         self.ready(id)?;
-        Ok(begin.elapsed())
+        Ok(start.elapsed())
     }
 
-    /// Starts an ended member again without waiting for it.
+    /// Restarts a member without waiting for readiness.
     pub fn respawn(&mut self, id: u64) -> Result<()> {
         self.member_mut(id)?.respawn()?;
         self.register(id)
     }
 
-    /// Waits until a member serves.
+    /// Waits until a member is ready.
     pub fn ready(&mut self, id: u64) -> Result<()> {
         let what = || format!("member {id}");
         self.member_mut(id)?.ready().with_context(what)
     }
 
-    /// Starts a new member that joins by the member `by`, and does not wait for it.
+    /// Starts a new member that joins through member `by`, without waiting for it.
     pub fn begin_joining(&mut self, id: u64, by: u64) -> Result<()> {
         ensure!(!self.members.contains_key(&id), "{id} is taken");
         let address = match &mut self.network {
@@ -283,17 +283,17 @@ impl Cluster {
         self.register(id)
     }
 
-    /// Adds a member by `--join` of the member `by`, and waits until it serves.
+    /// Adds a member that joins through member `by`, and waits until it is ready.
     pub fn join(&mut self, id: u64, by: u64) -> Result<()> {
         self.begin_joining(id, by)?;
         self.ready(id)
     }
 
-    /// Where a running member stands; an error if it does not say.
-    pub fn standing(&self, id: u64) -> Result<Standing> {
+    /// Queries a running member's status.
+    pub fn standing(&self, id: u64) -> Result<RaftStatus> {
         let status = self.ask(id, "/v1/status")?;
         let text = |name: &str| status[name].as_str().unwrap_or_default().to_owned();
-        Ok(Standing {
+        Ok(RaftStatus {
             leads: text("role") == "leader",
             term: status["term"].as_u64().context("a term")?,
             leader: status["leader"].as_u64().filter(|leader| *leader != 0),
@@ -302,23 +302,23 @@ impl Cluster {
         })
     }
 
-    /// The JSON at a path of a member's HTTP API.
+    /// Fetches JSON from a member's HTTP API.
     pub fn ask(&self, id: u64, path: &str) -> Result<Value> {
         let url = format!("{}{path}", self.member(id)?.http_url());
-        let mut answer = self.agent.get(&url).call().with_context(|| url.clone())?;
-        let text = answer.body_mut().read_to_string()?;
-        let status = answer.status();
+        let mut response = self.agent.get(&url).call().with_context(|| url.clone())?;
+        let text = response.body_mut().read_to_string()?;
+        let status = response.status();
         ensure!(status.is_success(), "{url}: {status}, {text}");
-        serde_json::from_str(&text).with_context(|| format!("{url} answers {text:?}"))
+        serde_json::from_str(&text).with_context(|| format!("{url} returned {text:?}"))
     }
 
-    /// Removes a member from the cluster, by asking another one, and waits until its process ends by itself.
+    /// Removes a member through member `by` and waits for its process to exit.
     pub fn remove(&mut self, id: u64, by: u64, deadline: Duration) -> Result<()> {
         self.exclude(id, by, deadline)?;
         self.removed(id, deadline)
     }
 
-    /// Waits until the process of a removed member ends by itself, and forgets it.
+    /// Waits for a removed member's process to exit, and drops it from the cluster.
     pub fn removed(&mut self, id: u64, deadline: Duration) -> Result<()> {
         let process = self.member_mut(id)?.process();
         let status = process.wait(deadline)?;
@@ -331,13 +331,15 @@ impl Cluster {
         Ok(())
     }
 
-    /// Removes a member from the cluster, by asking another one, whatever its process does.
+    /// Removes a member through member `by`, without waiting for its process.
     pub fn exclude(&self, id: u64, by: u64, deadline: Duration) -> Result<()> {
         let url = format!("{}/v1/members/{id}", self.member(by)?.http_url());
         let removed = wait::until(&format!("the removal of {id}"), deadline, || {
-            let answer = self.agent.delete(&url).call();
-            match answer.map(|mut answer| (answer.status(), answer.body_mut().read_to_string())) {
-                // Another change is under way, perhaps one that the cluster made by itself.
+            let response = self.agent.delete(&url).call();
+            match response
+                .map(|mut response| (response.status(), response.body_mut().read_to_string()))
+            {
+                // Another membership change is pending, possibly an automatic one.
                 Ok((_, Ok(text))) if text.contains("change_pending") => None,
                 Ok((status, Ok(text))) => Some(match status.is_success() {
                     true => Ok(()),
@@ -349,35 +351,34 @@ impl Cluster {
         removed?.with_context(|| url.clone())
     }
 
-    /// The leader that it and a majority of all members agree on, as soon as there is one.
+    /// Waits for a leader that a majority of members follows.
     pub fn leader(&self, deadline: Duration) -> Result<u64> {
         self.leader_among(&self.ids(), deadline)
     }
 
-    /// The leader that a majority of all members follows, asking only some of them.
-    pub fn leader_among(&self, asked: &[u64], deadline: Duration) -> Result<u64> {
+    /// Like [`Cluster::leader`], but queries only the given members.
+    pub fn leader_among(&self, queried: &[u64], deadline: Duration) -> Result<u64> {
         let majority = self.members.len() / 2 + 1;
         let mut seen = Vec::new();
         let found = wait::until("a leader", deadline, || {
-            let answers = asked.iter().map(|id| (*id, self.standing(*id)));
-            seen = answers.collect();
+            let responses = queried.iter().map(|id| (*id, self.standing(*id)));
+            seen = responses.collect();
             let known = seen
                 .iter()
                 .filter_map(|(id, found)| Some((*id, found.as_ref().ok()?)));
-            let known: Vec<(u64, &Standing)> = known.collect();
-            let leading = known.iter().filter(|(_, standing)| standing.leads);
-            let (leader, newest) = leading.max_by_key(|(_, standing)| standing.term)?;
-            let agree = |standing: &Standing| {
-                standing.leader == Some(*leader) && standing.term == newest.term
-            };
-            let followers = known.iter().filter(|(_, standing)| agree(standing)).count();
+            let known: Vec<(u64, &RaftStatus)> = known.collect();
+            let leading = known.iter().filter(|(_, status)| status.leads);
+            let (leader, newest) = leading.max_by_key(|(_, status)| status.term)?;
+            let agree =
+                |status: &RaftStatus| status.leader == Some(*leader) && status.term == newest.term;
+            let followers = known.iter().filter(|(_, status)| agree(status)).count();
             (followers >= majority).then_some(*leader)
         });
         found.with_context(|| format!("{seen:?}"))
     }
 
-    /// Waits until some members have applied the same entries, and checks that these made the same state. The
-    /// load must have ended. Answers the applied index and the hash.
+    /// Waits until the members have the same applied index, and checks that their state hashes match. The load must
+    /// have stopped. Returns the index and the hash.
     pub fn converged(&self, ids: &[u64], deadline: Duration) -> Result<(u64, String)> {
         let mut seen = Vec::new();
         let found = wait::until("the same applied index everywhere", deadline, || {
@@ -387,20 +388,16 @@ impl Cluster {
         });
         found.with_context(|| format!("{seen:?}"))?;
         let first = seen.first().context("no member to compare")?.clone();
-        ensure!(
-            !first.1.is_empty(),
-            "members do not tell the hash of their state"
-        );
-        let same = seen.iter().all(|standing| *standing == first);
+        ensure!(!first.1.is_empty(), "members report no state hash");
+        let same = seen.iter().all(|status| *status == first);
         ensure!(same, "members differ at the same index: {seen:?}");
         Ok(first)
     }
 
-    /// The applied index of some members and the hash of what they have applied, by what they tell one of
-    /// them.
+    /// The applied index and state hash of each member, queried through the first.
     fn applied(&self, ids: &[u64]) -> Result<Vec<(u64, String)>> {
-        let asked = ids.first().context("no member to ask")?;
-        let all = self.ask(*asked, "/v1/status?all=true")?;
+        let queried = ids.first().context("no member to query")?;
+        let all = self.ask(*queried, "/v1/status?all=true")?;
         let members = all["members"].as_array().context("a list of members")?;
         let one = |id: &u64| {
             let its = |entry: &&Value| entry["status"]["node_id"].as_u64() == Some(*id);
@@ -410,6 +407,6 @@ impl Cluster {
             Some((index, status["chain_hash"].as_str()?.to_owned()))
         };
         let found: Option<Vec<_>> = ids.iter().map(one).collect();
-        found.with_context(|| format!("not all of {ids:?} answer: {all}"))
+        found.with_context(|| format!("not all of {ids:?} respond: {all}"))
     }
 }

@@ -1,5 +1,5 @@
-//! A file system of its own on a loop file, whose power can be cut: images of the disk at one instant,
-//! and a shutdown that throws away what was never synced. Needs root and loop devices.
+//! An ext4 file system on a loop device, for simulating power loss: point-in-time disk images, and a shutdown that
+//! discards unsynced data. Needs root and loop devices.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
@@ -11,15 +11,14 @@ use tempfile::TempDir;
 
 use crate::binary;
 
-/// Room for the few seconds of load that a test writes; small, because every image is a copy of it.
+/// Enough for a few seconds of load. Kept small because every image is a full copy.
 const DISK_BYTES: u64 = 320 << 20;
 
-/// A copy is taken again if the disk has changed under it. Not often: the server is paused meanwhile,
-/// and its clients' deadlines run.
+/// Attempts to copy a disk that changes during the copy. Few, because the server is paused while client deadlines run.
 const COPY_ATTEMPTS: usize = 3;
 
-/// Cuts the power of the file system given as argument: the shutdown request of ext4, without a flush
-/// of its journal. The call is one ioctl, which needs another language where unsafe code is forbidden.
+/// Python script that issues ext4's shutdown ioctl, without a journal flush, on the given mount. Rust would need unsafe
+/// code, which is forbidden here.
 const SHUTDOWN: &str = "
 import fcntl, os, struct, sys
 EXT4_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
@@ -39,14 +38,14 @@ pub fn unavailable() -> Option<String> {
     for program in ["mkfs.ext4", "mount", "umount", "losetup", "cp", "cmp"] {
         if !["/sbin", "/usr/sbin", "/bin", "/usr/bin"]
             .iter()
-            .any(|folder| Path::new(folder).join(program).is_file())
+            .any(|dir| Path::new(dir).join(program).is_file())
         {
             return Some(format!("{program} is not installed"));
         }
     }
     let probe = || -> Result<()> {
-        let folder = TempDir::new_in(binary::scratch()?)?;
-        Disk::format(folder.path())?.unmount()
+        let dir = TempDir::new_in(binary::scratch()?)?;
+        Disk::format(dir.path())?.unmount()
     };
     probe()
         .err()
@@ -54,12 +53,12 @@ pub fn unavailable() -> Option<String> {
 }
 
 impl Disk {
-    /// Makes and mounts a fresh file system inside `folder`.
-    pub fn format(folder: &Path) -> Result<Self> {
-        Self::format_at(folder.join("disk.img"), folder.join("disk"), DISK_BYTES)
+    /// Creates and mounts a file system inside the given directory.
+    pub fn format(dir: &Path) -> Result<Self> {
+        Self::format_at(dir.join("disk.img"), dir.join("disk"), DISK_BYTES)
     }
 
-    /// Makes a fresh file system of so many bytes in the file `image`, and mounts it.
+    /// Creates a file system of `bytes` bytes in the file `image`, and mounts it.
     pub fn format_at(image: PathBuf, mount: PathBuf, bytes: u64) -> Result<Self> {
         File::create(&image)?
             .set_len(bytes)
@@ -98,14 +97,13 @@ impl Disk {
         Ok(())
     }
 
-    /// Where its files are.
+    /// The mount point.
     pub fn path(&self) -> &Path {
         &self.mount
     }
 
-    /// Copies the backing file as it is at one instant. The writer should be paused: the copy is
-    /// compared with the disk afterwards and taken again if the disk has changed meanwhile. False when
-    /// the disk did not hold still: let the writer go on and try another instant.
+    /// Takes a point-in-time copy of the backing file. The writer should be paused; the copy is retried if the disk
+    /// changed meanwhile. Returns false if it kept changing: resume the writer and try again later.
     pub fn image_to(&self, copy: &Path) -> Result<bool> {
         let (from, to) = (self.image.display().to_string(), copy.display().to_string());
         for _ in 0..COPY_ATTEMPTS {
@@ -128,13 +126,13 @@ impl Disk {
         Ok(true)
     }
 
-    /// Unmounts and mounts again, as a machine does after its power came back.
+    /// Unmounts and mounts again, as after a reboot.
     pub fn remount(&mut self) -> Result<()> {
         self.release()?;
         self.attach()
     }
 
-    /// Takes all of its space but so many bytes.
+    /// Fills the disk, leaving `left` bytes free.
     pub fn fill(&self, left: u64) -> Result<()> {
         let block = vec![1; 1 << 20];
         let mut ballast = File::create(self.ballast()).context("fill a disk")?;
@@ -142,7 +140,7 @@ impl Disk {
         loop {
             match ballast.write(&block) {
                 Ok(bytes) => taken += bytes as u64,
-                // What was deleted a moment ago is room only once that is on the disk.
+                // Recently deleted files free their space only after a sync.
                 Err(error) if error.kind() == ErrorKind::StorageFull && taken > synced => {
                     ballast.sync_all().context("fill a disk")?;
                     synced = taken;
@@ -155,8 +153,8 @@ impl Disk {
         ballast.sync_all().context("fill a disk")
     }
 
-    /// Gives back what [`Disk::fill`] took.
-    pub fn relieve(&self) -> Result<()> {
+    /// Frees the space taken by [`Disk::fill`].
+    pub fn free_space(&self) -> Result<()> {
         fs::remove_file(self.ballast()).context("make room on a disk")
     }
 
@@ -164,7 +162,7 @@ impl Disk {
         self.mount.join("ballast")
     }
 
-    /// Unmounts; the loop device goes with the mount.
+    /// Unmounts, which also releases the loop device.
     pub fn unmount(mut self) -> Result<()> {
         self.release()
     }
@@ -180,7 +178,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // A lazy unmount also works while a process that is just ending still holds a file.
+        // A lazy unmount works even while an exiting process still holds a file.
         if self.mounted && self.release().is_err() {
             let forced = run("umount", &["-l", &self.mount.display().to_string()]);
             if let Err(error) = forced {
@@ -193,18 +191,18 @@ impl Drop for Disk {
 fn run(program: &str, arguments: &[&str]) -> Result<()> {
     let output = Command::new(program)
         .args(arguments)
-        // The tools for disks are not in every user's search path.
+        // The disk tools are not on every user's PATH.
         .env(
             "PATH",
             "/usr/local/bin:/usr/local/sbin:/usr/bin:/usr/sbin:/bin:/sbin",
         )
         .output()
         .with_context(|| format!("run {program}"))?;
-    let complaint = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(
         output.status.success(),
         "{program} {arguments:?}: {}",
-        complaint.trim()
+        stderr.trim()
     );
     Ok(())
 }

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 
 use crate::binary;
 
-/// An installed `etcdctl` that speaks to one endpoint.
+/// An `etcdctl` bound to one endpoint.
 #[derive(Clone, Debug)]
 pub struct Etcdctl {
     program: PathBuf,

@@ -1,4 +1,4 @@
-//! Brokers as plain clients: they register, follow their cluster and send heartbeats, to any member that answers.
+//! In-process brokers that register, watch their cluster and send heartbeats to any available member.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,33 +15,33 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::client;
 
 const HEARTBEAT: Duration = Duration::from_millis(250);
-/// A member that does not answer in this time is left for the next one.
-const ANSWER: Duration = Duration::from_secs(1);
-/// Longest until a broker serves, on a machine that does other things too.
+/// A broker switches to the next member after this timeout.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for a broker to start serving on a busy machine.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Running brokers. Dropping it ends them without a word.
+/// Running brokers. Dropping it stops them abruptly.
 #[derive(Debug)]
 pub struct Fleet {
     urls: Vec<String>,
     running: JoinSet<()>,
     handles: BTreeMap<u32, AbortHandle>,
-    beliefs: Arc<Mutex<Beliefs>>,
+    observations: Arc<Mutex<Observations>>,
 }
 
-/// What the brokers have heard.
+/// What the brokers have observed.
 #[derive(Debug, Default)]
-struct Beliefs {
-    /// Who leads the shards that each broker has copies of.
+struct Observations {
+    /// For each broker, the leader of each shard it replicates.
     leaders: FxHashMap<u32, FxHashMap<(u32, u32), u32>>,
-    /// Of those, how many each broker believes to be led by whom.
+    /// Shard counts by observing broker and leader.
     counts: FxHashMap<(u32, u32), usize>,
-    /// When the first heard that a broker was fenced.
+    /// When each broker was first observed to be fenced.
     fenced: BTreeMap<u32, Instant>,
 }
 
-impl Beliefs {
-    fn hear(&mut self, broker: u32, change: change::Change) {
+impl Observations {
+    fn record(&mut self, broker: u32, change: change::Change) {
         match change {
             change::Change::Node(node) if node.state() == NodeState::Fenced => {
                 self.fenced.entry(node.id).or_insert_with(Instant::now);
@@ -62,15 +62,15 @@ impl Beliefs {
     }
 }
 
-/// One run of a broker.
+/// One incarnation of a broker.
 struct Broker {
     urls: Vec<String>,
     node: u32,
     run: u8,
-    /// What it knows of its cluster.
+    /// The last cluster revision it has seen.
     revision: u64,
     serves_tx: mpsc::Sender<()>,
-    beliefs: Arc<Mutex<Beliefs>>,
+    observations: Arc<Mutex<Observations>>,
 }
 
 /// The cluster that they belong to.
@@ -82,35 +82,35 @@ pub fn cluster() -> Option<ClusterName> {
 }
 
 impl Fleet {
-    /// None yet; they speak to these members.
+    /// An empty fleet that will connect to `urls`.
     pub fn new(urls: Vec<String>) -> Fleet {
         Fleet {
             urls,
             running: JoinSet::new(),
             handles: BTreeMap::new(),
-            beliefs: Arc::default(),
+            observations: Arc::default(),
         }
     }
 
-    /// Shards that the running brokers believe to be led by one, counted once for each of them.
+    /// Number of shards that running brokers believe `leader` leads, summed over those brokers.
     pub fn believed_led_by(&self, leader: u32) -> usize {
-        let beliefs = lock(&self.beliefs);
+        let observations = lock(&self.observations);
         let running = self.handles.keys();
-        let counts = running.filter_map(|broker| beliefs.counts.get(&(*broker, leader)));
+        let counts = running.filter_map(|broker| observations.counts.get(&(*broker, leader)));
         counts.sum()
     }
 
-    /// When the first of them heard that a broker was fenced.
+    /// When `node` was first observed to be fenced.
     pub fn fenced(&self, node: u32) -> Option<Instant> {
-        lock(&self.beliefs).fenced.get(&node).copied()
+        lock(&self.observations).fenced.get(&node).copied()
     }
 
-    /// Every broker of which any of them ever heard that it was fenced.
+    /// All brokers ever observed to be fenced.
     pub fn all_fenced(&self) -> Vec<u32> {
-        lock(&self.beliefs).fenced.keys().copied().collect()
+        lock(&self.observations).fenced.keys().copied().collect()
     }
 
-    /// Starts a run of a broker; it serves when this returns.
+    /// Starts an incarnation of a broker and waits until it is serving.
     pub async fn start(&mut self, node: u32, run: u8) -> Result<()> {
         let (serves_tx, mut serves_rx) = mpsc::channel(1);
         let broker = Broker {
@@ -119,7 +119,7 @@ impl Fleet {
             run,
             revision: 0,
             serves_tx,
-            beliefs: Arc::clone(&self.beliefs),
+            observations: Arc::clone(&self.observations),
         };
         self.handles.insert(node, self.running.spawn(broker.run()));
         let serves = tokio::time::timeout(DEADLINE, serves_rx.recv()).await;
@@ -128,7 +128,7 @@ impl Fleet {
             .context("it runs")
     }
 
-    /// Ends a broker without a word.
+    /// Stops a broker abruptly.
     pub fn kill(&mut self, node: u32) {
         if let Some(handle) = self.handles.remove(&node) {
             handle.abort();
@@ -136,35 +136,39 @@ impl Fleet {
     }
 }
 
-fn lock(beliefs: &Mutex<Beliefs>) -> MutexGuard<'_, Beliefs> {
-    // A broker that panicked leaves what it has heard.
-    beliefs.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(observations: &Mutex<Observations>) -> MutexGuard<'_, Observations> {
+    // The observations remain valid after a broker panics.
+    observations.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Broker {
-    fn hear(&mut self, told: WatchClusterResponse) {
-        self.revision = told.revision.max(self.revision);
-        let mut beliefs = lock(&self.beliefs);
-        for change in told.changes.into_iter().filter_map(|told| told.change) {
-            beliefs.hear(self.node, change);
+    fn record(&mut self, update: WatchClusterResponse) {
+        self.revision = update.revision.max(self.revision);
+        let mut observations = lock(&self.observations);
+        for change in update
+            .changes
+            .into_iter()
+            .filter_map(|update| update.change)
+        {
+            observations.record(self.node, change);
         }
     }
 
     async fn run(mut self) {
-        // Each begins with another member; who goes away is followed by the next.
+        // Brokers start at different members and move to the next on failure.
         let mut retry = tokio::time::interval(HEARTBEAT / 5);
         for at in self.node as usize.. {
             retry.tick().await;
             let url = self.urls[at % self.urls.len()].clone();
-            if let Err(error) = self.stay(&url).await {
+            if let Err(error) = self.run_session(&url).await {
                 println!("broker {} leaves {url}: {error:#}", self.node);
             }
         }
     }
 
-    /// Registers with a member and lives by its answers until it gives none.
-    async fn stay(&mut self, url: &str) -> Result<()> {
-        let connecting = tokio::time::timeout(ANSWER, client::connect(url));
+    /// Registers with a member, then watches and sends heartbeats until it stops responding.
+    async fn run_session(&mut self, url: &str) -> Result<()> {
+        let connecting = tokio::time::timeout(RESPONSE_TIMEOUT, client::connect(url));
         let mut api = PlacementServiceClient::new(connecting.await??);
         let rack = ["a", "b", "c"][self.node as usize % 3].to_owned();
         let registration = RegisterNodeRequest {
@@ -177,16 +181,18 @@ impl Broker {
             }),
             ..RegisterNodeRequest::default()
         };
-        let registered = soon(api.register_node(registration)).await?.into_inner();
-        let wish = WatchClusterRequest {
+        let registered = with_timeout(api.register_node(registration))
+            .await?
+            .into_inner();
+        let watch = WatchClusterRequest {
             cluster: cluster(),
             after_revision: self.revision,
             only_node: self.node,
         };
-        let mut news = soon(api.watch_cluster(wish)).await?.into_inner();
+        let mut stream = with_timeout(api.watch_cluster(watch)).await?.into_inner();
         let (beats_tx, beats_rx) = mpsc::channel(1);
         let beating = api.heartbeat(ReceiverStream::new(beats_rx));
-        let mut answers = soon(beating).await?.into_inner();
+        let mut responses = with_timeout(beating).await?.into_inner();
         let session = Session {
             cluster: cluster(),
             node: self.node,
@@ -196,8 +202,8 @@ impl Broker {
         for sequence in 1.. {
             while tokio::select! {
                 _ = beat.tick() => false,
-                told = news.message() => {
-                    self.hear(told?.context("the watch ends")?);
+                update = stream.message() => {
+                    self.record(update?.context("the watch ends")?);
                     true
                 }
             } {}
@@ -208,9 +214,9 @@ impl Broker {
                 ..HeartbeatRequest::default()
             };
             beats_tx.send(request).await?;
-            let answer = soon(answers.message()).await?;
-            let answer = answer.context("the stream ends")?;
-            if answer.state() == NodeState::Serving {
+            let response = with_timeout(responses.message()).await?;
+            let response = response.context("the stream ends")?;
+            if response.state() == NodeState::Serving {
                 let _ = self.serves_tx.try_send(());
             }
         }
@@ -218,8 +224,8 @@ impl Broker {
     }
 }
 
-/// An answer, unless it takes too long.
-async fn soon<T>(answer: impl Future<Output = Result<T, tonic::Status>>) -> Result<T> {
-    let answered = tokio::time::timeout(ANSWER, answer).await;
-    Ok(answered.context("no answer")??)
+/// Applies the response timeout.
+async fn with_timeout<T>(response: impl Future<Output = Result<T, tonic::Status>>) -> Result<T> {
+    let answered = tokio::time::timeout(RESPONSE_TIMEOUT, response).await;
+    Ok(answered.context("no response")??)
 }

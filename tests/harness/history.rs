@@ -1,5 +1,5 @@
-//! The check of a store against what a load remembers: nothing acknowledged is missing, nothing is
-//! there that was never sent, and no revision is skipped.
+//! Verifies a store against a load's record: no acknowledged write is missing, nothing unsent is present, and the
+//! revisions have no gaps.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use protocol::mvccpb::KeyValue;
 use crate::client::{self, Kv};
 use crate::load::{Acknowledged, Record, Write};
 
-/// Keys asked for at once; keeps answers around a megabyte.
+/// Page size; keeps responses around a megabyte.
 const PAGE_KEYS: i64 = 2000;
 
-/// What a check has seen.
+/// Statistics of a successful verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Verdict {
-    /// Acknowledged writes found in place.
+pub struct Summary {
+    /// Acknowledged writes found.
     pub acknowledged: usize,
     /// Writes of unknown outcome that turned out to be applied.
     pub applied_unanswered: usize,
@@ -25,18 +25,18 @@ pub struct Verdict {
     pub revision: i64,
 }
 
-/// Checks the store at `url`. `base` is the revision before the load began, `prefix` the load's own;
-/// `acknowledged` must all be there, and of `sent` (all writes ever sent) any may be there.
+/// Verifies the store at `url`. `base` is the revision before the load started and `prefix` its key prefix. All of
+/// `acknowledged` must be present; any other write in `sent` may be.
 ///
-/// Only the load may have written since `base`, one key a revision, so the revisions above `base` must
-/// be exactly those of the load's writes, without a gap.
+/// The load must have been the only writer since `base`, with one key per revision, so its writes must account for
+/// every later revision.
 pub async fn verify(
     url: &str,
     prefix: &str,
     base: i64,
     acknowledged: &[Acknowledged],
     sent: &Record,
-) -> Result<Verdict> {
+) -> Result<Summary> {
     let mut kv = client::kv(url).await?;
     let revision = client::revision(&mut kv).await?;
     let mut seen = BTreeMap::new();
@@ -53,7 +53,7 @@ pub async fn verify(
             item.mod_revision
         );
     }
-    // Overwritten versions are not in the present state; the store must still answer for them.
+    // Overwritten versions must still be readable at their revision.
     for known in acknowledged.iter().chain(&sent.acknowledged) {
         if known.revision <= revision && !seen.contains_key(&known.revision) {
             let found = at(&mut kv, &known.write.key, known.revision).await?;
@@ -79,7 +79,7 @@ pub async fn verify(
             "{refused:?} was said not to be applied, and is there"
         );
     }
-    Ok(Verdict {
+    Ok(Summary {
         acknowledged: acknowledged.len(),
         applied_unanswered: sent
             .unanswered
@@ -90,7 +90,7 @@ pub async fn verify(
     })
 }
 
-/// Fails unless `seen`, ascending, is every revision of `base + 1 ..= last` once.
+/// Fails unless `seen` is exactly `base + 1 ..= last`, in order.
 fn gapless(base: i64, last: i64, seen: impl Iterator<Item = i64>) -> Result<()> {
     let mut expected = base + 1;
     for revision in seen {
@@ -127,7 +127,7 @@ pub async fn scan(kv: &mut Kv, prefix: &str) -> Result<Vec<KeyValue>> {
         };
         let page = kv.range(request).await.context("scan")?.into_inner();
         if revision == 0 {
-            revision = page.header.context("the answer has no header")?.revision;
+            revision = page.header.context("the response has no header")?.revision;
         }
         all.extend(page.kvs);
         match all.last() {
@@ -146,11 +146,11 @@ async fn at(kv: &mut Kv, key: &Bytes, revision: i64) -> Result<Option<KeyValue>>
         revision,
         ..client::get(key.clone())
     };
-    let answer = kv
+    let response = kv
         .range(request)
         .await
         .with_context(|| format!("read at {revision}"))?;
-    Ok(answer
+    Ok(response
         .into_inner()
         .kvs
         .into_iter()
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gaps_at_each_end_and_inside_are_found() {
+    fn gapless_detects_missing_revisions() {
         assert!(gapless(3, 6, [4, 5, 6].into_iter()).is_ok());
         assert!(gapless(3, 6, [5, 6].into_iter()).is_err());
         assert!(gapless(3, 6, [4, 6].into_iter()).is_err());

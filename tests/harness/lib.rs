@@ -1,8 +1,7 @@
-//! What the system tests, the benchmarks and the examples' tests share: real server processes (ours,
-//! and etcd where it is installed), a load whose every acknowledgement is remembered, and the check of
-//! a store against that memory.
+//! Shared harness for system tests and benchmarks: real server processes (placement-center and etcd), a write load that
+//! records every acknowledgement, and verification of a store against that record.
 //!
-//! Nothing here knows the inside of the product: servers are driven over their sockets and by signals.
+//! The harness treats servers as black boxes, driven through sockets and signals.
 
 pub mod binary;
 pub mod brokers;

@@ -1,5 +1,4 @@
-//! A put load whose memory is the witness: what was sent, what was acknowledged at which revision, and
-//! what stayed without an answer when the server went away.
+//! A put load that records what was sent, what was acknowledged at which revision, and what has an unknown outcome.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,30 +13,30 @@ use tonic::Status;
 use crate::client::{self, Kv};
 use crate::wait;
 
-/// Longer than any fault that a cluster gets over takes, on a machine that runs other tests too.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// Default retry timeout; longer than recovery from any fault on a busy machine.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What to send.
+/// Load parameters.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// `http://host:port` of the server.
     pub url: String,
-    /// Other members of the same cluster. A writer goes on at the next one after an error, and repeats there a
-    /// write that was certainly not applied; without others it ends at its first error.
+    /// Other members of the cluster. After an error a writer moves to the next member, and retries there if the write
+    /// was certainly not applied. If this is empty, a writer stops at its first error.
     pub others: Vec<String>,
     /// Clients, each with one put in flight.
     pub writers: usize,
     /// Connections the clients share.
     pub connections: usize,
-    /// Size of a value; small values hold at least their own name.
+    /// Value size. A value is never shorter than its key and sequence number.
     pub value_bytes: usize,
-    /// Every n-th put of a writer overwrites its one hot key; the others make new keys. 0 never overwrites.
+    /// Every n-th put overwrites the writer's hot key; the others create new keys. 0 disables overwrites.
     pub overwrite_every: u64,
-    /// How long a writer repeats a write that is refused by one member after the other.
-    pub patience: Duration,
-    /// How long a writer rests after each answer.
+    /// How long a writer retries a write that the members keep rejecting.
+    pub retry_timeout: Duration,
+    /// Pause after each acknowledged write.
     pub rest: Duration,
-    /// Keys begin with this; must differ between loads on one store.
+    /// Key prefix; must be unique among the loads on one store.
     pub prefix: String,
 }
 
@@ -51,7 +50,7 @@ impl Plan {
             connections: 8,
             value_bytes: 256,
             overwrite_every: 4,
-            patience: PATIENCE,
+            retry_timeout: RETRY_TIMEOUT,
             rest: Duration::ZERO,
             prefix: prefix.to_owned(),
         }
@@ -59,7 +58,7 @@ impl Plan {
 }
 
 impl Plan {
-    /// The same against all members of a cluster.
+    /// Like [`Plan::standard`], against all members of a cluster.
     pub fn of_cluster(urls: &[String], prefix: &str) -> Self {
         let (first, others) = urls.split_first().expect("a cluster has a member");
         Self {
@@ -78,45 +77,45 @@ impl Plan {
 pub struct Write {
     /// The key.
     pub key: Bytes,
-    /// Its value; begins with the key, so that a stored pair can be judged alone.
+    /// The value. It starts with the key, so that a stored pair can be validated on its own.
     pub value: Bytes,
 }
 
-/// A put the server has promised.
+/// An acknowledged put.
 #[derive(Clone, Debug)]
 pub struct Acknowledged {
     /// What was sent.
     pub write: Write,
-    /// The revision of the answer.
+    /// The revision in the response.
     pub revision: i64,
     /// When it was sent.
     pub sent: Instant,
-    /// When the answer came.
+    /// When the response arrived.
     pub answered: Instant,
 }
 
-/// A put that ended with an error: it may or may not be in the store.
+/// A put that failed.
 #[derive(Clone, Debug)]
-pub struct Unanswered {
+pub struct FailedWrite {
     /// What was sent.
     pub write: Write,
     /// The error.
     pub status: Status,
 }
 
-/// All that a load knows.
+/// The outcome of every write of a load.
 #[derive(Clone, Debug, Default)]
 pub struct Record {
-    /// Promised writes, in the order in which their answers arrived.
+    /// Acknowledged writes, in order of acknowledgement.
     pub acknowledged: Vec<Acknowledged>,
     /// Writes with an unknown outcome.
-    pub unanswered: Vec<Unanswered>,
-    /// Writes that were said not to be applied, by every member that was asked until patience ended.
-    pub refused: Vec<Unanswered>,
+    pub unanswered: Vec<FailedWrite>,
+    /// Writes rejected as not applied on every attempt until the retry timeout.
+    pub refused: Vec<FailedWrite>,
 }
 
 impl Record {
-    /// How long after `instant` the first answer came to a write that was sent after it.
+    /// Time from `instant` to the first acknowledgement of a write sent after it.
     pub fn first_after(&self, instant: Instant) -> Option<Duration> {
         let later = self
             .acknowledged
@@ -127,7 +126,7 @@ impl Record {
             .min()
     }
 
-    /// The time that 99 of 100 writes did not exceed, of those sent within a span; none if there were none.
+    /// The p99 latency of writes sent within `span`; `None` if there were none.
     pub fn p99(&self, span: Range<Instant>) -> Option<Duration> {
         let sent = self.acknowledged.iter();
         let sent = sent.filter(|known| span.contains(&known.sent));
@@ -138,13 +137,14 @@ impl Record {
         times.get(times.len() * 99 / 100).copied()
     }
 
-    /// The longest time without an answer after `instant`, between two answers or from `instant` to the first.
+    /// The longest interval without an acknowledgement, starting at `instant`.
     pub fn longest_gap_after(&self, instant: Instant) -> Option<Duration> {
-        let answers = self.acknowledged.iter().map(|known| known.answered);
-        let mut answers: Vec<Instant> = answers.filter(|answered| *answered >= instant).collect();
-        answers.sort_unstable();
-        let begins = std::iter::once(instant).chain(answers.iter().copied());
-        let gaps = begins.zip(&answers);
+        let responses = self.acknowledged.iter().map(|known| known.answered);
+        let mut responses: Vec<Instant> =
+            responses.filter(|answered| *answered >= instant).collect();
+        responses.sort_unstable();
+        let begins = std::iter::once(instant).chain(responses.iter().copied());
+        let gaps = begins.zip(&responses);
         gaps.map(|(before, after)| after.duration_since(before))
             .max()
     }
@@ -167,13 +167,13 @@ struct Shared {
 
 impl Shared {
     fn record(&self) -> MutexGuard<'_, Record> {
-        // A writer that panicked between two pushes leaves a usable list.
+        // The lists remain valid after a writer panics.
         self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Load {
-    /// Connects and starts all writers. A writer ends at its first error or when asked to.
+    /// Connects and starts all writers.
     pub async fn start(plan: &Plan) -> Result<Self> {
         let mut members = Vec::new();
         for url in plan.urls() {
@@ -192,7 +192,7 @@ impl Load {
                     .iter()
                     .map(|connections| connections[number % connections.len()].clone())
                     .collect(),
-                life: 0,
+                generation: 0,
                 plan: plan.clone(),
                 shared: Arc::clone(&shared),
             };
@@ -207,7 +207,7 @@ impl Load {
         self.shared.acknowledged.load(Ordering::Acquire)
     }
 
-    /// Waits until `count` writes are acknowledged; fails at once when no writer is left to make them.
+    /// Waits until `count` writes are acknowledged. Fails early if all writers have stopped.
     pub async fn reached(&self, count: u64, deadline: Duration) -> Result<()> {
         let what = format!("{count} acknowledged writes");
         let over = || self.shared.running.load(Ordering::Acquire) == 0;
@@ -221,18 +221,18 @@ impl Load {
         Ok(())
     }
 
-    /// A copy of what is known now, while the load goes on.
+    /// A snapshot of the record while the load is running.
     pub fn so_far(&self) -> Record {
         self.shared.record().clone()
     }
 
-    /// Asks the writers to end after their present put, and waits for them.
+    /// Stops the writers after their current put and returns the record.
     pub async fn finish(self, deadline: Duration) -> Result<Record> {
         self.shared.stop.store(true, Ordering::Release);
         self.ended(deadline).await
     }
 
-    /// Waits until all writers have ended by themselves, as they do when the server goes away.
+    /// Waits for all writers to stop on their own, as they do when a single server fails.
     pub async fn ended(mut self, deadline: Duration) -> Result<Record> {
         let all = async {
             while let Some(joined) = self.writers.join_next().await {
@@ -242,7 +242,7 @@ impl Load {
         };
         match tokio::time::timeout(deadline, all).await {
             Ok(joined) => joined?,
-            Err(_) => bail!("writers still wait for an answer after {deadline:?}"),
+            Err(_) => bail!("writers are still waiting after {deadline:?}"),
         }
         Ok(std::mem::take(&mut *self.shared.record()))
     }
@@ -250,16 +250,16 @@ impl Load {
 
 struct Writer {
     number: usize,
-    /// A client of each member.
+    /// One client per member.
     members: Vec<Kv>,
     plan: Plan,
     shared: Arc<Shared>,
-    /// Writes whose outcome it does not know. It leaves its hot key after each, because a version that it does
-    /// not know and that it overwrites would be a hole in its memory.
-    life: u64,
+    /// Number of writes with an unknown outcome. The writer switches to a new hot key after each, because overwriting a
+    /// version it never saw would leave a gap in the record.
+    generation: u64,
 }
 
-/// What became of one write.
+/// The outcome of one write.
 enum Outcome {
     Acknowledged(i64, Instant),
     Unanswered(Status),
@@ -274,7 +274,7 @@ impl Writer {
 
     async fn write_on(&mut self) {
         let mut sequence = 0;
-        // Clients of a cluster begin at different members.
+        // Spread the writers across the members.
         let mut member = self.number % self.members.len();
         while !self.shared.stop.load(Ordering::Acquire) {
             let write = self.write(sequence);
@@ -296,12 +296,12 @@ impl Writer {
                     continue;
                 }
                 Outcome::Unanswered(status) => {
-                    let lost = Unanswered { write, status };
+                    let lost = FailedWrite { write, status };
                     self.shared.record().unanswered.push(lost);
-                    self.life += 1;
+                    self.generation += 1;
                 }
                 Outcome::Refused(status) => {
-                    let refused = Unanswered { write, status };
+                    let refused = FailedWrite { write, status };
                     self.shared.record().refused.push(refused);
                 }
             }
@@ -311,15 +311,15 @@ impl Writer {
         }
     }
 
-    /// Sends a write until its outcome is known or cannot be known.
+    /// Retries a write until it is acknowledged, its outcome is unknown, or the retry timeout passes.
     async fn put(&mut self, write: &Write, member: &mut usize) -> Outcome {
-        let patience_ends = Instant::now() + self.plan.patience;
+        let deadline = Instant::now() + self.plan.retry_timeout;
         loop {
             let sent = Instant::now();
             let request = client::put(write.key.clone(), write.value.clone());
             let status = match self.members[*member].put(request).await {
-                Ok(answer) => {
-                    let header = answer.into_inner().header.unwrap_or_default();
+                Ok(response) => {
+                    let header = response.into_inner().header.unwrap_or_default();
                     return Outcome::Acknowledged(header.revision, sent);
                 }
                 Err(status) => status,
@@ -328,7 +328,7 @@ impl Writer {
             if self.members.len() == 1 || !client::was_not_applied(&status) {
                 return Outcome::Unanswered(status);
             }
-            if Instant::now() >= patience_ends {
+            if Instant::now() >= deadline {
                 return Outcome::Refused(status);
             }
             wait::back_off().await;
@@ -344,7 +344,7 @@ impl Writer {
         } = &self.plan;
         let hot = *every > 0 && sequence % every == every - 1;
         let key = match hot {
-            true => format!("{prefix}/hot/{:05}/{}", self.number, self.life),
+            true => format!("{prefix}/hot/{:05}/{}", self.number, self.generation),
             false => format!("{prefix}/new/{:05}/{sequence:010}", self.number),
         };
         let mut value = format!("{key}@{sequence};").into_bytes();

@@ -1,8 +1,8 @@
-//! The network between the members of a cluster under test, with faults: every member is reached through a
-//! proxy that can hold back what one member sends to another, delay it, or cut the connections.
+//! Fault injection between cluster members. Each member is reached through a proxy that can hold, delay or cut its peer
+//! traffic.
 //!
-//! What is held back arrives once the way is healed, as after a partition the kernel sends again what was
-//! lost. Connections of processes that are not registered pass without faults.
+//! Held data is delivered when the link heals, like TCP retransmissions after a partition. Connections from
+//! unregistered processes pass through unaffected.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, SocketAddrV4};
@@ -19,39 +19,39 @@ use tokio::time::Instant;
 
 use crate::{sockets, wait};
 
-/// Pieces of a connection that are under way or held back at once. What does not fit stays in the sender's
-/// own buffers, as on a real network.
-const PIECES: usize = 64;
+/// Chunks buffered per direction of a connection. Beyond that, data stays in the sender's buffers, as on a real
+/// network.
+const CHUNKS: usize = 64;
 
-/// Bytes of one piece.
-const PIECE_BYTES: usize = 64 << 10;
+/// Maximum chunk size.
+const CHUNK_BYTES: usize = 64 << 10;
 
-/// How long a new connection may take to show whose it is: its process is registered just after its start.
+/// Time allowed to identify a connection's process, which is registered just after it starts.
 const OWNER_TIME: Duration = Duration::from_secs(2);
 
-/// The way from one member to another.
-type Way = (u64, u64);
+/// A directed link: source and destination member.
+type Link = (u64, u64);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Fault {
     held: bool,
     delay: Duration,
-    /// How often the connections were cut.
+    /// Number of times the connections were cut.
     cuts: u64,
 }
 
-/// The proxies. Dropping it ends them.
+/// The proxies, stopped on drop.
 #[derive(Debug)]
 pub struct Network {
     shared: Arc<Shared>,
     addresses: BTreeMap<u64, String>,
-    // An option, because a runtime may not be dropped inside another one the ordinary way.
+    // An `Option`, because a runtime cannot be dropped normally inside another runtime.
     runtime: Option<Runtime>,
 }
 
 #[derive(Debug)]
 struct Shared {
-    faults: watch::Sender<BTreeMap<Way, Fault>>,
+    faults: watch::Sender<BTreeMap<Link, Fault>>,
     members: Mutex<Members>,
 }
 
@@ -91,7 +91,7 @@ impl Network {
         Ok(network)
     }
 
-    /// A proxy for one more member.
+    /// Adds a proxy for another member.
     pub fn add(&mut self, member: u64) -> Result<()> {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").context("bind a proxy")?;
         listener.set_nonblocking(true)?;
@@ -104,24 +104,24 @@ impl Network {
         Ok(())
     }
 
-    /// Where others reach each member, `host:port`.
+    /// The proxy address (`host:port`) of each member.
     pub fn addresses(&self) -> &BTreeMap<u64, String> {
         &self.addresses
     }
 
-    /// Tells which process a member is and on which port it really listens.
+    /// Registers a member's process ID and real peer port.
     pub fn register(&self, member: u64, pid: u32, port: u16) {
         let mut members = self.shared.members();
         members.processes.insert(member, pid);
         members.ports.insert(member, port);
     }
 
-    /// Holds back what `from` sends to `to`; the other way stays open.
+    /// Holds traffic from `from` to `to`; the reverse direction stays open.
     pub fn hold(&self, from: u64, to: u64) {
         self.change(from, to, |fault| fault.held = true);
     }
 
-    /// Cuts a member off from all others, both ways.
+    /// Partitions a member from all others, in both directions.
     pub fn isolate(&self, member: u64) {
         for other in self.others(member) {
             self.hold(member, other);
@@ -134,12 +134,12 @@ impl Network {
         self.change(from, to, |fault| fault.delay = delay);
     }
 
-    /// Ends the connections between two members; new ones are accepted.
+    /// Closes the connections between two members; new ones are accepted.
     pub fn sever(&self, one: u64, other: u64) {
         self.change(one, other, |fault| fault.cuts += 1);
     }
 
-    /// Lets everything pass again, at once and in its order.
+    /// Removes all faults. Held data is delivered in order.
     pub fn heal(&self) {
         self.shared.faults.send_modify(|faults| {
             for fault in faults.values_mut() {
@@ -176,7 +176,7 @@ async fn accept(listener: TcpListener, to: u64, shared: Arc<Shared>) {
                 let at = listener.local_addr();
                 let shared = Arc::clone(&shared);
                 tokio::spawn(async move {
-                    // A connection that fails is what a network does; whoever opened it sees its end.
+                    // Ignore errors: the peer sees the connection close.
                     if let Ok(at) = at {
                         let _ = relay(stream, (peer, at), to, shared).await;
                     }
@@ -190,7 +190,7 @@ async fn accept(listener: TcpListener, to: u64, shared: Arc<Shared>) {
     }
 }
 
-/// Carries one connection until one side ends it or it is cut.
+/// Relays one connection until either side closes it or it is cut.
 async fn relay(
     opened: TcpStream,
     (local, remote): (SocketAddr, SocketAddr),
@@ -199,12 +199,12 @@ async fn relay(
 ) -> Result<()> {
     let from = opener(local, remote, &shared).await?;
     let mut faults = shared.faults.subscribe();
-    let cuts = |faults: &BTreeMap<Way, Fault>| {
-        let count = |way| faults.get(&way).map_or(0, |fault| fault.cuts);
+    let cuts = |faults: &BTreeMap<Link, Fault>| {
+        let count = |link| faults.get(&link).map_or(0, |fault| fault.cuts);
         count((from, to)) + count((to, from))
     };
     let before = cuts(&faults.borrow_and_update());
-    open_way(&mut faults, (from, to)).await?;
+    wait_until_open(&mut faults, (from, to)).await?;
     let port = shared.members().ports.get(&to).copied();
     let port = port.context("the member has not started yet")?;
     let reached = TcpStream::connect(("127.0.0.1", port)).await?;
@@ -222,28 +222,31 @@ async fn relay(
     }
 }
 
-/// The member that opened a connection; 0 if it is none.
+/// The member that opened a connection, or 0 if unknown.
 async fn opener(local: SocketAddr, remote: SocketAddr, shared: &Shared) -> Result<u64> {
     let (SocketAddr::V4(local), SocketAddr::V4(remote)) = (local, remote) else {
         bail!("proxies listen on 127.0.0.1");
     };
-    let look = |local: SocketAddrV4| {
+    let check = |local: SocketAddrV4| {
         let processes = shared.members().processes.clone();
         sockets::owner(local, remote, &processes)
     };
     let mut found = None;
     let looked = wait::until_async("the owner of a connection", OWNER_TIME, || {
-        found = look(local);
+        found = check(local);
         found.is_some()
     });
-    // A stranger, or gone already.
+    // On timeout, the process is not a member or has already exited.
     let _ = looked.await;
     Ok(found.unwrap_or(0))
 }
 
-/// Waits while a way is held.
-async fn open_way(faults: &mut watch::Receiver<BTreeMap<Way, Fault>>, way: Way) -> Result<()> {
-    let open = |faults: &BTreeMap<Way, Fault>| !faults.get(&way).is_some_and(|fault| fault.held);
+/// Waits while a link is held.
+async fn wait_until_open(
+    faults: &mut watch::Receiver<BTreeMap<Link, Fault>>,
+    link: Link,
+) -> Result<()> {
+    let open = |faults: &BTreeMap<Link, Fault>| !faults.get(&link).is_some_and(|fault| fault.held);
     faults
         .wait_for(open)
         .await
@@ -251,38 +254,38 @@ async fn open_way(faults: &mut watch::Receiver<BTreeMap<Way, Fault>>, way: Way) 
         .context("the network has ended")
 }
 
-/// Carries one direction of a connection, each piece as late as the way's delay was when it came.
+/// Relays one direction, delaying each chunk by the link's delay at the time it was read.
 async fn pump(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
-    way: Way,
-    mut faults: watch::Receiver<BTreeMap<Way, Fault>>,
+    link: Link,
+    mut faults: watch::Receiver<BTreeMap<Link, Fault>>,
 ) {
-    let (pieces_tx, mut pieces_rx) = mpsc::channel::<(Instant, Vec<u8>)>(PIECES);
+    let (chunks_tx, mut chunks_rx) = mpsc::channel::<(Instant, Vec<u8>)>(CHUNKS);
     let delays = faults.clone();
     let reading = async move {
-        let mut buffer = vec![0; PIECE_BYTES];
+        let mut buffer = vec![0; CHUNK_BYTES];
         while let Ok(count) = from.read(&mut buffer).await {
             let delay = delays
                 .borrow()
-                .get(&way)
+                .get(&link)
                 .map_or(Duration::ZERO, |fault| fault.delay);
-            let piece = (Instant::now() + delay, buffer[..count].to_vec());
-            if count == 0 || pieces_tx.send(piece).await.is_err() {
+            let chunk = (Instant::now() + delay, buffer[..count].to_vec());
+            if count == 0 || chunks_tx.send(chunk).await.is_err() {
                 return;
             }
         }
     };
     let writing = async move {
-        while let Some((due, piece)) = pieces_rx.recv().await {
+        while let Some((due, chunk)) = chunks_rx.recv().await {
             tokio::time::sleep_until(due).await;
-            let passed = open_way(&mut faults, way).await.is_ok();
-            if !passed || to.write_all(&piece).await.is_err() {
+            let passed = wait_until_open(&mut faults, link).await.is_ok();
+            if !passed || to.write_all(&chunk).await.is_err() {
                 return;
             }
         }
-        // The end of a connection is news like any other.
-        if open_way(&mut faults, way).await.is_ok() {
+        // A held link also holds back the FIN.
+        if wait_until_open(&mut faults, link).await.is_ok() {
             let _ = to.shutdown().await;
         }
     };

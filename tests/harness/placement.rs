@@ -1,5 +1,4 @@
-//! What the center says of a broker cluster, as a test sees it: kept up to date by a watch that goes on at
-//! another member when its own is killed.
+//! A test's view of a broker cluster, kept current by a watch that fails over between members.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -27,21 +26,21 @@ pub fn cluster() -> Option<ClusterName> {
     })
 }
 
-/// The state of a broker cluster, as far as it was read.
+/// The state of a broker cluster as read so far.
 #[derive(Debug, Default)]
 pub struct View {
     urls: Vec<String>,
-    asked: usize,
+    member_index: usize,
     stream: Option<Streaming<WatchClusterResponse>>,
     revision: u64,
-    /// By their numbers.
+    /// Brokers by ID.
     pub nodes: HashMap<u32, Node>,
-    /// By their ids.
+    /// Shards by ID.
     pub shards: HashMap<ShardId, Shard>,
 }
 
 impl View {
-    /// Nothing is read yet.
+    /// An empty view.
     pub fn new(urls: Vec<String>) -> Self {
         Self {
             urls,
@@ -49,18 +48,20 @@ impl View {
         }
     }
 
-    /// A client of a member that answers.
+    /// A client for a reachable member.
     pub async fn client(&mut self) -> Result<Placement> {
         for _ in 0..self.urls.len() {
-            if let Ok(channel) = client::connect(&self.urls[self.asked % self.urls.len()]).await {
+            if let Ok(channel) =
+                client::connect(&self.urls[self.member_index % self.urls.len()]).await
+            {
                 return Ok(PlacementServiceClient::new(channel).max_decoding_message_size(64 << 20));
             }
-            self.asked += 1;
+            self.member_index += 1;
         }
-        bail!("no member answers")
+        bail!("no member is reachable")
     }
 
-    /// Reads until `found` answers something, and returns that and when it was.
+    /// Applies updates until `found` returns a value. Returns that value and the time.
     pub async fn until<T>(
         &mut self,
         what: &str,
@@ -74,7 +75,7 @@ impl View {
                 }
                 if self.read().await.is_err() {
                     self.stream = None;
-                    self.asked += 1;
+                    self.member_index += 1;
                     wait::back_off().await;
                 }
             }
@@ -84,7 +85,7 @@ impl View {
             .map_err(|_| anyhow!("{what}: not within {deadline:?}"))
     }
 
-    /// Takes in one message.
+    /// Applies one complete update.
     async fn read(&mut self) -> Result<()> {
         let stream = match &mut self.stream {
             Some(stream) => stream,
@@ -118,7 +119,7 @@ impl View {
                     Change::Group(_) | Change::RemovedGroup(_) | Change::Config(_) => {}
                 }
             }
-            // Until then it is part of a whole.
+            // An update may span several messages.
             if message.complete {
                 self.revision = message.revision;
                 return Ok(());
@@ -126,7 +127,7 @@ impl View {
         }
     }
 
-    /// How many shards a node leads.
+    /// Number of shards that a broker leads.
     pub fn led_by(&self, node: u32) -> usize {
         self.shards
             .values()
@@ -134,14 +135,14 @@ impl View {
             .count()
     }
 
-    /// How many copies a node has, those being made included.
-    pub fn copies_on(&self, node: u32) -> usize {
+    /// Number of replicas on a broker, including learners.
+    pub fn replicas_on(&self, node: u32) -> usize {
         let has = |shard: &&Shard| shard.replicas.contains(&node) || shard.learners.contains(&node);
         self.shards.values().filter(has).count()
     }
 
-    /// Shards that have a leader and three copies in sync.
-    pub fn whole(&self) -> usize {
+    /// Number of shards with a leader and three in-sync replicas.
+    pub fn fully_replicated(&self) -> usize {
         let whole = |shard: &&Shard| shard.leader != 0 && shard.isr.len() == 3;
         self.shards.values().filter(whole).count()
     }

@@ -9,15 +9,14 @@ use crate::random::Random;
 use crate::server::Kind;
 use crate::settings;
 
-/// Below the range from which the kernel takes the ports of outgoing connections, so that no client of a busy
-/// suite sits on the port of a server that is about to start again.
+/// Below the kernel's ephemeral range, so that no outgoing connection takes the port of a restarting server.
 const FIRST: u16 = 10_000;
 const COUNT: u64 = 22_000;
 
-/// Ports tried before the search is given up.
+/// Ports to try before giving up.
 const ATTEMPTS: usize = 1000;
 
-/// What one server listens on.
+/// The ports of one server.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ports {
     pub(crate) grpc: u16,
@@ -25,7 +24,7 @@ pub(crate) struct Ports {
     pub(crate) peer: u16,
 }
 
-/// Ports that were free a moment ago. They are held together, so they differ from each other.
+/// `N` distinct ports that were free a moment ago.
 pub fn several<const N: usize>() -> Result<[u16; N]> {
     let mut random = Random::from_clock();
     let (mut ports, mut held) = ([0; N], Vec::new());
@@ -37,7 +36,7 @@ pub fn several<const N: usize>() -> Result<[u16; N]> {
     Ok(ports)
 }
 
-/// Such ports for one server.
+/// Free ports for one server.
 pub(crate) fn free(kind: Kind) -> Result<Ports> {
     let [grpc, http, peer] = several()?;
     Ok(Ports {
@@ -50,9 +49,9 @@ pub(crate) fn free(kind: Kind) -> Result<Ports> {
     })
 }
 
-/// The ports of an earlier server in this folder: a node keeps its peer address for its whole life.
-pub(crate) fn before(kind: Kind, folder: &Path) -> Result<Option<Ports>> {
-    let Ok(config) = std::fs::read_to_string(settings::file(folder)) else {
+/// Ports for a server that already ran in this directory. A member keeps its peer port permanently.
+pub(crate) fn before(kind: Kind, dir: &Path) -> Result<Option<Ports>> {
+    let Ok(config) = std::fs::read_to_string(settings::file(dir)) else {
         return Ok(None);
     };
     let line = config

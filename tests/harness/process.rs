@@ -1,5 +1,4 @@
-//! One child process: started with its output in a file, signalled, waited for with a deadline, and
-//! always reaped.
+//! A child process whose output goes to a file and that is always reaped.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -10,10 +9,10 @@ use anyhow::{Context, Result, ensure};
 
 use crate::wait;
 
-/// Lines of a server's output shown when its test fails.
+/// Lines of output shown when a test panics.
 const TAIL_LINES: usize = 30;
 
-/// A running or ended child. Dropping it kills and reaps it.
+/// A child process. Dropping it kills and reaps it.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -24,17 +23,17 @@ pub struct Process {
 /// A signal a test may send.
 #[derive(Clone, Copy, Debug)]
 pub enum Signal {
-    /// The polite end.
+    /// SIGTERM.
     Terminate,
-    /// What Ctrl-C sends.
+    /// SIGINT.
     Interrupt,
-    /// The end nobody can refuse.
+    /// SIGKILL.
     Kill,
-    /// Stops the process where it is.
+    /// SIGSTOP.
     Pause,
-    /// Lets it go on.
+    /// SIGCONT.
     Resume,
-    /// Has it read its certificates again.
+    /// SIGHUP, which makes the server reload its certificates.
     Hangup,
 }
 
@@ -64,21 +63,21 @@ impl Process {
         self.child.id()
     }
 
-    /// All it has printed so far, as text.
+    /// Its output so far.
     pub fn printed(&self) -> String {
         fs::read(&self.output)
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
             .unwrap_or_default()
     }
 
-    /// The exit status, if it has ended.
+    /// The exit status, if it has exited.
     pub fn ended(&mut self) -> Result<Option<ExitStatus>> {
         self.child
             .try_wait()
-            .with_context(|| format!("ask for the state of {}", self.name))
+            .with_context(|| format!("poll {}", self.name))
     }
 
-    /// Sends a signal to the process that this value started.
+    /// Sends a signal to the process.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         let name = match signal {
             Signal::Terminate => "TERM",
@@ -88,7 +87,7 @@ impl Process {
             Signal::Resume => "CONT",
             Signal::Hangup => "HUP",
         };
-        // The shell's own `kill`, because a separate program of that name is not installed everywhere.
+        // Use the shell builtin, because a `kill` binary is not installed everywhere.
         let status = Command::new("sh")
             .arg("-c")
             .arg(format!("kill -s {name} {}", self.pid()))
@@ -98,7 +97,7 @@ impl Process {
         Ok(())
     }
 
-    /// Waits for its end.
+    /// Waits for it to exit.
     pub fn wait(&mut self, deadline: Duration) -> Result<ExitStatus> {
         let what = format!("the end of {}", self.name);
         let child = &mut self.child;
@@ -106,7 +105,7 @@ impl Process {
             .with_context(|| format!("wait for {}", self.name))
     }
 
-    /// Kills it (as `kill -9` does) and reaps it.
+    /// Kills it with SIGKILL and reaps it.
     pub fn kill(&mut self) -> Result<()> {
         if self.ended()?.is_none() {
             self.child

@@ -1,4 +1,4 @@
-//! A small seeded generator of random numbers, so that a failing run can be repeated from its printed seed.
+//! A small seeded random number generator, so that a failing run can be reproduced from its printed seed.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -12,7 +12,7 @@ impl Random {
         Self(seed)
     }
 
-    /// A sequence that nobody will repeat.
+    /// Seeded from the clock and the process ID.
     pub(crate) fn from_clock() -> Self {
         Self(clock() ^ u64::from(std::process::id()).rotate_left(32))
     }
@@ -66,7 +66,7 @@ fn clock() -> u64 {
         .map_or(1, |since| since.as_nanos() as u64)
 }
 
-/// A whole number from environment variable `name`, else `default`: how suites are made longer.
+/// An integer from environment variable `name`, or `default`. Used to scale tests up.
 pub fn count_from(name: &str, default: u64) -> u64 {
     std::env::var(name)
         .ok()

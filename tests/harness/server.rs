@@ -1,4 +1,4 @@
-//! A real server process on its own data directory and its own ports: ours, or etcd for comparison.
+//! A real placement-center or etcd process with its own data directory and ports.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,16 +14,16 @@ use crate::process::{Process, Signal};
 use crate::settings::{self, Member, Origin};
 use crate::{binary, wait};
 
-/// Longest a server may take until it serves; generous, because tests share the machine.
+/// Timeout for a server to become ready; generous, because tests share the machine.
 pub const START_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Longest a polite stop may take before a test calls it failed.
+/// Timeout for a graceful shutdown.
 pub const STOP_DEADLINE: Duration = Duration::from_secs(20);
 
-/// Starts tried with other ports when somebody else has taken one in between.
+/// Start attempts, each on new ports, in case another process takes a port first.
 const START_ATTEMPTS: usize = 5;
 
-/// Which program.
+/// A server implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// The placement center of this workspace.
@@ -33,8 +33,8 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// What the suite judges: ours, or etcd with `SUITE_SUBJECT=etcd`. The latter is how the tests
-    /// themselves are judged: the reference must pass whatever is not our own invention.
+    /// The server under test: placement-center, or etcd with `SUITE_SUBJECT=etcd`. The latter validates the tests
+    /// themselves: etcd must pass everything that is not an extension.
     pub fn subject() -> Self {
         match std::env::var("SUITE_SUBJECT").as_deref() {
             Ok("etcd") => Self::Etcd,
@@ -51,40 +51,40 @@ impl Kind {
     }
 }
 
-/// What a test may choose about its server.
+/// Server options.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// Where data and logs go; a temporary folder of its own by default.
-    pub folder: Option<PathBuf>,
-    /// Further lines of the placement center's TOML file, tables included.
+    /// Directory for data and logs; a temporary one by default.
+    pub dir: Option<PathBuf>,
+    /// Extra lines for the TOML configuration file, tables included.
     pub config: String,
-    /// Its place among several; by default it is a cluster of its own.
+    /// Its cluster membership; a single-member cluster by default.
     pub member: Option<Member>,
-    /// Whether it has a wall clock of its own, which [`Server::clock`] sets.
+    /// Give it a wall clock that [`Server::clock`] controls.
     pub clock: bool,
     /// Another build of the placement center to run, such as a released one.
     pub program: Option<PathBuf>,
 }
 
-/// A started server. Dropping it kills the process and removes its temporary folder.
+/// A running server. Dropping it kills the process and removes its temporary directory.
 #[derive(Debug)]
 pub struct Server {
-    // Declared before the folder, so that the process is gone before its files are.
+    // Dropped before the directory.
     process: Process,
     kind: Kind,
     options: Options,
     ports: Ports,
-    folder: PathBuf,
+    dir: PathBuf,
     _temporary: Option<TempDir>,
 }
 
 impl Server {
-    /// Starts our server on a fresh directory and waits until it serves.
+    /// Starts placement-center on a fresh directory and waits until it is ready.
     pub fn center() -> Result<Self> {
         Self::start(Kind::Center, Options::default())
     }
 
-    /// Starts the server that the suite judges; see [`Kind::subject`].
+    /// Starts the server under test; see [`Kind::subject`].
     pub fn subject() -> Result<Self> {
         Self::start(Kind::subject(), Options::default())
     }
@@ -98,14 +98,14 @@ impl Server {
         Self::start(Kind::Etcd, Options::default()).map(Some)
     }
 
-    /// Starts a server and waits until it serves.
+    /// Starts a server and waits until it is ready.
     pub fn start(kind: Kind, options: Options) -> Result<Self> {
         let mut server = Self::begin(kind, options)?;
         server.ready()?;
         Ok(server)
     }
 
-    /// Starts a server and does not wait until it serves: a member serves only once others run.
+    /// Starts a server without waiting: a cluster member becomes ready only once a quorum runs.
     pub fn begin(kind: Kind, options: Options) -> Result<Self> {
         Self::begin_with(kind, options, None)
     }
@@ -116,34 +116,33 @@ impl Server {
     }
 
     fn begin_with(kind: Kind, options: Options, chosen: Option<Ports>) -> Result<Self> {
-        let temporary = match options.folder {
+        let temporary = match options.dir {
             Some(_) => None,
             None => {
-                Some(TempDir::new_in(binary::scratch()?).context("make a folder for a server")?)
+                Some(TempDir::new_in(binary::scratch()?).context("make a directory for a server")?)
             }
         };
-        let folder = match (&options.folder, &temporary) {
-            (Some(folder), _) => folder.clone(),
+        let dir = match (&options.dir, &temporary) {
+            (Some(dir), _) => dir.clone(),
             (None, Some(temporary)) => temporary.path().to_path_buf(),
-            (None, None) => bail!("a server has no folder"),
+            (None, None) => bail!("a server has no directory"),
         };
-        let ports = match (chosen, ports::before(kind, &folder)?) {
+        let ports = match (chosen, ports::before(kind, &dir)?) {
             (Some(ports), _) | (None, Some(ports)) => ports,
             (None, None) => ports::free(kind)?,
         };
-        let process = spawn(kind, &folder, &options, ports)?;
+        let process = spawn(kind, &dir, &options, ports)?;
         Ok(Self {
             process,
             kind,
             options,
             ports,
-            folder,
+            dir,
             _temporary: temporary,
         })
     }
 
-    /// Waits until it serves. Somebody else may have taken one of its ports since they were chosen: then it
-    /// starts again with others.
+    /// Waits until it is ready. Restarts it on new ports if another process has taken one.
     pub fn ready(&mut self) -> Result<()> {
         let mut attempt = 1;
         loop {
@@ -155,9 +154,9 @@ impl Server {
                 return Err(error);
             }
             attempt += 1;
-            fs::remove_file(output_file(&self.folder))
+            fs::remove_file(output_file(&self.dir))
                 .context("forget the output of a failed start")?;
-            // The peer port names the node among the founding members and stays.
+            // The peer port is part of the initial member list and cannot change.
             self.ports = Ports {
                 peer: self.ports.peer,
                 ..ports::free(self.kind)?
@@ -166,23 +165,23 @@ impl Server {
         }
     }
 
-    /// Starts an ended server again on its data, and answers how long it took until it served.
+    /// Restarts it on its data and returns the time until it was ready.
     pub fn restart(&mut self) -> Result<Duration> {
         self.kill()?;
-        let begin = Instant::now();
+        let start = Instant::now();
         self.respawn()?;
         self.ready()?;
-        Ok(begin.elapsed())
+        Ok(start.elapsed())
     }
 
-    /// Starts it again without waiting for anything but the process: for measuring how long that takes.
+    /// Restarts it without waiting for readiness.
     pub fn respawn(&mut self) -> Result<()> {
         self.kill()?;
-        self.process = spawn(self.kind, &self.folder, &self.options, self.ports)?;
+        self.process = spawn(self.kind, &self.dir, &self.options, self.ports)?;
         Ok(())
     }
 
-    /// Gives a member of a cluster another token, from its next start on.
+    /// Changes a member's cluster token for its next start.
     pub fn set_token(&mut self, token: &str) {
         if let Some(member) = &mut self.options.member {
             member.token = token.to_owned();
@@ -194,7 +193,7 @@ impl Server {
         self.options.program = program;
     }
 
-    /// Which program this is.
+    /// The server implementation.
     pub fn kind(&self) -> Kind {
         self.kind
     }
@@ -209,12 +208,12 @@ impl Server {
         self.process.pid()
     }
 
-    /// Kills it as a power cut of this process alone would.
+    /// Kills it with SIGKILL.
     pub fn kill(&mut self) -> Result<()> {
         self.process.kill()
     }
 
-    /// Asks it to stop and waits for that.
+    /// Sends SIGTERM and waits for it to exit.
     pub fn stop(&mut self) -> Result<ExitStatus> {
         self.process.signal(Signal::Terminate)?;
         self.process.wait(STOP_DEADLINE)
@@ -245,30 +244,30 @@ impl Server {
         self.ports.peer
     }
 
-    /// The folder that holds `data`, `log` and the configuration.
+    /// The directory that holds `data`, `log` and the configuration.
     pub fn folder(&self) -> &Path {
-        &self.folder
+        &self.dir
     }
 
-    /// Its wall clock, if it has one of its own.
+    /// Its wall clock; effective only with [`Options::clock`].
     pub fn clock(&self) -> Clock {
-        Clock::of(&self.folder)
+        Clock::of(&self.dir)
     }
 
     /// The data directory.
     pub fn data(&self) -> PathBuf {
-        self.folder.join("data")
+        self.dir.join("data")
     }
 
     /// The configuration file of the placement center.
     pub fn config_file(&self) -> PathBuf {
-        settings::file(&self.folder)
+        settings::file(&self.dir)
     }
 
-    /// Everything printed and logged so far: the process output and all files of its log folder.
+    /// The process output followed by all its log files.
     pub fn everything_logged(&self) -> String {
         let mut text = self.process.printed();
-        let files = fs::read_dir(self.folder.join("log"))
+        let files = fs::read_dir(self.dir.join("log"))
             .into_iter()
             .flatten()
             .flatten();
@@ -289,7 +288,7 @@ pub fn center_command(config: &Path) -> Result<Command> {
 fn command_of(program: &Path, config: &Path) -> Command {
     let mut command = Command::new(program);
     command.arg("--conf").arg(config);
-    // Settings of the person who runs the tests must not leak into the server under test.
+    // Keep the developer's environment from configuring the server under test.
     for (name, _) in std::env::vars_os() {
         let ours = name
             .to_str()
@@ -301,41 +300,45 @@ fn command_of(program: &Path, config: &Path) -> Command {
     command
 }
 
-fn spawn(kind: Kind, folder: &Path, options: &Options, ports: Ports) -> Result<Process> {
+fn spawn(kind: Kind, dir: &Path, options: &Options, ports: Ports) -> Result<Process> {
     let command = match kind {
         Kind::Center => {
-            settings::write(folder, options, ports)?;
+            settings::write(dir, options, ports)?;
             let mut command = match &options.program {
-                Some(program) => command_of(program, &settings::file(folder)),
-                None => center_command(&settings::file(folder))?,
+                Some(program) => command_of(program, &settings::file(dir)),
+                None => center_command(&settings::file(dir))?,
             };
             if options.clock {
-                command.envs(Clock::of(folder).environment()?);
+                command.envs(Clock::of(dir).environment()?);
             }
             command
         }
-        Kind::Etcd => etcd_command(folder, options.member.as_ref(), ports)?,
+        Kind::Etcd => etcd_command(dir, options.member.as_ref(), ports)?,
     };
-    Process::spawn(kind.name(), command, &output_file(folder))
+    Process::spawn(kind.name(), command, &output_file(dir))
 }
 
-fn etcd_command(folder: &Path, member: Option<&Member>, ports: Ports) -> Result<Command> {
+fn etcd_command(dir: &Path, member: Option<&Member>, ports: Ports) -> Result<Command> {
     let program = binary::installed("etcd").context("etcd is not installed")?;
     let client = format!("http://127.0.0.1:{}", ports.grpc);
     let peer = format!("http://127.0.0.1:{}", ports.peer);
     let name = format!("node{}", member.map_or(1, |member| member.node_id));
-    let founders = match member.map(|member| &member.origin) {
+    let initial_members = match member.map(|member| &member.origin) {
         None => format!("{name}={peer}"),
-        Some(Origin::Founder(founders)) => {
+        Some(Origin::Initial(initial_members)) => {
             let named = |(id, address)| format!("node{id}=http://{address}");
-            founders.iter().map(named).collect::<Vec<_>>().join(",")
+            initial_members
+                .iter()
+                .map(named)
+                .collect::<Vec<_>>()
+                .join(",")
         }
         Some(Origin::Joiner(_)) => bail!("etcd does not join by itself"),
     };
     let mut command = Command::new(program);
     command
         .args(["--name", &name, "--data-dir"])
-        .arg(folder.join("data"))
+        .arg(dir.join("data"))
         .args([
             "--listen-client-urls",
             &client,
@@ -348,16 +351,16 @@ fn etcd_command(folder: &Path, member: Option<&Member>, ports: Ports) -> Result<
             "--initial-advertise-peer-urls",
             &peer,
         ])
-        .args(["--initial-cluster", &founders, "--logger", "zap"])
+        .args(["--initial-cluster", &initial_members, "--logger", "zap"])
         .args(["--log-outputs", "stderr"]);
     Ok(command)
 }
 
-fn output_file(folder: &Path) -> PathBuf {
-    folder.join("output.txt")
+fn output_file(dir: &Path) -> PathBuf {
+    dir.join("output.txt")
 }
 
-/// Polls the readiness route until it answers well, the process ends, or the deadline passes.
+/// Polls the readiness endpoint until it succeeds, the process exits, or the deadline passes.
 fn wait_until_ready(kind: Kind, ports: Ports, process: &mut Process) -> Result<()> {
     let url = match kind {
         Kind::Center => format!("http://127.0.0.1:{}/readyz", ports.http),
@@ -371,7 +374,7 @@ fn wait_until_ready(kind: Kind, ports: Ports, process: &mut Process) -> Result<(
         if let Ok(Some(status)) = process.ended() {
             return Some(Err(status));
         }
-        // Whoever speaks TLS alone answers nobody without a certificate, but says when it serves.
+        // A TLS-only server cannot be probed without a certificate, so rely on its log.
         if process.printed().contains("serving: gRPC https://") {
             return Some(Ok(()));
         }
@@ -380,7 +383,7 @@ fn wait_until_ready(kind: Kind, ports: Ports, process: &mut Process) -> Result<(
     match ready {
         Ok(Ok(())) => Ok(()),
         Ok(Err(status)) => bail!(
-            "{} ended at once, {status}:\n{}",
+            "{} exited during startup, {status}:\n{}",
             kind.name(),
             process.printed()
         ),

@@ -10,37 +10,37 @@ use anyhow::{Context, Result};
 use crate::ports::Ports;
 use crate::server::Options;
 
-/// The place of a server in a cluster of several.
+/// A server's membership in a multi-member cluster.
 #[derive(Clone, Debug)]
 pub struct Member {
-    /// Its number.
+    /// The member ID.
     pub node_id: u64,
-    /// The secret of the cluster.
+    /// The cluster token.
     pub token: String,
-    /// Where other members reach it, `host:port`; when not given, at its own peer port.
+    /// The advertised `host:port`; its own peer port by default.
     pub peer_address: Option<String>,
-    /// How it came to the cluster.
+    /// How it enters the cluster.
     pub origin: Origin,
 }
 
-/// How a member comes to its cluster.
+/// How a member enters its cluster.
 #[derive(Clone, Debug)]
 pub enum Origin {
-    /// It founds it with others: where each founder is reached, itself included.
-    Founder(BTreeMap<u64, String>),
-    /// It joins by any of these members.
+    /// An initial member, with the addresses of all initial members including itself.
+    Initial(BTreeMap<u64, String>),
+    /// Joins through any of these members.
     Joiner(Vec<String>),
 }
 
-/// Where the configuration is.
-pub(crate) fn file(folder: &Path) -> PathBuf {
-    folder.join("placement-center.toml")
+/// The path of the configuration file.
+pub(crate) fn file(dir: &Path) -> PathBuf {
+    dir.join("placement-center.toml")
 }
 
-pub(crate) fn write(folder: &Path, options: &Options, ports: Ports) -> Result<()> {
+pub(crate) fn write(dir: &Path, options: &Options, ports: Ports) -> Result<()> {
     let mut text = String::new();
     let Ports { grpc, http, peer } = ports;
-    let (data, log) = (folder.join("data"), folder.join("log"));
+    let (data, log) = (dir.join("data"), dir.join("log"));
     writeln!(text, "cluster_name = \"test\"\naddr = \"127.0.0.1\"")?;
     writeln!(
         text,
@@ -56,12 +56,9 @@ pub(crate) fn write(folder: &Path, options: &Options, ports: Ports) -> Result<()
     }
     writeln!(text, "{}", options.config)?;
     writeln!(text, "[log]\nlog_path = {:?}", log.display().to_string())?;
-    fs::write(file(folder), text).context("write the configuration")?;
-    // A test that cuts the power judges the server's care for its files, not ours for this one.
-    for path in [file(folder).as_path(), folder]
-        .into_iter()
-        .chain(folder.parent())
-    {
+    fs::write(file(dir), text).context("write the configuration")?;
+    // Sync the file, so that power-loss tests do not lose the harness's own configuration.
+    for path in [file(dir).as_path(), dir].into_iter().chain(dir.parent()) {
         File::open(path)
             .and_then(|file| file.sync_all())
             .context("sync the configuration")?;
@@ -76,8 +73,8 @@ fn write_member(text: &mut String, member: &Member) -> Result<()> {
         writeln!(text, "advertise_peer = {address:?}")?;
     }
     match &member.origin {
-        Origin::Founder(founders) => {
-            let listed: Vec<String> = founders
+        Origin::Initial(initial_members) => {
+            let listed: Vec<String> = initial_members
                 .iter()
                 .map(|(id, address)| format!("{id} = {address:?}"))
                 .collect();

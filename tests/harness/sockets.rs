@@ -1,4 +1,4 @@
-//! Which process is at the other end of a connection on this machine, read from `/proc`.
+//! Finds the process that owns a local TCP connection, using `/proc`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,7 +22,7 @@ pub(crate) fn owner(
 
 /// The inode in the kernel's table of TCP sockets.
 fn inode(table: &str, local: SocketAddrV4, remote: SocketAddrV4) -> Option<&str> {
-    let (local, remote) = (written(local), written(remote));
+    let (local, remote) = (kernel_format(local), kernel_format(remote));
     table.lines().find_map(|line| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let is_it =
@@ -31,8 +31,8 @@ fn inode(table: &str, local: SocketAddrV4, remote: SocketAddrV4) -> Option<&str>
     })
 }
 
-/// An address as the kernel writes it: the bytes of the IP address as one number of the machine.
-fn written(address: SocketAddrV4) -> String {
+/// An address in the kernel's format: the IP address as a native-endian number, and the port, in hex.
+fn kernel_format(address: SocketAddrV4) -> String {
     let ip = u32::from_ne_bytes(address.ip().octets());
     format!("{ip:08X}:{:04X}", address.port())
 }
@@ -53,7 +53,7 @@ mod tests {
     use std::net::{SocketAddr, TcpListener, TcpStream};
 
     #[test]
-    fn the_owner_of_a_connection_is_found() {
+    fn owner_finds_connection_process() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("bound");
         let _stream = TcpStream::connect(address).expect("it listens");

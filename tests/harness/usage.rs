@@ -1,11 +1,11 @@
-//! What a process has used of the machine, read from `/proc`.
+//! Resource usage of a process, read from `/proc`.
 
 use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-/// Ticks a second of the CPU times in `/proc/PID/stat`: 100 on every Linux that Rust supports.
+/// Clock ticks per second in `/proc/PID/stat`: 100 on every Linux that Rust supports.
 const TICKS_PER_SECOND: u64 = 100;
 
 /// Resources of one process at one instant; counters run since its start.
@@ -15,7 +15,7 @@ pub struct Usage {
     pub cpu: Duration,
     /// Resident memory.
     pub resident_bytes: u64,
-    /// The most that was resident at any time since the start, or since [`forget_peak`].
+    /// Peak resident memory since the start, or since [`reset_peak`].
     pub peak_bytes: u64,
     /// Bytes it caused to be written to a disk.
     pub written_bytes: u64,
@@ -25,9 +25,9 @@ impl Usage {
     /// Reads the counters of process `pid`.
     pub fn of(pid: u32) -> Result<Self> {
         let stat = read(pid, "stat")?;
-        // The second field is the program's name in brackets and may hold spaces: count behind it.
-        let behind_name = stat.rsplit(')').next().unwrap_or_default();
-        let fields: Vec<&str> = behind_name.split_whitespace().collect();
+        // The second field is the program name in parentheses and may contain spaces, so count from its end.
+        let after_name = stat.rsplit(')').next().unwrap_or_default();
+        let fields: Vec<&str> = after_name.split_whitespace().collect();
         let ticks = |index: usize| {
             fields
                 .get(index)
@@ -45,8 +45,8 @@ impl Usage {
     }
 }
 
-/// Has the kernel reckon the peak of a process from now on.
-pub fn forget_peak(pid: u32) -> Result<()> {
+/// Resets a process's peak resident memory.
+pub fn reset_peak(pid: u32) -> Result<()> {
     let path = format!("/proc/{pid}/clear_refs");
     fs::write(&path, "5").with_context(|| format!("write {path}"))
 }
@@ -56,7 +56,7 @@ fn read(pid: u32, file: &str) -> Result<String> {
     fs::read_to_string(&path).with_context(|| format!("read {path}"))
 }
 
-/// The number behind `name` in a file of `name number` lines.
+/// The number after `name` in a file of `name number` lines.
 fn field(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find(|line| line.starts_with(name))?;
     line.split_whitespace().nth(1)?.parse().ok()
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_is_found_by_its_whole_line_start() {
+    fn field_matches_only_at_line_start() {
         let text = "cancelled_write_bytes: 7\nwrite_bytes: 42\n";
         assert_eq!(field(text, "write_bytes:"), Some(42));
         assert_eq!(field(text, "absent:"), None);

@@ -1,17 +1,17 @@
-//! Waiting on a condition with a deadline: the only way a test may let time pass.
+//! Polling with a deadline. Tests wait only through this module.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// How often a condition is looked at. Short against everything waited for, long against the cost of a look.
+/// Short compared with anything awaited, long compared with the cost of a check.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Blocks until `look` answers something, and fails with `what` once `deadline` has passed.
-pub fn until<T>(what: &str, deadline: Duration, mut look: impl FnMut() -> Option<T>) -> Result<T> {
+/// Blocks until `check` returns a value. Fails with `what` after `deadline`.
+pub fn until<T>(what: &str, deadline: Duration, mut check: impl FnMut() -> Option<T>) -> Result<T> {
     let end = Instant::now() + deadline;
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = check() {
             return Ok(found);
         }
         if Instant::now() >= end {
@@ -21,14 +21,14 @@ pub fn until<T>(what: &str, deadline: Duration, mut look: impl FnMut() -> Option
     }
 }
 
-/// Like [`until`], for use inside a runtime: other tasks go on while this one waits.
+/// Like [`until`], but yields to the runtime between checks.
 pub async fn until_async(
     what: &str,
     deadline: Duration,
-    mut look: impl FnMut() -> bool,
+    mut check: impl FnMut() -> bool,
 ) -> Result<()> {
     let end = Instant::now() + deadline;
-    while !look() {
+    while !check() {
         if Instant::now() >= end {
             bail!("{what}: not within {deadline:?}");
         }
@@ -37,12 +37,12 @@ pub async fn until_async(
     Ok(())
 }
 
-/// The pause of a client that keeps to a rate.
+/// Sleeps, for rate limiting.
 pub async fn rest(time: Duration) {
     tokio::time::sleep(time).await;
 }
 
-/// The pause of a client that was refused, before it asks somebody else.
+/// Sleeps briefly before a retry.
 pub async fn back_off() {
     tokio::time::sleep(POLL_INTERVAL).await;
 }

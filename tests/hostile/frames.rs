@@ -1,4 +1,4 @@
-//! Byte streams that break HTTP/2 at every level: the preface, the frames, the headers, the limits.
+//! Byte streams that violate HTTP/2 at every level: preface, frames, headers and limits.
 
 use harness::random::Random;
 
@@ -16,7 +16,7 @@ const CONTINUATION: u8 = 9;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 
-/// Streams opened and reset by one case; far above any server's patience.
+/// Streams opened and reset in one case; far above any server's limit.
 const RESETS: u32 = 400;
 
 /// The bytes of one connection that a server must survive.
@@ -31,9 +31,9 @@ pub fn connection(random: &mut Random) -> Vec<u8> {
             bytes.extend(noise(random, 100));
         }
         2 => bytes.extend(noise(random, 4000)),
-        // A frame said to be longer than any allowed.
+        // A frame header with an oversized length.
         3 => header(&mut bytes, 0x00ff_ffff, DATA, 0, 1),
-        // A frame cut in the middle.
+        // A truncated frame.
         4 => {
             header(&mut bytes, 1000, HEADERS, END_HEADERS, 1);
             bytes.extend(noise(random, 200));
@@ -48,13 +48,13 @@ pub fn connection(random: &mut Random) -> Vec<u8> {
                 &noise(random, 64),
             );
         }
-        // A message that promises four gigabytes.
+        // A message that declares a length of 4 GiB.
         6 => message(&mut bytes, 0, u32::MAX, &noise(random, 50)),
-        // A message whose compression nobody announced, and one with an unknown flag.
+        // A compressed message without a declared encoding, and one with an unknown flag.
         7 => message(&mut bytes, 1, 20, &noise(random, 20)),
         8 => message(&mut bytes, random.bits() as u8, 5, &noise(random, 300)),
         9 => rapid_reset(&mut bytes),
-        // Header blocks without an end.
+        // An unterminated header block.
         10 => endless_headers(&mut bytes),
         11 => {
             for _ in 0..50 {
@@ -80,7 +80,7 @@ pub fn connection(random: &mut Random) -> Vec<u8> {
             frame(&mut bytes, SETTINGS, 0, 0, &setting);
             frame(&mut bytes, PING, 0, 0, &noise(random, 8));
         }
-        // Data for a stream that nobody opened.
+        // Data for a stream that was never opened.
         _ => frame(&mut bytes, DATA, END_STREAM, 7, &noise(random, 100)),
     }
     bytes
@@ -102,7 +102,7 @@ fn frame(out: &mut Vec<u8>, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
     out.extend_from_slice(payload);
 }
 
-/// A field of a header block, as a literal that is not indexed.
+/// Appends a header field as a literal without indexing.
 fn field(out: &mut Vec<u8>, name: &str, value: &str) {
     out.push(0);
     for text in [name, value] {
@@ -123,8 +123,8 @@ fn request_headers(path: &str) -> Vec<u8> {
     block
 }
 
-/// A put whose message begins with any flag and any promised length.
-fn message(out: &mut Vec<u8>, flag: u8, promised: u32, body: &[u8]) {
+/// A put whose message prefix has an arbitrary flag and declared length.
+fn message(out: &mut Vec<u8>, flag: u8, declared: u32, body: &[u8]) {
     frame(
         out,
         HEADERS,
@@ -133,7 +133,7 @@ fn message(out: &mut Vec<u8>, flag: u8, promised: u32, body: &[u8]) {
         &request_headers("/etcdserverpb.KV/Put"),
     );
     let mut payload = vec![flag];
-    payload.extend_from_slice(&promised.to_be_bytes());
+    payload.extend_from_slice(&declared.to_be_bytes());
     payload.extend_from_slice(body);
     frame(out, DATA, END_STREAM, 1, &payload);
 }

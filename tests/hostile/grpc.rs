@@ -1,4 +1,4 @@
-//! Well-framed gRPC calls with a content that must be refused.
+//! Correctly framed gRPC calls with invalid content.
 
 use anyhow::{Result, bail, ensure};
 use bytes::{Buf, BufMut, Bytes};
@@ -15,11 +15,11 @@ use tonic::{Code, Status};
 /// Deeper than any decoder's recursion limit.
 const DEEP: usize = 3000;
 
-/// One call and what it may be answered with.
+/// A call and its acceptable status codes.
 pub struct Call {
     path: &'static str,
     body: Bytes,
-    /// None: any answer that is no failure of the server.
+    /// `None` accepts any response that is not a server failure.
     expected: Option<&'static [Code]>,
 }
 
@@ -27,7 +27,7 @@ const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 
-/// Draws a call.
+/// Generates a random call.
 pub fn call(random: &mut Random) -> Call {
     let paths = [
         PUT,
@@ -41,7 +41,7 @@ pub fn call(random: &mut Random) -> Call {
     let unknown = *random.pick(&["/etcdserverpb.KV/None", "/no.such.Service/Call", "/x"]);
     match random.below(11) {
         0 | 1 => {
-            // Reading must stay harmless, so random bytes go where a lucky draw would only read.
+            // Random bytes go to Range, where an accidentally valid request only reads.
             let length = random.below(500) as usize;
             Call {
                 path: RANGE,
@@ -94,7 +94,7 @@ pub fn call(random: &mut Random) -> Call {
 }
 
 fn bad_bytes(path: &'static str, body: &'static [u8]) -> Call {
-    // Decoders answer Internal by the gRPC convention for messages that cannot be parsed.
+    // By gRPC convention, an unparsable message fails with Internal.
     let expected: &[Code] = &[Code::Internal, Code::InvalidArgument];
     Call {
         path,
@@ -113,7 +113,7 @@ fn put(value_bytes: usize) -> Bytes {
     put.encode_to_vec().into()
 }
 
-/// Transactions nested by hand, as an honest encoder would refuse to.
+/// Deeply nested transactions, encoded by hand because an encoder would refuse them.
 fn deep_txn() -> Bytes {
     let mut body: Vec<u8> = Vec::new();
     for _ in 0..DEEP {
@@ -160,35 +160,35 @@ fn odd_range(random: &mut Random) -> Bytes {
         max_create_revision: i64::MAX,
         ..RangeRequest::default()
     };
-    // An unknown compare result rides along as an unknown field: harmless by the rules of protobuf.
+    // Append an unknown field, which protobuf decoders must ignore.
     let mut body = request.encode_to_vec();
     body.extend([0xf8, 0x7f, compare::CompareResult::Less as u8]);
     body.into()
 }
 
-/// Sends the call and judges the answer.
-pub async fn judge(channel: &Channel, call: Call) -> Result<()> {
+/// Sends the call and checks the response.
+pub async fn send_and_check(channel: &Channel, call: Call) -> Result<()> {
     let mut client = tonic::client::Grpc::new(channel.clone());
     let ready = client.ready().await;
     ensure!(ready.is_ok(), "the connection is gone: {ready:?}");
     let path = PathAndQuery::from_static(call.path);
     let request = tonic::Request::new(call.body.clone());
-    let answer = match call.path.ends_with("Pipeline") {
+    let response = match call.path.ends_with("Pipeline") {
         true => {
             let requests = tonic::Request::new(tokio_stream::once(call.body.clone()));
             match client.streaming(requests, path, Raw).await {
-                Ok(answer) => answer.into_inner().message().await.map(drop),
+                Ok(response) => response.into_inner().message().await.map(drop),
                 Err(status) => Err(status),
             }
         }
         false => client.unary(request, path, Raw).await.map(drop),
     };
-    accept(&call, answer)
+    accept(&call, response)
 }
 
-fn accept(call: &Call, answer: Result<(), Status>) -> Result<()> {
+fn accept(call: &Call, response: Result<(), Status>) -> Result<()> {
     let about = || format!("{} with {} bytes", call.path, call.body.len());
-    match (&answer, call.expected) {
+    match (&response, call.expected) {
         (Ok(()), None) => Ok(()),
         (Ok(()), Some(expected)) => bail!("{} was accepted, not {expected:?}", about()),
         (Err(status), Some(expected)) => {

@@ -1,4 +1,4 @@
-//! Requests of HTTP/1.1 that are wrong as text, as HTTP, or for the route they name.
+//! HTTP/1.1 requests that are invalid as text, as HTTP, or for their route.
 
 use anyhow::{Context, Result, ensure};
 use harness::random::Random;
@@ -49,7 +49,7 @@ pub fn connection(random: &mut Random) -> Vec<u8> {
         _ => format!("DELETE {route}/../../etc/passwd HTTP/1.1\r\n{host}\r\n"),
     };
     let mut bytes = text.into_bytes();
-    // Some lose their end on the way.
+    // Truncate some of them.
     if random.one_in(5) {
         let keep = random.below(bytes.len() as u64) as usize;
         bytes.truncate(keep);
@@ -57,23 +57,23 @@ pub fn connection(random: &mut Random) -> Vec<u8> {
     bytes
 }
 
-/// An answer, where there is one, must be a whole HTTP head that blames the client.
-pub fn accept(sent: &[u8], answer: &[u8]) -> Result<()> {
-    if answer.is_empty() {
+/// Checks that a response, if there is one, has a valid status line and is not a server error.
+pub fn accept(sent: &[u8], response: &[u8]) -> Result<()> {
+    if response.is_empty() {
         return Ok(());
     }
-    let head = String::from_utf8_lossy(&answer[..answer.len().min(200)]).into_owned();
+    let head = String::from_utf8_lossy(&response[..response.len().min(200)]).into_owned();
     let shown = String::from_utf8_lossy(&sent[..sent.len().min(100)]).into_owned();
     let status = head.strip_prefix("HTTP/1.").and_then(|rest| rest.get(2..5));
     let status: u16 = status
         .and_then(|digits| digits.parse().ok())
-        .with_context(|| format!("{shown:?} was answered with {head:?}"))?;
-    // 501 and 505 are the proper words for a method or a version that nobody knows.
-    let blamed = (400..500).contains(&status) || status == 501 || status == 505;
-    // A cut request may still have been a whole and honest one.
+        .with_context(|| format!("{shown:?} returned {head:?}"))?;
+    // 501 and 505 are the correct statuses for an unknown method or version.
+    let is_client_error = (400..500).contains(&status) || status == 501 || status == 505;
+    // A truncated request may still be valid.
     ensure!(
-        blamed || status == 200,
-        "{shown:?} was answered with {head:?}"
+        is_client_error || status == 200,
+        "{shown:?} returned {head:?}"
     );
     Ok(())
 }

@@ -1,5 +1,4 @@
-//! Requests that no honest client sends, drawn at random: as gRPC messages, as bytes of HTTP/2 and as
-//! bytes of HTTP/1.1.
+//! Generators of malformed gRPC messages, HTTP/2 byte streams and HTTP/1.1 requests.
 
 pub mod frames;
 pub mod grpc;

@@ -1,5 +1,5 @@
-//! The commands of the documents for new users, run as they stand there. A block of commands behind a comment
-//! `<!-- by hand: REASON -->` is left out.
+//! Runs the shell blocks of the introductory documents verbatim. A block preceded by `<!-- by hand: REASON -->` is left
+//! out.
 
 use std::fs;
 use std::process::Stdio;
@@ -10,10 +10,10 @@ use tempfile::TempDir;
 
 use crate::{isolated_shell, lacks, printed};
 
-/// What stands before a block that no test can run.
+/// Marks a block that cannot be run automatically.
 const BY_HAND: &str = "<!-- by hand: ";
 
-/// Fails if a broker or a member still runs. The shell has a process namespace of its own.
+/// Fails if a broker or a member is still running in the shell's PID namespace.
 const NOTHING_RUNS: &str =
     "if grep -E '^[0-9]+ \\((broker|placement-cente)\\) [^Z]' /proc/[0-9]*/stat; then exit 1; fi\n";
 
@@ -42,13 +42,13 @@ fn blocks(document: &str) -> Result<Vec<Block>> {
     Ok(blocks)
 }
 
-/// Runs blocks one after the other in one shell, as somebody would who copies them.
+/// Runs the blocks in order in one shell, like a user pasting them.
 fn run(blocks: &[Block]) -> Result<()> {
     let Some(mut shell) = isolated_shell() else {
         return Ok(());
     };
-    let folder = TempDir::new_in(binary::scratch()?).context("make a folder")?;
-    // Jobs have numbers only where they are watched over, as at a terminal.
+    let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
+    // `set -m` enables job numbers, as in an interactive shell.
     let mut script = "set -euo pipefail\nset -m\nip link set lo up\n".to_owned();
     for block in blocks.iter().filter(|block| !block.by_hand) {
         script.push_str(&block.commands);
@@ -63,8 +63,8 @@ fn run(blocks: &[Block]) -> Result<()> {
         .chain(std::env::split_paths(&path));
     let output = shell
         .args(["bash", "-x", "-c", &script])
-        .current_dir(folder.path())
-        .env("HOME", folder.path())
+        .current_dir(dir.path())
+        .env("HOME", dir.path())
         .env("PATH", std::env::join_paths(path)?)
         .env_remove("XDG_STATE_HOME")
         .env_remove("XDG_CONFIG_HOME")
@@ -75,14 +75,14 @@ fn run(blocks: &[Block]) -> Result<()> {
 }
 
 #[test]
-fn the_quick_start_works_as_written() -> Result<()> {
+fn quick_start_works_as_written() -> Result<()> {
     let mut all = blocks("docs/quick-start.md")?;
     let last = all.pop().context("a last block")?;
     ensure!(
         last.commands.contains("cluster stop"),
         "it stops everything at the end: {last:?}"
     );
-    // These need a cluster with brokers, which is there now.
+    // These need the cluster with brokers that is running at this point.
     all.extend(blocks("docs/troubleshooting.md")?);
     all.extend(blocks("docs/placement-ctl.md")?);
     all.push(last);
@@ -94,11 +94,11 @@ fn the_quick_start_works_as_written() -> Result<()> {
 }
 
 #[test]
-fn the_readme_works_as_written() -> Result<()> {
+fn readme_works_as_written() -> Result<()> {
     if lacks(&["curl", "etcdctl"]) {
         return Ok(());
     }
-    // What `make run` does in the block that is left out.
+    // Stands in for `make run`, whose block is left out.
     let node = Block {
         commands: "placement-ctl cluster start --members 1\n".to_owned(),
         by_hand: false,

@@ -1,4 +1,4 @@
-//! What a new user and a new administrator go through: the documents as written, the package, the monitoring.
+//! Installation tests: the introductory documents, the packages, and the monitoring configuration.
 
 mod documents;
 mod monitoring;
@@ -9,13 +9,13 @@ use std::process::{Command, Output};
 use anyhow::{Result, ensure};
 use harness::binary;
 
-/// What a command that must succeed printed.
+/// Checks that a command succeeded and returns its standard output.
 fn printed(output: &Output) -> Result<String> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let (out, complaints) = (text(&output.stdout), text(&output.stderr));
+    let (out, stderr) = (text(&output.stdout), text(&output.stderr));
     ensure!(
         output.status.success(),
-        "{}\n{out}\n{complaints}",
+        "{}\n{out}\n{stderr}",
         output.status
     );
     Ok(out)

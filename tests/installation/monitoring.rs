@@ -1,4 +1,4 @@
-//! config/monitoring against a running node and a real Prometheus.
+//! Tests config/monitoring against a running server and a real Prometheus.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,14 +15,14 @@ use tempfile::TempDir;
 
 use crate::{lacks, printed};
 
-/// How the names of our metrics begin.
-const FAMILIES: [&str; 4] = ["etcd_", "grpc_server_", "placement_", "process_"];
+/// Prefixes of this server's metric names.
+const PREFIXES: [&str; 4] = ["etcd_", "grpc_server_", "placement_", "process_"];
 
 fn file(name: &str) -> PathBuf {
     binary::workspace().join("config/monitoring").join(name)
 }
 
-/// The expressions of the dashboard, for one job.
+/// The dashboard's expressions for one job.
 fn dashboard(job: &str) -> Result<Vec<String>> {
     let dashboard: Value = serde_json::from_str(&fs::read_to_string(file("dashboard.json"))?)?;
     let panels = dashboard["panels"].as_array().context("panels")?.iter();
@@ -33,17 +33,17 @@ fn dashboard(job: &str) -> Result<Vec<String>> {
     Ok(expressions)
 }
 
-/// All names of metrics in a text.
+/// The metric names that occur in a text.
 fn metrics(text: &str) -> BTreeSet<String> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    let ours = words.filter(|word| FAMILIES.iter().any(|family| word.starts_with(family)));
+    let ours = words.filter(|word| PREFIXES.iter().any(|prefix| word.starts_with(prefix)));
     ours.map(|word| word.trim_end_matches("_bucket").to_owned())
         .collect()
 }
 
-/// A node with a certificate for members: its figures are there only then.
-fn node(folder: &TempDir) -> Result<Server> {
-    let path = |file: &str| folder.path().join(file).display().to_string();
+/// A server with a peer certificate, without which the certificate metrics are absent.
+fn node(dir: &TempDir) -> Result<Server> {
+    let path = |file: &str| dir.path().join(file).display().to_string();
     for arguments in [&["init"][..], &["issue", "member", "1"]] {
         let mut command = Command::new(binary::placement_ctl()?);
         command
@@ -61,9 +61,9 @@ fn node(folder: &TempDir) -> Result<Server> {
 }
 
 #[test]
-fn every_metric_of_the_files_exists() -> Result<()> {
-    let folder = TempDir::new_in(binary::scratch()?)?;
-    let node = node(&folder)?;
+fn alerts_and_dashboard_use_existing_metrics() -> Result<()> {
+    let dir = TempDir::new_in(binary::scratch()?)?;
+    let node = node(&dir)?;
     let page = ureq::get(format!("{}/metrics", node.http_url()))
         .call()?
         .body_mut()
@@ -88,7 +88,7 @@ fn every_metric_of_the_files_exists() -> Result<()> {
 }
 
 #[test]
-fn the_alerts_fire_on_what_they_are_for() -> Result<()> {
+fn alert_rules_pass_promtool() -> Result<()> {
     if lacks(&["promtool"]) {
         return Ok(());
     }
@@ -104,12 +104,12 @@ fn the_alerts_fire_on_what_they_are_for() -> Result<()> {
 }
 
 #[test]
-fn a_prometheus_reads_the_node_and_answers_the_dashboard() -> Result<()> {
+fn dashboard_queries_return_data_in_prometheus() -> Result<()> {
     if lacks(&["prometheus"]) {
         return Ok(());
     }
-    let folder = TempDir::new_in(binary::scratch()?)?;
-    let node = node(&folder)?;
+    let dir = TempDir::new_in(binary::scratch()?)?;
+    let node = node(&dir)?;
     let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
     let config = format!(
         "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\n\
@@ -118,36 +118,38 @@ fn a_prometheus_reads_the_node_and_answers_the_dashboard() -> Result<()> {
         file("alerts.yaml"),
         node.http_endpoint()
     );
-    let path = folder.path().join("prometheus.yml");
+    let path = dir.path().join("prometheus.yml");
     fs::write(&path, config)?;
     let mut command = Command::new("prometheus");
     command.arg(format!("--config.file={}", path.display()));
     command.arg(format!(
         "--storage.tsdb.path={}",
-        folder.path().join("series").display()
+        dir.path().join("series").display()
     ));
     command.arg(format!("--web.listen-address={address}"));
-    let _prometheus = Process::spawn("prometheus", command, &folder.path().join("prometheus.out"))?;
+    let _prometheus = Process::spawn("prometheus", command, &dir.path().join("prometheus.out"))?;
 
-    let ask = |expression: &str| -> Result<Value> {
+    let query = |expression: &str| -> Result<Value> {
         let url = format!("http://{address}/api/v1/query");
-        let mut answer = ureq::get(url)
+        let mut response = ureq::get(url)
             .query("query", expression)
             .call()
             .with_context(|| expression.to_owned())?;
-        Ok(serde_json::from_str(&answer.body_mut().read_to_string()?)?)
+        Ok(serde_json::from_str(
+            &response.body_mut().read_to_string()?,
+        )?)
     };
-    let values = |answer: &Value| answer["data"]["result"].as_array().map_or(0, Vec::len);
+    let values = |response: &Value| response["data"]["result"].as_array().map_or(0, Vec::len);
     // Rates need two samples.
     let twice = "count_over_time(placement_build_info[1m]) > 1";
     wait::until("two samples of the node", START_DEADLINE, || {
-        ask(twice).ok().filter(|answer| values(answer) == 1)
+        query(twice).ok().filter(|response| values(response) == 1)
     })?;
-    let mut answered = 0;
+    let mut with_data = 0;
     for expression in dashboard("placement-center")? {
-        answered += usize::from(values(&ask(&expression)?) > 0);
+        with_data += usize::from(values(&query(&expression)?) > 0);
     }
-    // A lone node without brokers has nothing to show in the others.
-    ensure!(answered >= 15, "only {answered} panels show anything");
+    // The remaining panels are empty for a single member without brokers.
+    ensure!(with_data >= 15, "only {with_data} panels show anything");
     Ok(())
 }

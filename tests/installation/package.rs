@@ -1,4 +1,4 @@
-//! `make dist` and what becomes of its packages.
+//! The archive and the Debian package built by `make dist`.
 
 use std::fs;
 use std::path::PathBuf;
@@ -18,10 +18,10 @@ fn the_packages_hold_what_runs() -> Result<()> {
     if lacks(&["bash", "tar", "strip", "dpkg-deb", "dpkg-shlibdeps"]) {
         return Ok(());
     }
-    let folder = TempDir::new_in(binary::scratch()?).context("make a folder")?;
+    let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
     let packed = Command::new("bash")
         .arg(binary::workspace().join("bin/dist.sh"))
-        .env("DIST", folder.path())
+        .env("DIST", dir.path())
         .env("BIN", binary::placement_center()?)
         .env("CTL", binary::placement_ctl()?)
         .output()?;
@@ -34,7 +34,7 @@ fn the_packages_hold_what_runs() -> Result<()> {
         .arg("-xzf")
         .arg(archive)
         .arg("-C")
-        .arg(folder.path())
+        .arg(dir.path())
         .output()?;
     printed(&unpacked)?;
     let root = archive.with_extension("").with_extension("");

@@ -1,4 +1,4 @@
-//! Certificates that etcd and etcdctl accept are accepted, and every other one is refused with its cause.
+//! Certificates that etcd and etcdctl accept are accepted; others are rejected with the cause.
 
 use std::process::Command;
 use std::time::Duration;
@@ -15,7 +15,7 @@ const NOT_A_CA: &str = "basicConstraints=critical,CA:FALSE";
 /// One command for each of the two client ports.
 const COMMANDS: [&[&str]; 2] = [&["kv", "put", "a", "1"], &["member", "list"]];
 
-/// A server with the certificate `own`, which accepts the clients that `clients.crt` vouches for.
+/// A server with the certificate `own` that trusts the client CAs in `clients.crt`.
 fn serve(pki: &Pki, own: &str, more: &str) -> Result<Server> {
     let (own, ca) = (pki.settings("", own), pki.path("clients.crt"));
     let options = harness::Options {
@@ -27,13 +27,13 @@ fn serve(pki: &Pki, own: &str, more: &str) -> Result<Server> {
 
 /// A client's CA file and its own certificate, by name; empty for none.
 #[derive(Clone, Copy)]
-struct Visitor<'a> {
+struct TlsClient<'a> {
     pki: &'a Pki,
     ca: &'a str,
     own: &'a str,
 }
 
-impl Visitor<'_> {
+impl TlsClient<'_> {
     fn flags(&self) -> Vec<String> {
         let files = [
             ("cacert", self.ca, "crt"),
@@ -77,7 +77,7 @@ impl Visitor<'_> {
         Ok(runtime.block_on(async { options.client()?.put("a", "1").await }))
     }
 
-    fn is_accepted(&self, server: &Server) -> Result<()> {
+    fn ensure_accepted(&self, server: &Server) -> Result<()> {
         let url = format!("https://{}", server.endpoint());
         run(etcdctl(&url).args(self.flags()).args(["put", "a", "1"]))?;
         let (own, address) = (self.pki.path(self.own), server.http_endpoint());
@@ -90,8 +90,8 @@ impl Visitor<'_> {
         self.put(server, crate::DEADLINE)?.context(own).map(drop)
     }
 
-    /// `placement-ctl` and the Rust client both name the cause, and know that nothing was written.
-    fn is_refused(&self, server: &Server, cause: &str) -> Result<()> {
+    /// Checks that `placement-ctl` and the Rust client both report `cause` and know that nothing was written.
+    fn ensure_rejected(&self, server: &Server, cause: &str) -> Result<()> {
         for command in COMMANDS {
             let (succeeded, printed) = outcome(&mut self.ctl(server, command)?)?;
             let is_clear = printed.contains(cause) && !printed.contains("may have been applied");
@@ -117,7 +117,7 @@ impl Visitor<'_> {
 }
 
 /// The CA `ca` and the server certificate `server`.
-fn authority() -> Result<Pki> {
+fn new_pki() -> Result<Pki> {
     let pki = Pki::new()?;
     pki.self_signed("ca", RSA, "")?;
     pki.issue("server", P256, "ca", MEMBER)?;
@@ -125,13 +125,13 @@ fn authority() -> Result<Pki> {
     Ok(pki)
 }
 
-fn visitor<'a>(pki: &'a Pki, own: &'a str) -> Visitor<'a> {
-    Visitor { pki, ca: "ca", own }
+fn tls_client<'a>(pki: &'a Pki, own: &'a str) -> TlsClient<'a> {
+    TlsClient { pki, ca: "ca", own }
 }
 
 #[test]
 fn version_1_certificates_are_accepted() -> Result<()> {
-    let pki = authority()?;
+    let pki = new_pki()?;
     pki.issue("plain", RSA, "ca", "")?;
     pki.issue("middle", P384, "ca", "basicConstraints=CA:TRUE")?;
     pki.issue("chained", P256, "middle", "")?;
@@ -139,34 +139,34 @@ fn version_1_certificates_are_accepted() -> Result<()> {
     pki.issue("edwards", "-newkey ed25519", "ca", "")?;
     let server = serve(&pki, "server", "")?;
     for name in ["plain", "chained", "edwards"] {
-        visitor(&pki, name).is_accepted(&server)?;
+        tls_client(&pki, name).ensure_accepted(&server)?;
     }
     Ok(())
 }
 
 #[test]
 fn certificates_in_the_ca_file_are_accepted() -> Result<()> {
-    let pki = authority()?;
+    let pki = new_pki()?;
     pki.self_signed("alone", P256, MEMBER)?;
     pki.self_signed("leaf", P256, NOT_A_CA)?;
     pki.issue("pinned", P256, "ca", NOT_A_CA)?;
     pki.bundle("clients", &["alone", "leaf", "pinned"])?;
     let server = serve(&pki, "alone", "")?;
-    let visitor = |own| Visitor {
+    let tls_client = |own| TlsClient {
         ca: "alone",
-        ..visitor(&pki, own)
+        ..tls_client(&pki, own)
     };
     for name in ["alone", "leaf", "pinned"] {
-        visitor(name).is_accepted(&server)?;
+        tls_client(name).ensure_accepted(&server)?;
     }
-    // Being listed does not make a CA of it.
+    // Being in the CA file does not make a leaf a CA.
     pki.issue("root", P256, "leaf", NOT_A_CA)?;
-    visitor("root").is_refused(&server, "does not trust")
+    tls_client("root").ensure_rejected(&server, "does not trust")
 }
 
 #[test]
 fn p521_and_sha512_are_accepted() -> Result<()> {
-    let pki = authority()?;
+    let pki = new_pki()?;
     pki.self_signed("ca521", P521, "")?;
     pki.self_signed("ca384", P384, "")?;
     pki.self_signed("ca256", P256, "")?;
@@ -184,20 +184,20 @@ fn p521_and_sha512_are_accepted() -> Result<()> {
     ];
     for (signer, key) in signers.into_iter().zip([P521, P256, P256, P384, P256]) {
         pki.issue("client", key, signer, "")?;
-        let visitor = Visitor {
+        let tls_client = TlsClient {
             ca: "ca521",
-            ..visitor(&pki, "client")
+            ..tls_client(&pki, "client")
         };
-        visitor.is_accepted(&server).context(signer)?;
+        tls_client.ensure_accepted(&server).context(signer)?;
     }
     // A CA of the same name with another key.
     pki.self_signed("ca256", P256, "")?;
     pki.issue("client", P256, "ca256 -sha512", "")?;
-    let visitor = Visitor {
+    let tls_client = TlsClient {
         ca: "ca521",
-        ..visitor(&pki, "client")
+        ..tls_client(&pki, "client")
     };
-    visitor.is_refused(&server, "a signature is invalid")
+    tls_client.ensure_rejected(&server, "a signature is invalid")
 }
 
 #[test]
@@ -211,12 +211,12 @@ fn members_accept_self_signed_peer_certificates() -> Result<()> {
         )?;
     }
     pki.bundle("all", &["m1", "m2", "m3"])?;
-    Members::new()?.found(&format!("[tls]\n{}", pki.peer_settings("m{id}", "all")))
+    Members::new()?.bootstrap(&format!("[tls]\n{}", pki.peer_settings("m{id}", "all")))
 }
 
 #[test]
-fn a_rejected_client_certificate_is_explained_on_both_sides() -> Result<()> {
-    let pki = authority()?;
+fn rejected_client_certificate_is_explained_on_both_sides() -> Result<()> {
+    let pki = new_pki()?;
     pki.self_signed("unlisted", P256, "")?;
     pki.issue("foreign", P256, "unlisted", "")?;
     pki.issue("expired", P256, "ca -days -1", "")?;
@@ -239,7 +239,7 @@ fn a_rejected_client_certificate_is_explained_on_both_sides() -> Result<()> {
         ("revoked", "as revoked", "is revoked: issue a new one"),
     ];
     for (name, at_client, at_server) in cases {
-        visitor(&pki, name).is_refused(&server, at_client)?;
+        tls_client(&pki, name).ensure_rejected(&server, at_client)?;
         logs(&server, at_server)?;
         let log = std::fs::read_to_string(server.folder().join("log/server.log"))?;
         let lines: Vec<&str> = log
@@ -252,28 +252,29 @@ fn a_rejected_client_certificate_is_explained_on_both_sides() -> Result<()> {
 }
 
 #[test]
-fn accepting_more_certificates_skips_no_check() -> Result<()> {
-    let pki = authority()?;
-    // A v1 certificate is not a CA, and one from another key under the CA's name is not the CA's.
+fn lenient_verification_skips_no_check() -> Result<()> {
+    let pki = new_pki()?;
+    // A v1 certificate cannot sign others, and a matching issuer name with a different key is not enough.
     pki.issue("plain", P256, "ca", "")?;
     pki.issue("minted", P256, "plain", "")?;
     pki.bundle("minted", &["minted", "plain"])?;
-    let other = authority()?;
+    let other = new_pki()?;
     other.issue("lookalike", P256, "ca", "")?;
-    // Certificates in the CA file still expire, and have a purpose.
+    // Expiry and key usage still apply to certificates in the CA file.
     pki.issue("expired", P256, "ca -days -1", NOT_A_CA)?;
     pki.self_signed("serving", P256, "extendedKeyUsage=serverAuth")?;
     pki.bundle("clients", &["ca", "expired", "serving"])?;
     let server = serve(&pki, "server", "")?;
-    visitor(&pki, "minted").is_refused(&server, "rejected this side's")?;
-    visitor(&pki, &other.path("lookalike")).is_refused(&server, "a signature is invalid")?;
-    visitor(&pki, "expired").is_refused(&server, "as expired")?;
-    visitor(&pki, "serving").is_refused(&server, "extendedKeyUsage")
+    tls_client(&pki, "minted").ensure_rejected(&server, "rejected this side's")?;
+    tls_client(&pki, &other.path("lookalike"))
+        .ensure_rejected(&server, "a signature is invalid")?;
+    tls_client(&pki, "expired").ensure_rejected(&server, "as expired")?;
+    tls_client(&pki, "serving").ensure_rejected(&server, "extendedKeyUsage")
 }
 
 #[test]
-fn clients_name_the_failures_on_their_own_side() -> Result<()> {
-    let pki = authority()?;
+fn clients_explain_client_side_failures() -> Result<()> {
+    let pki = new_pki()?;
     pki.issue("client", P256, "ca", "")?;
     pki.self_signed("other", P256, "subjectAltName=DNS:elsewhere")?;
     pki.issue("mismatch", P256, "ca", "")?;
@@ -288,7 +289,7 @@ fn clients_name_the_failures_on_their_own_side() -> Result<()> {
         ("ca", "weak", "unsupported type"),
     ];
     for (ca, own, cause) in cases {
-        Visitor { pki: &pki, ca, own }.is_refused(&server, cause)?;
+        TlsClient { pki: &pki, ca, own }.ensure_rejected(&server, cause)?;
     }
-    visitor(&pki, "client").is_refused(&Server::center()?, "TLS")
+    tls_client(&pki, "client").ensure_rejected(&Server::center()?, "TLS")
 }

@@ -1,4 +1,4 @@
-//! Name lookups that take longer than the deadline of the connection they are for.
+//! DNS lookups that take longer than the connection's deadline.
 
 use std::fs;
 use std::process::Command;
@@ -20,7 +20,7 @@ use crate::{DEADLINE, agent, ctl, run};
 /// Under `localhost`, because the HTTP API refuses other domains when it listens on the loopback.
 const HOST: &str = "member.slow.test.localhost";
 
-/// Members that are named by DNS, where each lookup takes so many milliseconds.
+/// Members addressed by DNS name, where each lookup takes `milliseconds`.
 fn slow_members(milliseconds: u32) -> Result<Members> {
     let mut members = Members::new()?;
     let library = members.directory(0).with_extension("so");
@@ -46,9 +46,9 @@ fn slow_member() -> Result<(Members, Client)> {
 }
 
 #[test]
-fn members_form_a_cluster_forward_join_and_send_snapshots() -> Result<()> {
+fn cluster_works_with_slow_dns() -> Result<()> {
     let mut members = slow_members(1500)?;
-    members.found("[raft]\nlog_retention_entries = 1\n[storage]\nwrite_buffer_mib = 1")?;
+    members.bootstrap("[raft]\nlog_retention_entries = 1\n[storage]\nwrite_buffer_mib = 1")?;
     // Once the start of every log is gone, a new member needs a snapshot.
     let url = format!("http://127.0.0.1:{}/v1/kv/large", members.ports[&1].http);
     wait::until("truncated logs", DEADLINE, || {
@@ -62,9 +62,9 @@ fn members_form_a_cluster_forward_join_and_send_snapshots() -> Result<()> {
 }
 
 #[test]
-fn a_founder_with_a_wiped_disk_is_stopped_before_it_founds_again() -> Result<()> {
+fn wiped_initial_member_does_not_bootstrap_again() -> Result<()> {
     let mut members = slow_members(1500)?;
-    members.found("")?;
+    members.bootstrap("")?;
     members.kill(3);
     let data = members.directory(3).join("data");
     fs::remove_dir_all(&data)?;
@@ -72,12 +72,12 @@ fn a_founder_with_a_wiped_disk_is_stopped_before_it_founds_again() -> Result<()>
     let status = members.process(3)?.wait(DEADLINE)?;
     assert_eq!(status.code(), Some(3), "{}", members.log(3));
     let identity = fs::read(data.join("identity")).unwrap_or_default();
-    assert!(identity.is_empty(), "it founded the cluster again");
+    assert!(identity.is_empty(), "it bootstrapped the cluster again");
     Ok(())
 }
 
 #[test]
-fn clients_connect_although_the_lookup_outlasts_their_connect_deadline() -> Result<()> {
+fn clients_connect_when_lookup_outlasts_connect_timeout() -> Result<()> {
     let server = Server::center()?;
     let environment = slow_members(3500)?;
     let [grpc, http] =
@@ -99,7 +99,7 @@ fn clients_connect_although_the_lookup_outlasts_their_connect_deadline() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn instances_are_healthy_although_the_lookup_outlasts_the_check() -> Result<()> {
+async fn health_checks_pass_when_lookup_outlasts_timeout() -> Result<()> {
     let (members, client) = slow_member()?;
     client.create_cluster(&cluster("test", "one")).await?;
     let registry = client.registry(cluster("test", "one"));
@@ -144,7 +144,7 @@ async fn instances_are_healthy_although_the_lookup_outlasts_the_check() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_broker_is_probed_although_the_lookup_outlasts_the_probe() -> Result<()> {
+async fn broker_probe_works_when_lookup_outlasts_timeout() -> Result<()> {
     let (_members, client) = slow_member()?;
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = format!("{HOST}:{}", listener.local_addr()?.port());

@@ -1,5 +1,5 @@
-//! The server and its clients in real surroundings: a slow resolver, members that move, preloaded libraries, nginx,
-//! and certificates from OpenSSL.
+//! The server and its clients in realistic environments: a slow resolver, changing member addresses, preloaded
+//! libraries, nginx, and OpenSSL certificates.
 
 mod certificates;
 mod lookups;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::{Server, binary, wait};
 
-/// Longest any one step may take, on a machine that runs other tests too.
+/// Timeout for any step on a busy machine.
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Runs a program, and returns whether it succeeded and everything it printed.

@@ -1,4 +1,4 @@
-//! Members whose addresses, configuration and environment a test chooses anew for each start.
+//! Members whose addresses, configuration and environment can change between starts.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -24,7 +24,7 @@ pub struct Ports {
 }
 
 pub struct Members {
-    // Before the directory, so that the processes end first.
+    // Dropped before the directory.
     running: BTreeMap<u64, Process>,
     pub ports: BTreeMap<u64, Ports>,
     /// The host in the members' addresses.
@@ -51,8 +51,8 @@ impl Members {
         })
     }
 
-    /// Starts three founders with further lines of configuration, and waits until all are recorded.
-    pub fn found(&mut self, more: &str) -> Result<()> {
+    /// Bootstraps three members with extra configuration `more`, and waits until they have settled.
+    pub fn bootstrap(&mut self, more: &str) -> Result<()> {
         for id in ALL {
             self.start(id, &format!("{}\n{more}", self.nodes()))?;
         }
@@ -73,7 +73,7 @@ impl Members {
         self.directory.path().join(id.to_string())
     }
 
-    /// Starts a member; `{id}` in the configuration stands for its number.
+    /// Starts a member; `{id}` in the configuration is replaced by its ID.
     pub fn start(&mut self, id: u64, config: &str) -> Result<()> {
         let (directory, Ports { grpc, http, peer }) = (self.directory(id), self.ports[&id]);
         fs::create_dir_all(&directory)?;
@@ -113,8 +113,8 @@ impl Members {
         Ok(agent().get(url).call()?.body_mut().read_json()?)
     }
 
-    /// Waits until each of the members has all of them on record at their current addresses, is connected to them, and
-    /// accepts a write.
+    /// Waits until every member knows all of them at their current addresses, is connected to them, and accepts a
+    /// write.
     pub fn settled(&self, ids: &[u64]) -> Result<()> {
         let is_settled = |id: &u64| {
             let members = self.get(*id, "/v1/members").ok()?;

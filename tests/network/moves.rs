@@ -9,7 +9,7 @@ use crate::{etcdctl, run};
 /// Moves some members at once. The others keep running with the old configuration.
 fn move_together(moved: &[u64]) -> Result<()> {
     let mut members = Members::new()?;
-    members.found("")?;
+    members.bootstrap("")?;
     let old = members.address(3);
     for id in moved {
         members.relocate(*id)?;
@@ -28,7 +28,7 @@ fn all_three_members_move() -> Result<()> {
 }
 
 #[test]
-fn two_members_move_and_the_third_keeps_its_old_configuration() -> Result<()> {
+fn two_members_move_while_third_keeps_old_config() -> Result<()> {
     move_together(&[2, 3])
 }
 
@@ -40,7 +40,7 @@ fn one_member_moves() -> Result<()> {
 #[test]
 fn members_move_and_only_join_lists_the_new_addresses() -> Result<()> {
     let mut members = Members::new()?;
-    members.found("")?;
+    members.bootstrap("")?;
     for id in ALL {
         members.relocate(id)?;
     }
@@ -53,9 +53,9 @@ fn members_move_and_only_join_lists_the_new_addresses() -> Result<()> {
 }
 
 #[test]
-fn a_stale_nodes_entry_does_not_undo_a_member_update() -> Result<()> {
+fn stale_nodes_entry_does_not_undo_member_update() -> Result<()> {
     let mut members = Members::new()?;
-    members.found("")?;
+    members.bootstrap("")?;
     let stale = members.nodes();
     members.relocate(3)?;
     members.settled(&[1, 2])?;
@@ -78,12 +78,12 @@ fn a_stale_nodes_entry_does_not_undo_a_member_update() -> Result<()> {
 }
 
 #[test]
-fn a_client_port_in_nodes_is_named_as_the_cause() -> Result<()> {
+fn client_port_in_nodes_is_diagnosed() -> Result<()> {
     let pki = Pki::new()?;
     pki.self_signed("ca", P256, "")?;
     pki.issue("node", P256, "ca", MEMBER)?;
     let (client_tls, peer_tls) = (pki.settings("", "node"), pki.peer_settings("node", "ca"));
-    // Member 2 is the target, a cluster of its own. The others each dial its two client ports.
+    // Member 2 is a separate cluster. The others dial its two client ports as if they were peer ports.
     for target_tls in ["", &client_tls] {
         let mut members = Members::new()?;
         let alone = format!("nodes = {{ 2 = {:?} }}", members.address(2));

@@ -40,7 +40,7 @@ impl Pki {
             .args(arguments.split_whitespace()))
     }
 
-    /// By default OpenSSL marks it as a CA.
+    /// Creates a self-signed certificate, which OpenSSL marks as a CA by default.
     pub fn self_signed(&self, name: &str, key: &str, extension: &str) -> Result<()> {
         let add = if extension.is_empty() { "" } else { "-addext" };
         let files = format!("-keyout {name}.key -out {name}.crt");
@@ -50,7 +50,8 @@ impl Pki {
         .map(drop)
     }
 
-    /// Without an extension it is X.509 v1, before OpenSSL 3.2. Options of `openssl x509` may follow the name in `ca`.
+    /// Issues a certificate. Without an extension it is X.509 v1 (before OpenSSL 3.2). `ca` is the issuer's name,
+    /// optionally followed by `openssl x509` options.
     pub fn issue(&self, name: &str, key: &str, ca: &str, extension: &str) -> Result<()> {
         self.openssl(&format!(
             "req -new -nodes {key} -subj /CN={name} -keyout {name}.key -out request"

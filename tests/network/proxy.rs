@@ -1,4 +1,4 @@
-//! What the console needs from the server behind nginx. tests/console tries the same in a browser.
+//! Server behavior that the console needs behind nginx. tests/console covers the same in a browser.
 
 use std::io::{BufRead, BufReader};
 
@@ -17,7 +17,7 @@ fn proxied() -> Result<(Server, Nginx, String)> {
 }
 
 #[test]
-fn the_page_refers_to_its_files_below_the_proxy_path() -> Result<()> {
+fn console_assets_resolve_under_proxy_path() -> Result<()> {
     let (_server, _nginx, base) = proxied()?;
     for entry in ["", "/", "/console/index.html"] {
         let mut page = agent().get(format!("{base}{entry}")).call()?;
@@ -41,7 +41,7 @@ fn the_page_refers_to_its_files_below_the_proxy_path() -> Result<()> {
 }
 
 #[test]
-fn the_console_may_write_and_other_sites_may_not() -> Result<()> {
+fn console_may_write_but_other_origins_may_not() -> Result<()> {
     let (_server, _nginx, base) = proxied()?;
     // nginx replaces Host, and over plain HTTP a browser sends no Sec-Fetch-Site.
     let put = || {
@@ -74,7 +74,7 @@ fn the_console_may_write_and_other_sites_may_not() -> Result<()> {
 }
 
 #[test]
-fn a_key_with_slashes_survives_path_normalization() -> Result<()> {
+fn key_with_slashes_survives_path_normalization() -> Result<()> {
     let (server, _nginx, base) = proxied()?;
     let key = "%2Fa%2F%2Fb%2F..%2F%25";
     let put = agent().put(format!("{base}/v1/kv/{}", key.replace('%', "%25")));

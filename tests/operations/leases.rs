@@ -1,4 +1,4 @@
-//! Random operations on few leases, which random puts attach keys to.
+//! Random operations on a few leases, to which random puts attach keys.
 
 use anyhow::{Context, Result};
 use harness::random::Random;
@@ -10,10 +10,10 @@ use protocol::etcdserverpb::{
 use tonic::Status;
 use tonic::transport::Channel;
 
-/// Ids that clients choose; puts name them too, whether they exist or not.
+/// Client-chosen lease IDs. Puts use them whether or not the leases exist.
 pub const IDS: [i64; 4] = [77, 78, 79, -80];
 
-/// Far longer than a run takes: no lease ends by itself.
+/// Much longer than a run, so that no lease expires.
 const TTL_MIN: u64 = 100_000;
 
 /// One request.
@@ -26,15 +26,15 @@ pub enum LeaseOperation {
     List,
 }
 
-/// What a server answered: the revision, and what is the same on any two.
+/// A response in comparable form: its revision and its server-independent fields.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Told {
+pub struct LeaseOutcome {
     pub revision: i64,
     text: String,
 }
 
-fn told(header: Option<ResponseHeader>, text: String) -> Told {
-    Told {
+fn normalized(header: Option<ResponseHeader>, text: String) -> LeaseOutcome {
+    LeaseOutcome {
         revision: header.map_or(0, |header| header.revision),
         text,
     }
@@ -61,40 +61,40 @@ pub fn next(random: &mut Random) -> LeaseOperation {
     }
 }
 
-/// Sends one operation and makes its answer comparable.
+/// Sends one operation and normalizes the response.
 pub async fn perform(
     client: &mut LeaseClient<Channel>,
     operation: &LeaseOperation,
-) -> Result<Told, Status> {
+) -> Result<LeaseOutcome, Status> {
     match operation.clone() {
         LeaseOperation::Grant(request) => {
-            let answer = client.lease_grant(request).await?.into_inner();
-            Ok(told(
-                answer.header,
-                format!("{} {} {}", answer.id, answer.ttl, answer.error),
+            let response = client.lease_grant(request).await?.into_inner();
+            Ok(normalized(
+                response.header,
+                format!("{} {} {}", response.id, response.ttl, response.error),
             ))
         }
         LeaseOperation::Revoke(request) => {
-            let answer = client.lease_revoke(request).await?.into_inner();
-            Ok(told(answer.header, String::new()))
+            let response = client.lease_revoke(request).await?.into_inner();
+            Ok(normalized(response.header, String::new()))
         }
         LeaseOperation::TimeToLive(request) => {
-            let mut answer = client.lease_time_to_live(request).await?.into_inner();
-            // In any order, and what is left differs by how long the asking takes.
-            answer.keys.sort();
-            let (granted, lives) = (answer.granted_ttl, answer.ttl > 0);
-            let text = format!("{} {granted} {lives} {:?}", answer.id, answer.keys);
-            Ok(told(answer.header, text))
+            let mut response = client.lease_time_to_live(request).await?.into_inner();
+            // The key order is arbitrary, and the remaining TTL depends on timing.
+            response.keys.sort();
+            let (granted, lives) = (response.granted_ttl, response.ttl > 0);
+            let text = format!("{} {granted} {lives} {:?}", response.id, response.keys);
+            Ok(normalized(response.header, text))
         }
         LeaseOperation::KeepAlive(request) => renew(client, request).await,
         LeaseOperation::List => {
-            let answer = client
+            let response = client
                 .lease_leases(LeaseLeasesRequest {})
                 .await?
                 .into_inner();
-            let mut ids: Vec<i64> = answer.leases.iter().map(|lease| lease.id).collect();
+            let mut ids: Vec<i64> = response.leases.iter().map(|lease| lease.id).collect();
             ids.sort_unstable();
-            Ok(told(answer.header, format!("{ids:?}")))
+            Ok(normalized(response.header, format!("{ids:?}")))
         }
     }
 }
@@ -102,15 +102,19 @@ pub async fn perform(
 async fn renew(
     client: &mut LeaseClient<Channel>,
     request: LeaseKeepAliveRequest,
-) -> Result<Told, Status> {
+) -> Result<LeaseOutcome, Status> {
     let requests = tokio_stream::iter([request]);
-    let mut answers = client.lease_keep_alive(requests).await?.into_inner();
-    let answer = answers.message().await?;
-    let answer = answer.ok_or_else(|| Status::internal("the stream ended without an answer"))?;
-    Ok(told(answer.header, format!("{} {}", answer.id, answer.ttl)))
+    let mut responses = client.lease_keep_alive(requests).await?.into_inner();
+    let response = responses.message().await?;
+    let response =
+        response.ok_or_else(|| Status::internal("the stream ended without a response"))?;
+    Ok(normalized(
+        response.header,
+        format!("{} {}", response.id, response.ttl),
+    ))
 }
 
-/// A client of the leases of a server.
+/// Connects a lease client.
 pub async fn client(url: &str) -> Result<LeaseClient<Channel>> {
     let channel = harness::client::connect(url).await;
     Ok(LeaseClient::new(channel.context("for leases")?))

@@ -1,5 +1,5 @@
-//! Random operations of the etcd v3 KV and lease services over a few keys and leases, so that they meet each
-//! other often, and their outcomes in a form that two servers can be compared by.
+//! Generates random etcd KV and lease operations over a small key space, so that they often conflict, and normalizes
+//! the responses for comparison between servers.
 
 pub mod leases;
 pub mod watches;
@@ -17,7 +17,7 @@ use protocol::etcdserverpb::{
 };
 use tonic::transport::Channel;
 
-/// Most operations are small; nesting deeper than this adds nothing new.
+/// Maximum transaction nesting depth.
 const NESTING_MAX: u32 = 3;
 
 /// One request.
@@ -31,7 +31,7 @@ pub enum Operation {
     Lease(leases::LeaseOperation),
 }
 
-/// What a server answered, without what differs between any two servers.
+/// A response without its server-specific fields.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
     Range(protocol::etcdserverpb::RangeResponse),
@@ -39,20 +39,20 @@ pub enum Outcome {
     Delete(protocol::etcdserverpb::DeleteRangeResponse),
     Txn(TxnResponse),
     Compact(protocol::etcdserverpb::CompactionResponse),
-    Lease(leases::Told),
+    Lease(leases::LeaseOutcome),
     Failed { code: tonic::Code, message: String },
 }
 
 impl Outcome {
-    /// The store's revision as the answer tells it.
+    /// The store revision in the response.
     pub fn revision(&self) -> Option<i64> {
         let header = match self {
-            Self::Range(answer) => answer.header.as_ref(),
-            Self::Put(answer) => answer.header.as_ref(),
-            Self::Delete(answer) => answer.header.as_ref(),
-            Self::Txn(answer) => answer.header.as_ref(),
-            Self::Compact(answer) => answer.header.as_ref(),
-            Self::Lease(told) => return Some(told.revision),
+            Self::Range(response) => response.header.as_ref(),
+            Self::Put(response) => response.header.as_ref(),
+            Self::Delete(response) => response.header.as_ref(),
+            Self::Txn(response) => response.header.as_ref(),
+            Self::Compact(response) => response.header.as_ref(),
+            Self::Lease(outcome) => return Some(outcome.revision),
             Self::Failed { .. } => None,
         };
         header.map(|header| header.revision)
@@ -75,49 +75,49 @@ impl Clients {
     }
 }
 
-/// Sends one operation and makes its answer comparable.
+/// Sends one operation and normalizes the response.
 pub async fn perform(clients: &mut Clients, operation: &Operation) -> Outcome {
     let kv = &mut clients.kv;
-    let answer = match operation.clone() {
-        Operation::Range(request) => kv.range(request).await.map(|answer| {
-            let mut answer = answer.into_inner();
-            anonymous(&mut answer.header);
-            Outcome::Range(answer)
+    let response = match operation.clone() {
+        Operation::Range(request) => kv.range(request).await.map(|response| {
+            let mut response = response.into_inner();
+            normalize_header(&mut response.header);
+            Outcome::Range(response)
         }),
-        Operation::Put(request) => kv.put(request).await.map(|answer| {
-            let mut answer = answer.into_inner();
-            anonymous(&mut answer.header);
-            Outcome::Put(answer)
+        Operation::Put(request) => kv.put(request).await.map(|response| {
+            let mut response = response.into_inner();
+            normalize_header(&mut response.header);
+            Outcome::Put(response)
         }),
-        Operation::Delete(request) => kv.delete_range(request).await.map(|answer| {
-            let mut answer = answer.into_inner();
-            anonymous(&mut answer.header);
-            Outcome::Delete(answer)
+        Operation::Delete(request) => kv.delete_range(request).await.map(|response| {
+            let mut response = response.into_inner();
+            normalize_header(&mut response.header);
+            Outcome::Delete(response)
         }),
-        Operation::Txn(request) => kv.txn(request).await.map(|answer| {
-            let mut answer = answer.into_inner();
-            anonymous(&mut answer.header);
-            nested_headers(&mut answer);
-            Outcome::Txn(answer)
+        Operation::Txn(request) => kv.txn(request).await.map(|response| {
+            let mut response = response.into_inner();
+            normalize_header(&mut response.header);
+            clear_nested_headers(&mut response);
+            Outcome::Txn(response)
         }),
-        Operation::Compact(request) => kv.compact(request).await.map(|answer| {
-            let mut answer = answer.into_inner();
-            anonymous(&mut answer.header);
-            Outcome::Compact(answer)
+        Operation::Compact(request) => kv.compact(request).await.map(|response| {
+            let mut response = response.into_inner();
+            normalize_header(&mut response.header);
+            Outcome::Compact(response)
         }),
         Operation::Lease(operation) => {
-            let told = leases::perform(&mut clients.leases, &operation).await;
-            told.map(Outcome::Lease)
+            let outcome = leases::perform(&mut clients.leases, &operation).await;
+            outcome.map(Outcome::Lease)
         }
     };
-    answer.unwrap_or_else(|status| Outcome::Failed {
+    response.unwrap_or_else(|status| Outcome::Failed {
         code: status.code(),
         message: status.message().to_owned(),
     })
 }
 
-/// Keeps the revision; ids and term name the server, not the answer.
-fn anonymous(header: &mut Option<ResponseHeader>) {
+/// Clears the IDs and the term, keeping the revision.
+fn normalize_header(header: &mut Option<ResponseHeader>) {
     if let Some(header) = header {
         *header = ResponseHeader {
             revision: header.revision,
@@ -126,17 +126,17 @@ fn anonymous(header: &mut Option<ResponseHeader>) {
     }
 }
 
-/// The header of a nested transaction differs between versions of etcd: empty in 3.4, filled later.
-fn nested_headers(answer: &mut TxnResponse) {
-    for response in &mut answer.responses {
+/// Clears the headers of nested transactions, which etcd 3.4 leaves empty and later versions fill.
+fn clear_nested_headers(txn: &mut TxnResponse) {
+    for response in &mut txn.responses {
         if let Some(Response::ResponseTxn(nested)) = &mut response.response {
             nested.header = None;
-            nested_headers(nested);
+            clear_nested_headers(nested);
         }
     }
 }
 
-/// Draws operations.
+/// A generator of random operations.
 pub struct Generator {
     random: Random,
 }
@@ -146,7 +146,7 @@ impl Generator {
         Self { random }
     }
 
-    /// The next operation; `newest` is the store's revision now.
+    /// The next operation; `newest` is the current store revision.
     pub fn next(&mut self, newest: i64) -> Operation {
         match self.random.below(100) {
             0..35 => Operation::Put(self.put()),
@@ -161,7 +161,7 @@ impl Generator {
         }
     }
 
-    /// Some keys: one, or from one to another.
+    /// A random key or key range.
     pub fn keys(&mut self) -> (Bytes, Bytes) {
         let key = self.key();
         let range_end = self.range_end(&key);
@@ -255,9 +255,8 @@ impl Generator {
         }
     }
 
-    /// Only orders that leave no choice to the server: sorts of etcd are unstable, so targets whose
-    /// values repeat (version, value, and create or modification revisions within one transaction)
-    /// would differ by luck.
+    /// Sorts by key only. etcd's sort is unstable, so targets with duplicate values (version, value, and revisions
+    /// within one transaction) would give arbitrary orders.
     fn sort(&mut self) -> (SortOrder, SortTarget) {
         let orders = [
             SortOrder::None,
@@ -283,8 +282,8 @@ impl Generator {
         }
     }
 
-    /// The one known difference: etcd misses that a put falls into an open-ended delete of the same
-    /// transaction and changes the key twice in one revision; we refuse that like every other overlap.
+    /// A delete that is not open-ended, to avoid a known difference: etcd misses the overlap with a put in the same
+    /// transaction and changes the key twice in one revision, while this server rejects it.
     fn closed_delete(&mut self) -> DeleteRangeRequest {
         let delete = self.delete();
         match delete.range_end == "\0" {
@@ -345,8 +344,8 @@ impl Generator {
         }
     }
 
-    /// At most one nested transaction a branch: what `closed_delete` says of open ranges holds for a
-    /// put in one nested transaction and a delete of its key in a later one, too.
+    /// At most one nested transaction per branch: etcd also misses the overlap between a put in one nested transaction
+    /// and a delete in a later one (see `closed_delete`).
     fn branch(&mut self, newest: i64, depth: u32) -> Vec<RequestOp> {
         let count = if self.random.one_in(60) {
             130

@@ -1,5 +1,5 @@
-//! Watches on two servers with the same history: one that sees everything, and random ones that see parts of it,
-//! from any revision on.
+//! Compares watches on two servers with the same history: one watch of all keys, and random ones with any range and
+//! start revision.
 
 use std::time::Duration;
 
@@ -20,22 +20,22 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint};
 
-/// Longest a server may take to tell what it knows.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// Timeout for a watch response.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// One watcher on a stream of its own.
+/// A watcher on its own stream.
 struct Watcher {
     requests_tx: mpsc::Sender<WatchRequest>,
     responses: Streaming<WatchResponse>,
 }
 
-/// What a watcher was told, from its creation to its end.
+/// Everything a watcher received.
 #[derive(Debug, PartialEq)]
 struct Transcript {
-    /// Revision at creation, and why there was none.
+    /// The creation response: revision, canceled flag and cancel reason.
     created: (i64, bool, String),
     events: Vec<Event>,
-    /// What the end said of compacted revisions.
+    /// The compact revision in the final response.
     compacted: i64,
 }
 
@@ -55,14 +55,16 @@ impl Watcher {
     }
 
     async fn next(&mut self) -> Result<WatchResponse> {
-        let response = timeout(PATIENCE, self.responses.message()).await;
-        response.context("silence")??.context("the stream ended")
+        let response = timeout(TIMEOUT, self.responses.message()).await;
+        response
+            .context("no response")??
+            .context("the stream ended")
     }
 
-    /// Takes `count` events, cancels the watcher, and takes what comes until it is gone.
+    /// Reads `count` events, cancels the watcher, and drains it.
     async fn transcript(mut self, count: usize) -> Result<Transcript> {
         let created = self.next().await?;
-        ensure!(created.created, "{created:?} is no answer to a creation");
+        ensure!(created.created, "{created:?} is not a creation response");
         let revision = created.header.context("a header")?.revision;
         let mut transcript = Transcript {
             created: (revision, created.canceled, created.cancel_reason),
@@ -102,7 +104,7 @@ fn decoded(events: Vec<Bytes>) -> Result<Vec<Event>> {
 /// The watches of both servers.
 pub struct Watches {
     channels: [Channel; 2],
-    /// Those that see everything.
+    /// The watchers of all keys.
     everything: [Watcher; 2],
     log: Vec<Event>,
     /// Lowest revision that can be read.
@@ -111,10 +113,10 @@ pub struct Watches {
 }
 
 impl Watches {
-    /// Begins on two servers without a history.
+    /// Opens the watches on two empty servers.
     pub async fn open(urls: [String; 2], random: Random) -> Result<Watches> {
         let [reference, subject] = urls;
-        // No timeout, unlike ordinary clients: a watch lives as long as the test.
+        // No call timeout: the watch lasts for the whole test.
         let connect = async |url: String| anyhow::Ok(Endpoint::from_shared(url)?.connect().await?);
         let channels = [connect(reference).await?, connect(subject).await?];
         let everything = || WatchCreateRequest {
@@ -137,45 +139,43 @@ impl Watches {
         })
     }
 
-    /// Compares what both have told of everything up to `newest`.
+    /// Compares the events of both servers up to revision `newest`.
     pub async fn compare(&mut self, newest: i64) -> Result<()> {
         let known = self.log.last().map_or(1, revision);
         if known >= newest {
             return Ok(());
         }
-        let mut told = Vec::new();
+        let mut received = Vec::new();
         for watcher in &mut self.everything {
             let mut events: Vec<Event> = Vec::new();
             while events.last().map_or(known, revision) < newest {
                 events.extend(decoded(watcher.next().await?.events)?);
             }
-            told.push(events);
+            received.push(events);
         }
-        let [reference, subject] = &told[..] else {
+        let [reference, subject] = &received[..] else {
             bail!("there are two servers");
         };
         for (expected, found) in reference.iter().zip(subject) {
             ensure!(
                 expected == found,
-                "etcd told {expected:#?}\nwe told {found:#?}"
+                "etcd sent {expected:#?}\nwe sent {found:#?}"
             );
         }
-        ensure!(
-            reference.len() == subject.len(),
-            "one told more than the other"
-        );
-        self.log.extend(told.swap_remove(0));
+        ensure!(reference.len() == subject.len(), "the event counts differ");
+        self.log.extend(received.swap_remove(0));
         Ok(())
     }
 
-    /// Compares a random watcher, and what it is told with the log. Nobody writes meanwhile.
+    /// Runs a random watcher on both servers and compares its events with each other and with the log. There must be no
+    /// concurrent writes.
     pub async fn compare_one(&mut self, newest: i64, key: Bytes, range_end: Bytes) -> Result<()> {
         let start = match self.random.below(4) {
             0 => 0,
             1 => newest + 1 + self.random.below(3) as i64,
             _ => (newest - self.random.below(80) as i64).max(1),
         };
-        // There, etcd 3.4 may leave a deletion out; later ones do not.
+        // etcd 3.4 may omit a delete at the compacted revision; later versions do not.
         let start = if start == self.compacted {
             start + 1
         } else {
@@ -199,7 +199,7 @@ impl Watches {
             true => self
                 .log
                 .iter()
-                .filter(|event| takes(&create, event))
+                .filter(|event| should_deliver(&create, event))
                 .cloned()
                 .collect(),
             false => Vec::new(),
@@ -209,21 +209,21 @@ impl Watches {
         } else {
             usize::MAX
         };
-        let mut told = Vec::new();
+        let mut received = Vec::new();
         for channel in &self.channels {
             let watcher = Watcher::open(channel, create.clone()).await?;
             let transcript = watcher.transcript(count).await;
-            told.push(
+            received.push(
                 transcript.with_context(|| format!("{create:?}: {} events", expected.len()))?,
             );
         }
         ensure!(
-            told[0] == told[1],
-            "{create:#?}\netcd told {:#?}\nwe told {:#?}",
-            told[0],
-            told[1]
+            received[0] == received[1],
+            "{create:#?}\netcd sent {:#?}\nwe sent {:#?}",
+            received[0],
+            received[1]
         );
-        let bare: Vec<Event> = told
+        let bare: Vec<Event> = received
             .swap_remove(0)
             .events
             .into_iter()
@@ -231,7 +231,7 @@ impl Watches {
             .collect();
         ensure!(
             bare == expected,
-            "{create:#?}\nboth told {bare:#?} instead of {expected:#?}"
+            "{create:#?}\nboth sent {bare:#?} instead of {expected:#?}"
         );
         Ok(())
     }
@@ -248,8 +248,8 @@ fn without_previous(event: Event) -> Event {
     }
 }
 
-/// Whether a watcher is to be told of an event, by the description of the API.
-fn takes(create: &WatchCreateRequest, event: &Event) -> bool {
+/// Whether an event matches a watch, according to the API specification.
+fn should_deliver(create: &WatchCreateRequest, event: &Event) -> bool {
     let Some(kv) = &event.kv else {
         return false;
     };

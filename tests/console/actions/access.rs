@@ -4,10 +4,10 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 
 use crate::browser::Browser;
-use crate::place::Place;
+use crate::fixture::Fixture;
 
-/// Users and roles, and what becomes of the console when it needs one.
-pub fn of_access(browser: &Browser, place: &Place) -> Result<()> {
+/// Manages users and roles, and signs in once authentication is enabled.
+pub fn check_access(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.go("users")?;
     for (user, password) in [("root", "first secret"), ("ann", "second secret")] {
         browser.click("Add a user")?;
@@ -30,18 +30,18 @@ pub fn of_access(browser: &Browser, place: &Place) -> Result<()> {
         browser.click("Give")?;
         browser.closed()?;
     }
-    let users = place.get("/v1/users")?;
+    let users = fixture.get("/v1/users")?;
     ensure!(users["users"][0]["roles"] == json!(["app"]), "{users}");
     browser.sees(&["read and write app/*"])?;
-    browser.picture("users-two")?;
-    browser.is_content(None)?;
+    browser.screenshot("users-two")?;
+    browser.ensure_no_errors(None)?;
 
     browser.click("Restrict access")?;
     browser.sees(&["From then on", "may be locked out", "Broker "])?;
     browser.click("Restrict access")?;
     browser.sees(&["Sign in", "User", "Password"])?;
-    browser.picture("sign-in")?;
-    ensure!(place.get("/v1/users")?["code"] == "user_missing");
+    browser.screenshot("sign-in")?;
+    ensure!(fixture.get("/v1/users")?["code"] == "user_missing");
     browser.fill("name", "ann")?;
     browser.fill("password", "wrong")?;
     browser.click("Sign in")?;
@@ -49,7 +49,7 @@ pub fn of_access(browser: &Browser, place: &Place) -> Result<()> {
     browser.fill("password", "second secret")?;
     browser.click("Sign in")?;
     browser.closed()?;
-    // She may not look at users, but at the keys of her role.
+    // ann may not list users, but may read the keys of her role.
     browser.sees(&["permission denied"])?;
     browser.go("keys?prefix=app%2F")?;
     browser.sees(&["app/color"])?;
@@ -61,10 +61,10 @@ pub fn of_access(browser: &Browser, place: &Place) -> Result<()> {
     browser.closed()?;
     browser.go("audit")?;
     browser.sees(&["restrict access", "root", "authentication failed"])?;
-    browser.picture("audit-users")?;
+    browser.screenshot("audit-users")?;
     browser.go("users")?;
-    browser.agree("", "Let everybody in", "Let everybody in")?;
-    place.until("/v1/access", |access| access["restricted"] == false)?;
-    // Requests that were refused on purpose.
-    browser.is_content(Some("Failed to load resource"))
+    browser.confirm("", "Let everybody in", "Let everybody in")?;
+    fixture.until("/v1/access", |access| access["restricted"] == false)?;
+    // Some requests were meant to be rejected.
+    browser.ensure_no_errors(Some("Failed to load resource"))
 }

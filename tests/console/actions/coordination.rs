@@ -1,34 +1,37 @@
-//! What the processes of a cluster coordinate by.
+//! Locks, names, elections, counters, services, broadcasts and rolling restarts.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use crate::browser::Browser;
+use crate::fixture::{FLEET, Fixture};
 use crate::peers;
-use crate::place::{FLEET, Place};
 
-/// Every kind of it.
-pub fn of_coordination(browser: &Browser, place: &Place) -> Result<()> {
-    claims(browser, place)?;
-    counters(browser, place)?;
-    services(browser, place)?;
-    broadcasts(browser, place)?;
-    restarts(browser, place)?;
-    browser.is_content(None)
+/// Exercises every coordination page.
+pub fn check_coordination(browser: &Browser, fixture: &Fixture) -> Result<()> {
+    claims(browser, fixture)?;
+    counters(browser, fixture)?;
+    services(browser, fixture)?;
+    broadcasts(browser, fixture)?;
+    restarts(browser, fixture)?;
+    browser.ensure_no_errors(None)
 }
 
-/// What is taken away is free, or the next one's who waits.
-fn claims(browser: &Browser, place: &Place) -> Result<()> {
+/// A force-released claim becomes free or passes to the next waiter.
+fn claims(browser: &Browser, fixture: &Fixture) -> Result<()> {
     let lock = format!("{FLEET}/locks/jobs%2Fnightly");
-    let waiting = place.wait_for("locks", "jobs/nightly", 2)?;
-    place.until(&lock, |lock| lock["waiting"][0]["owner"]["node"] == 2)?;
+    let waiting = fixture.wait_for("locks", "jobs/nightly", 2)?;
+    fixture.until(&lock, |lock| lock["waiting"][0]["owner"]["node"] == 2)?;
     browser.go("locks?name=jobs%2Fnightly")?;
     browser.sees(&["Fencing token", "Turn", "Broker 2"])?;
-    browser.picture("lock")?;
-    browser.agree("jobs/nightly", "Take away", "Take it away")?;
-    place.until(&lock, |lock| lock["holder"]["owner"]["node"] == 2)?;
-    ensure!(waiting.join().is_ok_and(|got| got), "broker 2 was told no");
-    // It can only be taken from whom the page shows.
+    browser.screenshot("lock")?;
+    browser.confirm("jobs/nightly", "Take away", "Take it away")?;
+    fixture.until(&lock, |lock| lock["holder"]["owner"]["node"] == 2)?;
+    ensure!(
+        waiting.join().is_ok_and(|got| got),
+        "broker 2 did not get the lock"
+    );
+    // Force release applies only to the holder shown, so wait for the page to update.
     browser.has("[data-key='row jobs/nightly'] [href*='node=2']")?;
     for (page, name) in [
         ("locks", "jobs/nightly"),
@@ -36,14 +39,14 @@ fn claims(browser: &Browser, place: &Place) -> Result<()> {
         ("elections", "controller"),
     ] {
         browser.go(page)?;
-        browser.agree(name, "Take away", "Take it away")?;
+        browser.confirm(name, "Take away", "Take it away")?;
         let path = format!("{FLEET}/{page}/{}", name.replace('/', "%2F"));
-        ensure!(place.get(&path)?["code"] == "not_found", "{page}");
+        ensure!(fixture.get(&path)?["code"] == "not_found", "{page}");
     }
     Ok(())
 }
 
-fn counters(browser: &Browser, place: &Place) -> Result<()> {
+fn counters(browser: &Browser, fixture: &Fixture) -> Result<()> {
     let counter = format!("{FLEET}/counters/parcels");
     browser.go("counters")?;
     browser.sees(&["start-up", "Still there"])?;
@@ -52,37 +55,40 @@ fn counters(browser: &Browser, place: &Place) -> Result<()> {
     browser.fill("add", "40")?;
     browser.click("Add")?;
     browser.closed()?;
-    ensure!(place.get(&counter)?["value"] == 40);
+    ensure!(fixture.get(&counter)?["value"] == 40);
     browser.click_near("parcels", "Add")?;
     browser.fill("add", "-2")?;
     browser.click("Add")?;
     browser.closed()?;
-    ensure!(place.get(&counter)?["value"] == 38);
+    ensure!(fixture.get(&counter)?["value"] == 38);
     Ok(())
 }
 
-/// An instance is added, weighed, found to be well, and taken out.
-fn services(browser: &Browser, place: &Place) -> Result<()> {
+/// Adds, reweights, health-checks and removes service instances.
+fn services(browser: &Browser, fixture: &Fixture) -> Result<()> {
     let service = format!("{FLEET}/services/payments");
     let instances = format!("{service}/instances");
-    let of = |told: &Value, id: &str| {
-        let all = told["instances"].as_array().cloned().unwrap_or_default();
+    let find = |response: &Value, id: &str| {
+        let all = response["instances"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default();
         all.into_iter().find(|instance| instance["id"] == id)
     };
     browser.go("services?service=payments")?;
     browser.click("Add an instance")?;
     browser.fill("id", "p3")?;
-    let url = place.url()?;
+    let url = fixture.url()?;
     browser.fill("address", url.trim_start_matches("http://"))?;
     browser.click("Add it")?;
     browser.closed()?;
-    let before = of(&place.get(&instances)?, "p2").unwrap_or_default();
+    let before = find(&fixture.get(&instances)?, "p2").unwrap_or_default();
     for instance in ["p2", "p3"] {
         browser.click_near(instance, "Weight")?;
         browser.fill("weight", "50")?;
         browser.click("Set")?;
         browser.closed()?;
-        let weighed = of(&place.get(&instances)?, instance).unwrap_or_default();
+        let weighed = find(&fixture.get(&instances)?, instance).unwrap_or_default();
         ensure!(weighed["weight"] == 50, "{weighed}");
         let is_same = instance == "p3" || weighed["epoch"] == before["epoch"];
         ensure!(is_same, "it is another one now: {weighed}, not {before}");
@@ -94,10 +100,10 @@ fn services(browser: &Browser, place: &Place) -> Result<()> {
     }
     browser.click("Set")?;
     browser.closed()?;
-    let found = place.get(&service)?;
+    let found = fixture.get(&service)?;
     ensure!(found["check"]["probe"]["http"] == "/livez", "{found}");
-    place.until(&instances, |told| {
-        let health = |id| of(told, id).map(|instance| instance["health"].clone());
+    fixture.until(&instances, |response| {
+        let health = |id| find(response, id).map(|instance| instance["health"].clone());
         (health("p1"), health("p3")) == (Some(json!("unhealthy")), Some(json!("healthy")))
     })?;
     browser.sees(&[
@@ -105,33 +111,33 @@ fn services(browser: &Browser, place: &Place) -> Result<()> {
         "Connection refused",
         "asking for /livez, every 2 s",
     ])?;
-    browser.picture("service-checked")?;
-    browser.agree("p2", "Take out", "Take it out")?;
-    ensure!(of(&place.get(&instances)?, "p2").is_none());
+    browser.screenshot("service-checked")?;
+    browser.confirm("p2", "Take out", "Take it out")?;
+    ensure!(find(&fixture.get(&instances)?, "p2").is_none());
     Ok(())
 }
 
-/// All brokers are told something. One has done it, one has not, the others are silent.
-fn broadcasts(browser: &Browser, place: &Place) -> Result<()> {
+/// Sends a broadcast. One broker applies it, one fails, and the others do not respond.
+fn broadcasts(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.go("broadcasts")?;
     browser.click("Tell all brokers")?;
     browser.fill("subject", "reload")?;
     browser.fill("payload", "certificates")?;
     browser.click("Tell them")?;
     browser.closed()?;
-    let told = place.get(&format!("{FLEET}/broadcasts"))?;
-    let told = &told["broadcasts"][0];
-    ensure!(told["subject"] == "reload", "{told}");
-    ensure!(told["payload"] == "certificates", "{told}");
-    let id = told["id"].as_u64().unwrap_or_default();
-    peers::answer(place, id, 1, "")?;
-    peers::answer(place, id, 2, "no such file")?;
+    let response = fixture.get(&format!("{FLEET}/broadcasts"))?;
+    let response = &response["broadcasts"][0];
+    ensure!(response["subject"] == "reload", "{response}");
+    ensure!(response["payload"] == "certificates", "{response}");
+    let id = response["id"].as_u64().unwrap_or_default();
+    peers::acknowledge(fixture, id, 1, "")?;
+    peers::acknowledge(fixture, id, 2, "no such file")?;
     browser.sees(&["applied", "no such file", "has not answered"])?;
-    browser.picture("broadcast")
+    browser.screenshot("broadcast")
 }
 
-fn restarts(browser: &Browser, place: &Place) -> Result<()> {
-    let newest = |told: &Value| told["restarts"][0].clone();
+fn restarts(browser: &Browser, fixture: &Fixture) -> Result<()> {
+    let newest = |response: &Value| response["restarts"][0].clone();
     let restarts = format!("{FLEET}/restarts");
     browser.go("restarts")?;
     browser.click("Restart brokers")?;
@@ -139,21 +145,21 @@ fn restarts(browser: &Browser, place: &Place) -> Result<()> {
     browser.fill("minutes", "3")?;
     browser.click("Begin")?;
     browser.closed()?;
-    let begun = newest(&place.get(&restarts)?);
-    ensure!(begun["state"] == "running", "{begun}");
+    let started = newest(&fixture.get(&restarts)?);
+    ensure!(started["state"] == "running", "{started}");
     ensure!(
-        begun["node"] == 6 && begun["waiting"] == json!([5]),
-        "{begun}"
+        started["node"] == 6 && started["waiting"] == json!([5]),
+        "{started}"
     );
-    ensure!(begun["node_timeout_ms"] == 180_000, "{begun}");
+    ensure!(started["node_timeout_ms"] == 180_000, "{started}");
     browser.sees(&["Whose turn it is", "0 of 2 brokers"])?;
-    browser.picture("restart")?;
+    browser.screenshot("restart")?;
     browser.click("Stop")?;
     browser.fill("reason", "not today")?;
     browser.click("Stop it")?;
     browser.closed()?;
-    place.until(&restarts, |told| {
-        let newest = newest(told);
+    fixture.until(&restarts, |response| {
+        let newest = newest(response);
         newest["state"] == "stopped" && newest["reason"] == "not today"
     })
 }

@@ -3,12 +3,12 @@
 use anyhow::{Result, ensure};
 
 use crate::browser::Browser;
-use crate::place::Place;
+use crate::fixture::Fixture;
 
-/// A key is made, changed, looked at as it was, and deleted; a lease is ended.
-pub fn of_data(browser: &Browser, place: &Place) -> Result<()> {
+/// Creates, edits and deletes a key, views its previous version, and revokes a lease.
+pub fn check_data(browser: &Browser, fixture: &Fixture) -> Result<()> {
     let value =
-        |key: &str| Ok::<_, anyhow::Error>(place.get(&format!("/v1/kv/{key}"))?["value"].clone());
+        |key: &str| Ok::<_, anyhow::Error>(fixture.get(&format!("/v1/kv/{key}"))?["value"].clone());
     browser.go("keys")?;
     browser.click("New key")?;
     browser.fill("key", "new/one")?;
@@ -24,21 +24,21 @@ pub fn of_data(browser: &Browser, place: &Place) -> Result<()> {
     browser.click("Version before")?;
     browser.sees(&["first", "old"])?;
     browser.click("Newest version")?;
-    browser.agree("", "Delete", "Delete")?;
-    ensure!(place.get("/v1/kv/new/one")?["code"] == "key_not_found");
+    browser.confirm("", "Delete", "Delete")?;
+    ensure!(fixture.get("/v1/kv/new/one")?["code"] == "key_not_found");
 
-    let lease = place.lease()?;
-    place.until("/v1/leases", |leases| leases["count"] == 1)?;
+    let lease = fixture.lease()?;
+    fixture.until("/v1/leases", |leases| leases["count"] == 1)?;
     browser.go("leases")?;
     browser.click(&lease)?;
     browser.sees(&["Time to live", "10 min"])?;
-    browser.picture("lease")?;
-    browser.agree("", "End it", "End it")?;
-    place.until("/v1/leases", |leases| leases["count"] == 0)?;
+    browser.screenshot("lease")?;
+    browser.confirm("", "End it", "End it")?;
+    fixture.until("/v1/leases", |leases| leases["count"] == 0)?;
 
     browser.go("overview")?;
     browser.sees(&["idle:spare: ", "not serving"])?;
-    // By now the charts have something to show.
-    browser.picture("overview-later")?;
-    browser.is_content(None)
+    // By now the charts have data.
+    browser.screenshot("overview-later")?;
+    browser.ensure_no_errors(None)
 }

@@ -1,13 +1,13 @@
-//! Groups of shards.
+//! Shard groups.
 
 use anyhow::{Result, ensure};
 use serde_json::json;
 
 use crate::browser::Browser;
-use crate::place::{FLEET, Place};
+use crate::fixture::{FLEET, Fixture};
 
-/// One is made, changed and deleted.
-pub fn of_groups(browser: &Browser, place: &Place) -> Result<()> {
+/// Creates, updates and deletes a group.
+pub fn check_groups(browser: &Browser, fixture: &Fixture) -> Result<()> {
     let parcels = format!("{FLEET}/groups/parcels");
     browser.go("groups")?;
     browser.click("New group")?;
@@ -15,10 +15,10 @@ pub fn of_groups(browser: &Browser, place: &Place) -> Result<()> {
         browser.fill(name, value)?;
     }
     browser.fill("spread", "zone")?;
-    browser.picture("group-new")?;
+    browser.screenshot("group-new")?;
     browser.click("Make it")?;
     browser.closed()?;
-    let made = place.get(&parcels)?;
+    let made = fixture.get(&parcels)?;
     ensure!(made["shards"] == 4, "{made}");
     ensure!(made["policy"]["min_isr"] == 2, "more than half: {made}");
     ensure!(made["policy"]["spread"] == "zone", "{made}");
@@ -29,17 +29,20 @@ pub fn of_groups(browser: &Browser, place: &Place) -> Result<()> {
     }
     browser.click("Change it")?;
     browser.closed()?;
-    let changed = place.get(&parcels)?;
+    let changed = fixture.get(&parcels)?;
     ensure!(changed["shards"] == 6, "{changed}");
     ensure!(changed["policy"]["priority"] == 7, "{changed}");
     ensure!(changed["policy"]["spread"] == "zone", "{changed}");
 
     browser.click("Delete")?;
     browser.click("Delete it")?;
-    ensure!(place.get(&parcels)?["shards"] == 6, "nobody has confirmed");
+    ensure!(
+        fixture.get(&parcels)?["shards"] == 6,
+        "deleted without confirmation"
+    );
     browser.fill("repeated", "parcels")?;
     browser.click("Delete it")?;
     browser.closed()?;
-    ensure!(place.get(&parcels)?["code"] == json!("not_found"));
-    browser.is_content(None)
+    ensure!(fixture.get(&parcels)?["code"] == json!("not_found"));
+    browser.ensure_no_errors(None)
 }

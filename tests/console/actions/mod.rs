@@ -1,4 +1,4 @@
-//! Every action, done as a person does it and judged by what the HTTP API says afterwards.
+//! Performs every console action through the UI and verifies it through the HTTP API.
 
 mod access;
 mod brokers;
@@ -8,10 +8,10 @@ mod groups;
 mod loss;
 mod settings;
 
-pub use access::of_access;
-pub use brokers::{of_brokers, of_moves};
-pub use coordination::of_coordination;
-pub use data::of_data;
-pub use groups::of_groups;
-pub use loss::of_loss;
-pub use settings::of_settings;
+pub use access::check_access;
+pub use brokers::{check_brokers, check_moves};
+pub use coordination::check_coordination;
+pub use data::check_data;
+pub use groups::check_groups;
+pub use loss::check_loss;
+pub use settings::check_settings;

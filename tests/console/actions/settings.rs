@@ -1,14 +1,14 @@
-//! What brokers go by, and how much may move among them.
+//! Broker configuration and move limits.
 
 use anyhow::{Result, ensure};
 
 use crate::browser::Browser;
-use crate::place::{FLEET, Place};
+use crate::fixture::{FLEET, Fixture};
 
-/// A setting is made, changed and removed; a limit is changed.
-pub fn of_settings(browser: &Browser, place: &Place) -> Result<()> {
+/// Creates, updates and removes a setting, and changes a limit.
+pub fn check_settings(browser: &Browser, fixture: &Fixture) -> Result<()> {
     let config = format!("{FLEET}/config");
-    let retention = || Ok::<_, anyhow::Error>(place.get(&config)?["values"]["retention"].clone());
+    let retention = || Ok::<_, anyhow::Error>(fixture.get(&config)?["values"]["retention"].clone());
     browser.go("settings")?;
     browser.click("New setting")?;
     browser.fill("setting", "retention")?;
@@ -22,19 +22,19 @@ pub fn of_settings(browser: &Browser, place: &Place) -> Result<()> {
     browser.closed()?;
     ensure!(retention()? == "9d");
     browser.sees(&["9d", "is in force at"])?;
-    browser.picture("settings-one")?;
-    browser.agree("retention", "Remove", "Remove it")?;
+    browser.screenshot("settings-one")?;
+    browser.confirm("retention", "Remove", "Remove it")?;
     ensure!(retention()?.is_null());
 
-    let before = place.get(FLEET)?["limits"].clone();
+    let before = fixture.get(FLEET)?["limits"].clone();
     browser.click_near("How much moves at once", "Change")?;
     browser.fill("node_in", "5")?;
     browser.fill("replace", "11")?;
     browser.click("Change them")?;
     browser.closed()?;
-    let after = place.get(FLEET)?["limits"].clone();
+    let after = fixture.get(FLEET)?["limits"].clone();
     ensure!(after["node_in"] == 5, "{after}");
     ensure!(after["replace_after_ms"] == 660_000, "{after}");
     ensure!(after["rack_in"] == before["rack_in"], "{after}");
-    browser.is_content(None)
+    browser.ensure_no_errors(None)
 }

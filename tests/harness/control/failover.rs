@@ -1,5 +1,5 @@
-//! A broker dies that leads very many shards: how long until every other broker knows the new leaders, and what clients
-//! of keys notice of it.
+//! Failover of a broker that leads many shards: the time until all other brokers know the new leaders, and the effect
+//! on key-value writes.
 
 use std::time::{Duration, Instant};
 
@@ -8,39 +8,39 @@ use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use protocol::placement::v1::*;
 use tonic::transport::Channel;
 
-use super::{Apart, DEADLINE, Times};
+use super::{DEADLINE, DedicatedRuntime, Latencies};
 use crate::fleet::{self, Fleet};
 use crate::load::{Load, Plan, Record};
 use crate::{Cluster, client, cluster, wait};
 
-/// Shards that one request makes.
+/// Shards per create request.
 const GROUP: u32 = 10_000;
-/// Who leads all of them.
+/// The broker that leads all shards.
 const VICTIM: u32 = 1;
-/// Clients of keys. They rest between their writes: when they keep the machine busy by themselves, their times say how
-/// many others want it and not what the elections cost.
+/// Key-value writers. They pause between writes, so that their latency reflects the elections rather than their own
+/// contention for the CPU.
 const WRITERS: usize = 4;
 const REST: Duration = Duration::from_millis(2);
-/// Time in which writes are compared with those during the elections, which take less.
-const CALM: Duration = Duration::from_secs(3);
-/// Very many brokers in one process are late with a heartbeat now and then. What is measured begins with the fence.
+/// Duration of the baseline measurement; longer than the elections.
+const BASELINE: Duration = Duration::from_secs(3);
+/// A long lease, because many brokers in one process occasionally send heartbeats late. Timing starts at the fence.
 const CONFIG: &str = "[placement]\nlease_ms = 10000\n";
 
-/// What came of it.
+/// Results of a failover run.
 #[derive(Clone, Debug)]
 pub struct Failover {
-    /// From the death of the broker until it was fenced.
+    /// Time from killing the broker until it was fenced.
     pub fenced_after: Duration,
-    /// From then until the last broker knew the last new leader.
+    /// Time from the fence until every broker knew every new leader.
     pub known_after: Duration,
-    /// Writes of keys before.
-    pub calm: Times,
-    /// Writes of keys during the elections.
-    pub meanwhile: Times,
+    /// Write latencies before the failure.
+    pub baseline: Latencies,
+    /// Write latencies during the elections.
+    pub during: Latencies,
 }
 
-/// Has a broker lead so many shards, with copies on so many others, and kills it.
-pub async fn fail_over(shards: u32, brokers: u32) -> Result<Failover> {
+/// Makes one of `brokers` brokers the leader of `shards` shards, kills it, and measures the failover.
+pub async fn measure_failover(shards: u32, brokers: u32) -> Result<Failover> {
     let center = Cluster::start(cluster::Plan {
         config: CONFIG.to_owned(),
         ..cluster::Plan::default()
@@ -52,7 +52,7 @@ pub async fn fail_over(shards: u32, brokers: u32) -> Result<Failover> {
     }
     let url = center.url(leader)?;
     let mut api = PlacementServiceClient::new(client::connect(&url).await?);
-    // Or the center would spread the leaders before the broker dies.
+    // Otherwise the leaders would be rebalanced before the broker dies.
     let balance = SetBalanceRequest {
         cluster: fleet::cluster(),
         balance: Balance::Manual.into(),
@@ -62,9 +62,9 @@ pub async fn fail_over(shards: u32, brokers: u32) -> Result<Failover> {
         let count = GROUP.min(shards - first);
         create(&mut api, &format!("orders-{number}"), count, brokers).await?;
     }
-    // Each shard has two other copies, and those two are told of it.
-    let told = 3 * shards as usize;
-    let knows = || fleet.believed_led_by(VICTIM) >= told;
+    // Each shard is known to its three replicas.
+    let expected = 3 * shards as usize;
+    let knows = || fleet.believed_led_by(VICTIM) >= expected;
     wait::until_async("every broker knows its shards", DEADLINE, knows).await?;
 
     let plan = Plan {
@@ -72,12 +72,12 @@ pub async fn fail_over(shards: u32, brokers: u32) -> Result<Failover> {
         rest: REST,
         ..Plan::standard(&url, "beside")
     };
-    let apart = Apart::new(1)?;
-    let load = apart.run(async move { Load::start(&plan).await }).await?;
-    // The first writes find cold caches.
-    wait::rest(CALM / 3).await;
-    let calm = Instant::now();
-    wait::rest(CALM).await;
+    let runtime = DedicatedRuntime::new(1)?;
+    let load = runtime.run(async move { Load::start(&plan).await }).await?;
+    // Warm up the caches.
+    wait::rest(BASELINE / 3).await;
+    let baseline = Instant::now();
+    wait::rest(BASELINE).await;
     let killed = Instant::now();
     fleet.kill(VICTIM);
     let replaced = || fleet.believed_led_by(VICTIM) == 0;
@@ -88,18 +88,18 @@ pub async fn fail_over(shards: u32, brokers: u32) -> Result<Failover> {
     Ok(Failover {
         fenced_after: fenced - killed,
         known_after: end - fenced,
-        calm: times(&record, calm, killed),
-        meanwhile: times(&record, fenced, end),
+        baseline: times(&record, baseline, killed),
+        during: times(&record, fenced, end),
     })
 }
 
-fn times(record: &Record, from: Instant, to: Instant) -> Times {
+fn times(record: &Record, from: Instant, to: Instant) -> Latencies {
     let writes = record.acknowledged.iter();
     let sent = writes.filter(|write| write.sent >= from && write.sent < to);
-    Times::new(sent.map(|write| write.answered - write.sent).collect())
+    Latencies::new(sent.map(|write| write.answered - write.sent).collect())
 }
 
-/// A group that the victim leads alone. The other two copies of each shard are spread over all other brokers.
+/// Creates a group led entirely by the victim, with the followers spread over all other brokers.
 async fn create(
     api: &mut PlacementServiceClient<Channel>,
     name: &str,

@@ -1,4 +1,4 @@
-//! Very many brokers send heartbeats, while nothing else happens and while clients write as fast as they can.
+//! Heartbeat latency with many brokers, on an idle cluster and under saturating write load.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,52 +13,52 @@ use tokio::time::MissedTickBehavior;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
-use super::{Apart, DEADLINE, Times};
+use super::{DEADLINE, DedicatedRuntime, Latencies};
 use crate::fleet::cluster;
 use crate::load::{Load, Plan};
 use crate::usage::Usage;
 use crate::{Cluster, client, wait};
 
-/// Brokers that share a connection here.
+/// Brokers per connection.
 const BROKERS_PER_CONNECTION: usize = 500;
-/// How long each of the two measurements takes.
+/// Duration of each measurement.
 const MEASURED: Duration = Duration::from_secs(10);
-/// Registrations under way at once.
+/// Maximum concurrent registrations.
 const REGISTRATIONS_MAX: usize = 64;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 type Api = PlacementServiceClient<Channel>;
 
-/// What came of it.
+/// Results of one measurement.
 #[derive(Clone, Debug)]
 pub struct Heartbeats {
-    /// From each heartbeat to its answer.
-    pub times: Times,
-    /// Processors that the leader of the center kept busy, all that it does included.
+    /// Heartbeat round-trip times.
+    pub times: Latencies,
+    /// CPU cores used by the Raft leader in total.
     pub cores: f64,
-    /// Keys written in a second meanwhile.
+    /// Key writes per second.
     pub writes: f64,
 }
 
-/// Has so many brokers send a heartbeat a second: first with an idle center, then with a saturated one.
-pub async fn beat(brokers: u64) -> Result<[Heartbeats; 2]> {
+/// Measures `brokers` brokers that each send one heartbeat per second: first idle, then under write load.
+pub async fn measure_heartbeats(brokers: u64) -> Result<[Heartbeats; 2]> {
     let center = Cluster::three()?;
     let leader = center.leader(DEADLINE)?;
     let (url, pid) = (center.url(leader)?, center.member(leader)?.pid());
-    let turns = Arc::new(Semaphore::new(REGISTRATIONS_MAX));
+    let permits = Arc::new(Semaphore::new(REGISTRATIONS_MAX));
     let (serves_tx, mut serves_rx) = mpsc::channel(REGISTRATIONS_MAX);
-    let mut living = JoinSet::new();
-    let began = Instant::now();
+    let mut running = JoinSet::new();
+    let started = Instant::now();
     let nodes: Vec<u32> = (1..=u32::try_from(brokers)?).collect();
     for neighbours in nodes.chunks(BROKERS_PER_CONNECTION) {
         let api = Api::new(client::connect(&url).await?);
         for &node in neighbours {
-            let phase = began + INTERVAL * (node % 1000) / 1000;
-            living.spawn(live(
+            let phase = started + INTERVAL * (node % 1000) / 1000;
+            running.spawn(run_broker(
                 api.clone(),
                 node,
                 phase,
-                Arc::clone(&turns),
+                Arc::clone(&permits),
                 serves_tx.clone(),
             ));
         }
@@ -66,16 +66,16 @@ pub async fn beat(brokers: u64) -> Result<[Heartbeats; 2]> {
     for _ in nodes {
         tokio::select! {
             served = tokio::time::timeout(DEADLINE, serves_rx.recv()) => served.context("every broker serves")?,
-            Some(ended) = living.join_next() => bail!("a broker has ended: {:#}", ended?.unwrap_err()),
+            Some(ended) = running.join_next() => bail!("a broker has ended: {:#}", ended?.unwrap_err()),
         };
     }
-    eprintln!("{brokers} brokers serve after {:.1?}", began.elapsed());
+    eprintln!("{brokers} brokers serve after {:.1?}", started.elapsed());
 
     let idle = Period::pass(pid).await?;
-    let apart = Apart::new(1)?;
-    apart.stand_back(1).await?;
+    let runtime = DedicatedRuntime::new(1)?;
+    runtime.lower_priority(1).await?;
     let plan = Plan::standard(&url, "beside");
-    let load = apart.run(async move { Load::start(&plan).await }).await?;
+    let load = runtime.run(async move { Load::start(&plan).await }).await?;
     let before = load.acknowledged();
     let busy = Period::pass(pid).await?;
     let written = (load.acknowledged() - before) as f64;
@@ -83,37 +83,37 @@ pub async fn beat(brokers: u64) -> Result<[Heartbeats; 2]> {
 
     drop(serves_rx);
     let mut beats = Vec::new();
-    while let Some(lived) = living.join_next().await {
-        beats.extend(lived??);
+    while let Some(result) = running.join_next().await {
+        beats.extend(result??);
     }
-    Ok([idle.figures(&beats, 0.0), busy.figures(&beats, written)])
+    Ok([idle.results(&beats, 0.0), busy.results(&beats, written)])
 }
 
-/// When a heartbeat was sent, and how long it waited for its answer.
+/// Send time and round-trip time of a heartbeat.
 type Beat = (Instant, Duration);
 
-/// The time of one measurement.
+/// One measurement period.
 struct Period {
     span: Range<Instant>,
-    /// Of the leader.
+    /// CPU time of the Raft leader.
     cpu: Duration,
 }
 
 impl Period {
     async fn pass(pid: u32) -> Result<Period> {
-        let (before, began) = (Usage::of(pid)?.cpu, Instant::now());
+        let (before, started) = (Usage::of(pid)?.cpu, Instant::now());
         wait::rest(MEASURED).await;
         Ok(Period {
-            span: began..Instant::now(),
+            span: started..Instant::now(),
             cpu: Usage::of(pid)?.cpu - before,
         })
     }
 
-    fn figures(&self, beats: &[Beat], written: f64) -> Heartbeats {
+    fn results(&self, beats: &[Beat], written: f64) -> Heartbeats {
         let seconds = (self.span.end - self.span.start).as_secs_f64();
         let within = beats.iter().filter(|(sent, _)| self.span.contains(sent));
         Heartbeats {
-            times: Times::new(within.map(|(_, took)| *took).collect()),
+            times: Latencies::new(within.map(|(_, took)| *took).collect()),
             cores: self.cpu.as_secs_f64() / seconds,
             writes: written / seconds,
         }
@@ -135,23 +135,23 @@ async fn register(mut api: Api, node: u32) -> Result<Session> {
     })
 }
 
-/// Registers, sends a heartbeat at once and then whole intervals after `phase`. Says when it serves, and ends when
-/// nobody listens to that any more.
-async fn live(
+/// Registers a broker and sends a heartbeat at once, then at whole intervals after `phase`. Signals `serves_tx` when
+/// the broker is serving, and stops when that channel closes.
+async fn run_broker(
     mut api: Api,
     node: u32,
     phase: Instant,
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     serves_tx: mpsc::Sender<()>,
 ) -> Result<Vec<Beat>> {
-    let turn = turns.acquire().await?;
+    let permit = permits.acquire().await?;
     let session = register(api.clone(), node).await?;
     let (beats_tx, beats_rx) = mpsc::channel(1);
-    let mut answers = api
+    let mut responses = api
         .heartbeat(ReceiverStream::new(beats_rx))
         .await?
         .into_inner();
-    drop(turn);
+    drop(permit);
     let mut pace = tokio::time::interval_at((phase - INTERVAL).into(), INTERVAL);
     pace.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let (mut beats, mut serves) = (Vec::with_capacity(64), false);
@@ -165,7 +165,7 @@ async fn live(
         };
         let sent = Instant::now();
         beats_tx.send(request).await?;
-        let state = answers.message().await?.context("an answer")?.state();
+        let state = responses.message().await?.context("a response")?.state();
         beats.push((sent, sent.elapsed()));
         ensure!(
             state != NodeState::Fenced,

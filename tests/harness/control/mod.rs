@@ -1,37 +1,37 @@
-//! What cluster control costs: how soon the shards of a dead broker have leaders that everybody knows, and how soon
-//! heartbeats are answered, while others write keys. The tests look at it small, the bench at its full size.
+//! Placement performance scenarios: failover time and heartbeat latency under write load. The tests run them at a small
+//! scale and the `control` benchmark at full size.
 
-mod apart;
 mod failover;
 mod heartbeats;
+mod runtime;
 
 use std::fmt;
 use std::time::Duration;
 
-pub use apart::Apart;
-pub use failover::{Failover, fail_over};
-pub use heartbeats::{Heartbeats, beat};
+pub use failover::{Failover, measure_failover};
+pub use heartbeats::{Heartbeats, measure_heartbeats};
+pub use runtime::DedicatedRuntime;
 
-/// Longest that any one step may take, on a machine that does other things too.
+/// Timeout for any step on a busy machine.
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// How long something took, many times over.
+/// A sorted sample of durations.
 #[derive(Clone, Debug, Default)]
-pub struct Times(Vec<Duration>);
+pub struct Latencies(Vec<Duration>);
 
-impl Times {
-    /// In any order.
+impl Latencies {
+    /// Builds a sample from unsorted durations.
     pub fn new(mut times: Vec<Duration>) -> Self {
         times.sort_unstable();
         Self(times)
     }
 
-    /// How many there are.
+    /// The sample size.
     pub fn count(&self) -> usize {
         self.0.len()
     }
 
-    /// What so many percent did not exceed; zero if there are none.
+    /// The given percentile; zero if the sample is empty.
     pub fn percentile(&self, percent: usize) -> Duration {
         let last = self.0.len().saturating_sub(1);
         let at = (self.0.len() * percent / 100).min(last);
@@ -39,7 +39,7 @@ impl Times {
     }
 }
 
-impl fmt::Display for Times {
+impl fmt::Display for Latencies {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [median, p99, worst] = [50, 99, 100].map(|percent| self.percentile(percent));
         let count = self.count();

@@ -1,14 +1,14 @@
-//! The proxies of the network between members: what they hold back, delay and cut.
+//! Tests of the fault-injecting proxies.
 
 use super::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Long enough to see that nothing comes, on a machine that would deliver it within a millisecond.
+/// How long to wait before concluding that nothing arrives.
 const NOTHING: Duration = Duration::from_millis(200);
 
-/// A connection that this process, as member 1, has to itself as member 2.
+/// A proxied connection from this process, as member 1, to itself as member 2.
 async fn connection(network: &Network) -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let port = listener.local_addr().expect("bound").port();
@@ -32,7 +32,7 @@ async fn arrives(stream: &mut TcpStream) -> Option<u8> {
 }
 
 #[tokio::test]
-async fn a_held_way_holds_its_own_direction_and_delivers_late() {
+async fn hold_blocks_one_direction_until_healed() {
     let network = Network::new([1, 2]).expect("ports");
     let (mut near, mut far) = connection(&network).await;
     near.write_all(b"a").await.expect("sent");
@@ -47,14 +47,14 @@ async fn a_held_way_holds_its_own_direction_and_delivers_late() {
 }
 
 #[tokio::test]
-async fn a_delay_is_kept_and_a_cut_ends_the_connection() {
+async fn delay_applies_and_sever_closes_connection() {
     let network = Network::new([1, 2]).expect("ports");
     let (mut near, mut far) = connection(&network).await;
     network.delay(1, 2, NOTHING / 4);
-    let begin = Instant::now();
+    let start = Instant::now();
     near.write_all(b"a").await.expect("sent");
     assert_eq!(arrives(&mut far).await, Some(b'a'));
-    assert!(begin.elapsed() >= NOTHING / 4, "{:?}", begin.elapsed());
+    assert!(start.elapsed() >= NOTHING / 4, "{:?}", start.elapsed());
     network.sever(2, 1);
     let mut rest = Vec::new();
     let ended = tokio::time::timeout(DEADLINE, far.read_to_end(&mut rest)).await;

@@ -1,16 +1,16 @@
-//! Clients on threads of their own: what they measure is not how busy other clients keep the runtime of the test.
+//! A dedicated runtime for clients, so that their measurements are not skewed by the test's own runtime.
 
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use tokio::runtime::{Builder, Runtime};
 
-/// A runtime beside the one of the caller. Dropping it ends whatever runs there.
+/// A separate Tokio runtime. Dropping it cancels its tasks.
 #[derive(Debug)]
-pub struct Apart(Option<Runtime>);
+pub struct DedicatedRuntime(Option<Runtime>);
 
-impl Apart {
-    /// One with so many threads.
+impl DedicatedRuntime {
+    /// Starts a runtime with `threads` workers.
     pub fn new(threads: usize) -> Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(threads)
@@ -20,7 +20,7 @@ impl Apart {
         Ok(Self(Some(runtime)))
     }
 
-    /// Runs something there, and whatever that spawns.
+    /// Runs `work`, and any tasks it spawns, on this runtime.
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T>> + Send + 'static,
@@ -29,16 +29,15 @@ impl Apart {
         runtime.spawn(work).await.context("the work panicked")?
     }
 
-    /// Has its threads stand back behind every other thread of the machine that wants to run, so that a load which
-    /// shares the cores with the servers takes what these leave.
-    pub async fn stand_back(&self, threads: usize) -> Result<()> {
+    /// Lowers the priority of the worker threads, so that a load uses only the CPU time that the servers leave.
+    pub async fn lower_priority(&self, threads: usize) -> Result<()> {
         let gate = std::sync::Arc::new(std::sync::Barrier::new(threads));
         let mut yielding = Vec::new();
         let runtime = self.0.as_ref().context("it runs until dropped")?;
         for _ in 0..threads {
             let gate = std::sync::Arc::clone(&gate);
             yielding.push(runtime.spawn(async move {
-                // Each holds its thread until all are held.
+                // Block until every worker thread has taken one of these tasks.
                 gate.wait();
                 renice()
             }));
@@ -50,10 +49,10 @@ impl Apart {
     }
 }
 
-impl Drop for Apart {
+impl Drop for DedicatedRuntime {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
-            // Waiting for it would block the runtime that this is dropped in.
+            // A blocking shutdown would stall the enclosing runtime.
             runtime.shutdown_background();
         }
     }

@@ -1,4 +1,4 @@
-//! What the console looks at: a center with brokers, keys and leases, and the way to find out what became of them.
+//! The test fixture: a cluster with brokers, keys and leases, and an HTTP client to inspect it.
 
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -10,68 +10,68 @@ use serde_json::{Value, json};
 
 use crate::peers;
 
-/// Longest that an action may take to have its effect.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for an action to take effect.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A key that wants to be markup.
+/// A key that attempts HTML injection.
 pub const HOSTILE: &str = "app/<img src=x onerror=document.title='broken'>";
 
-/// The path of the cluster of brokers.
+/// API path of the broker cluster.
 pub const FLEET: &str = "/v1/clusters/example:test";
 
 /// A running center with brokers.
-pub struct Place {
-    // Brokers go before the center that they report to.
+pub struct Fixture {
+    // Dropped before the center.
     pub brokers: Brokers,
     center: Cluster,
     agent: ureq::Agent,
 }
 
-impl Place {
-    /// Starts a center that knows nothing yet.
-    pub fn empty(plan: Plan) -> Result<Place> {
+impl Fixture {
+    /// Starts an empty center.
+    pub fn empty(plan: Plan) -> Result<Fixture> {
         let center = Cluster::start(plan)?;
         let config = ureq::Agent::config_builder().http_status_as_error(false);
-        Ok(Place {
+        Ok(Fixture {
             brokers: Brokers::under(&center)?,
             center,
-            agent: config.timeout_global(Some(PATIENCE)).build().into(),
+            agent: config.timeout_global(Some(TIMEOUT)).build().into(),
         })
     }
 
-    /// Starts everything, and puts something into the store.
-    pub fn start() -> Result<Place> {
-        let mut place = Place::empty(Plan::default())?;
+    /// Starts the center and the brokers, and adds sample data.
+    pub fn start() -> Result<Fixture> {
+        let mut fixture = Fixture::empty(Plan::default())?;
         for (node, rack) in (1..).zip(["a", "b", "c", "a", "b", "c"]) {
-            place.brokers.add(node, rack)?;
+            fixture.brokers.add(node, rack)?;
         }
-        place.brokers.create_group("orders", 30)?;
+        fixture.brokers.create_group("orders", 30)?;
         for number in 1..=12 {
-            place.write(
+            fixture.write(
                 &format!("app/config/setting-{number}"),
                 &format!("{{\"value\": {number}}}"),
             )?;
         }
-        place.write("app/color", "blue")?;
+        fixture.write("app/color", "blue")?;
         for instance in ["p1", "p2"] {
             let path = format!("{FLEET}/services/payments/instances/{instance}");
             let run = "5".repeat(32);
             let body = json!({ "address": "127.0.0.1:80", "incarnation": run });
-            place.put(&path, &body.to_string())?;
+            fixture.put(&path, &body.to_string())?;
         }
         for (kind, name, node) in [
             ("locks", "jobs/nightly", 1),
             ("names", "scheduler", 2),
             ("elections", "controller", 3),
         ] {
-            ensure!(place.take(kind, name, node)?, "{name} is free");
+            ensure!(fixture.take(kind, name, node)?, "{name} is free");
         }
-        peers::meet(&place, "start-up", &[1, 2, 3])?;
-        place.write(HOSTILE, "<script>document.title = 'broken'</script>")?;
-        Ok(place)
+        peers::enter_barrier(&fixture, "start-up", &[1, 2, 3])?;
+        fixture.write(HOSTILE, "<script>document.title = 'broken'</script>")?;
+        Ok(fixture)
     }
 
-    /// Where the console is.
+    /// The console's URL.
     pub fn url(&self) -> Result<String> {
         Ok(self.center.member(1)?.http_url())
     }
@@ -87,33 +87,33 @@ impl Place {
         Ok(())
     }
 
-    /// Has something be as the body says.
+    /// Sends a PUT that must succeed.
     pub fn put(&self, path: &str, body: &str) -> Result<()> {
         let request = self.agent.put(format!("{}{path}", self.url()?));
-        let answer = request
+        let response = request
             .header("content-type", "application/json")
             .send(body)?;
-        ensure!(answer.status() == 200, "PUT {path}: {answer:?}");
+        ensure!(response.status() == 200, "PUT {path}: {response:?}");
         Ok(())
     }
 
-    /// Changes what the body names.
+    /// Sends a PATCH that must succeed.
     pub fn patch(&self, path: &str, body: &str) -> Result<()> {
         let request = self.agent.patch(format!("{}{path}", self.url()?));
-        let answer = request
+        let response = request
             .header("content-type", "application/json")
             .send(body)?;
-        ensure!(answer.status() == 200, "PATCH {path}: {answer:?}");
+        ensure!(response.status() == 200, "PATCH {path}: {response:?}");
         Ok(())
     }
 
-    /// Has a broker take a lock, a name or an election, and says whether it has it.
+    /// Tries to acquire a lock, name or election for a broker. Returns whether it succeeded.
     fn take(&self, kind: &str, name: &str, node: u32) -> Result<bool> {
         let (path, body) = self.claim(kind, name, node, 0)?;
         taken(&self.agent, &path, &body)
     }
 
-    /// The same, for as long as somebody else has it.
+    /// Like `take`, but waits in a thread while the claim is held.
     pub fn wait_for(&self, kind: &str, name: &str, node: u32) -> Result<JoinHandle<bool>> {
         let (path, body) = self.claim(kind, name, node, 30_000)?;
         let agent = self.agent.clone();
@@ -122,15 +122,15 @@ impl Place {
         }))
     }
 
-    /// Where to ask for it, and how.
+    /// URL and body of an acquire request.
     fn claim(&self, kind: &str, name: &str, node: u32, wait_ms: u64) -> Result<(String, String)> {
         let path = format!("{}{FLEET}/{kind}/{}", self.url()?, name.replace('/', "%2F"));
         let owner = json!({ "node": node, "epoch": peers::epoch(self, node)? });
-        let wish = json!({ "owner": owner, "value": format!("broker-{node}.example.org"), "wait_ms": wait_ms });
-        Ok((path, wish.to_string()))
+        let request = json!({ "owner": owner, "value": format!("broker-{node}.example.org"), "wait_ms": wait_ms });
+        Ok((path, request.to_string()))
     }
 
-    /// Makes a lease, as a client of etcd does, and returns its id as the HTTP API writes it.
+    /// Grants a lease through the etcd gateway and returns its ID in the HTTP API's hex form.
     pub fn lease(&self) -> Result<String> {
         let url = format!("{}/v3/lease/grant", self.center.url(1)?);
         let mut granted = self.agent.post(url).send("{\"TTL\": 600}")?;
@@ -139,24 +139,24 @@ impl Place {
         Ok(format!("{:x}", id?.parse::<i64>()?))
     }
 
-    /// Asks the HTTP API for a change.
+    /// Sends a POST that must succeed.
     pub fn post(&self, path: &str, body: &str) -> Result<()> {
         let request = self.agent.post(format!("{}{path}", self.url()?));
-        let answer = match body {
+        let response = match body {
             "" => request.send_empty()?,
             body => request
                 .header("content-type", "application/json")
                 .send(body)?,
         };
-        ensure!(answer.status().is_success(), "POST {path}: {answer:?}");
+        ensure!(response.status().is_success(), "POST {path}: {response:?}");
         Ok(())
     }
 
-    /// Asks the HTTP API to take something away.
+    /// Sends a DELETE that must succeed.
     pub fn delete(&self, path: &str) -> Result<()> {
         let request = self.agent.delete(format!("{}{path}", self.url()?));
-        let answer = request.call()?;
-        ensure!(answer.status() == 200, "DELETE {path}: {answer:?}");
+        let response = request.call()?;
+        ensure!(response.status() == 200, "DELETE {path}: {response:?}");
         Ok(())
     }
 
@@ -165,18 +165,20 @@ impl Place {
         self.center.url(1)
     }
 
-    /// What the HTTP API answers.
+    /// Sends a GET and returns the JSON body, whatever the status.
     pub fn get(&self, path: &str) -> Result<Value> {
-        let mut answer = self.agent.get(format!("{}{path}", self.url()?)).call()?;
-        Ok(serde_json::from_str(&answer.body_mut().read_to_string()?)?)
+        let mut response = self.agent.get(format!("{}{path}", self.url()?)).call()?;
+        Ok(serde_json::from_str(
+            &response.body_mut().read_to_string()?,
+        )?)
     }
 
-    /// Waits until an answer of the HTTP API is as it should be.
-    pub fn until(&self, path: &str, is_so: impl Fn(&Value) -> bool) -> Result<()> {
+    /// Polls `path` until the response satisfies `predicate`.
+    pub fn until(&self, path: &str, predicate: impl Fn(&Value) -> bool) -> Result<()> {
         let mut seen = Value::Null;
-        let found = wait::until(path, PATIENCE, || {
+        let found = wait::until(path, TIMEOUT, || {
             seen = self.get(path).ok()?;
-            is_so(&seen).then_some(())
+            predicate(&seen).then_some(())
         });
         found.with_context(|| seen.to_string())
     }
@@ -184,7 +186,7 @@ impl Place {
 
 fn taken(agent: &ureq::Agent, url: &str, body: &str) -> Result<bool> {
     let request = agent.put(url).header("content-type", "application/json");
-    let mut answer = request.send(body)?;
-    let told: Value = serde_json::from_str(&answer.body_mut().read_to_string()?)?;
-    told["acquired"].as_bool().with_context(|| told.to_string())
+    let mut response = request.send(body)?;
+    let json: Value = serde_json::from_str(&response.body_mut().read_to_string()?)?;
+    json["acquired"].as_bool().with_context(|| json.to_string())
 }
