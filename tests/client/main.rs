@@ -5,9 +5,9 @@ mod brokers;
 mod coordination;
 mod fleet;
 mod health;
-mod holding;
 mod keys;
-mod watching;
+mod locks;
+mod watches;
 
 use std::time::Duration;
 

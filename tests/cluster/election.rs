@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use harness::load::{Load, Plan};
 use harness::{Cluster, history};
 
-use crate::steps::{DEADLINE, is_acceptance, load, revision, rounds, sorted, verify_members};
+use crate::helpers::{DEADLINE, is_acceptance, load, revision, rounds, sorted, verify_members};
 
 /// By the product's own promise, at the default times of 100 and 1000 ms.
 const ELECTION_MEDIAN: Duration = Duration::from_millis(1200);

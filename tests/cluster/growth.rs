@@ -14,7 +14,7 @@ use harness::{Cluster, client, wait};
 use protocol::etcdserverpb::{RequestOp, TxnRequest, request_op};
 use tokio::task::JoinSet;
 
-use crate::steps::{DEADLINE, revision, verify_members};
+use crate::helpers::{DEADLINE, revision, verify_members};
 
 /// Default size, enough to exercise every step.
 const KEYS: u64 = 20_000;

@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use harness::cluster::Plan;
 use harness::{Cluster, wait};
 
+use crate::helpers::{DEADLINE, load, revision, verify_members};
 use crate::record::{Clients, Mix};
-use crate::steps::{DEADLINE, load, revision, verify_members};
 
 /// Writes acknowledged between two changes.
 const WRITES: u64 = 500;

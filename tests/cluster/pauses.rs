@@ -12,7 +12,7 @@ use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use protocol::placement::v1::*;
 use tokio::runtime::Handle;
 
-use crate::steps::DEADLINE;
+use crate::helpers::DEADLINE;
 
 const BROKERS: u32 = 12;
 const SHARDS: u32 = 300;

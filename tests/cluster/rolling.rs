@@ -6,8 +6,8 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use harness::{Cluster, wait};
 
+use crate::helpers::{DEADLINE, load, revision, rounds, verify_members};
 use crate::record::{Clients, Mix};
-use crate::steps::{DEADLINE, load, revision, rounds, verify_members};
 
 /// Writes acknowledged between two restarts.
 const WRITES: u64 = 500;

@@ -4,9 +4,9 @@
 mod actions;
 mod browser;
 mod driver;
+mod edge_cases;
 mod fixture;
 mod idle;
-mod mishaps;
 mod pages;
 mod peers;
 mod proxy;

@@ -3,7 +3,9 @@
 use anyhow::Result;
 use harness::{Cluster, Server, wait};
 
-use crate::steps::{DEADLINE, assert_keys, copy, corrupt_value, expect_corruption_exit, flip, put};
+use crate::helpers::{
+    DEADLINE, assert_keys, copy, corrupt_value, expect_corruption_exit, flip, put,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupt_log_record_prevents_start_and_changes_nothing() -> Result<()> {
