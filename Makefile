@@ -1,4 +1,4 @@
-# Every way to build, run and check this repository. `make` alone lists them.
+# Builds, runs and checks this repository. `make` alone lists the targets.
 # Tests and lints use the dev profile, everything else the release profile. Both link one RocksDB (bin/rocksdb.sh).
 
 SHELL := /bin/bash
@@ -13,18 +13,23 @@ PROFILE ?= dev
 TEST_FLAGS := --profile $(PROFILE) --locked --workspace
 CONF ?= config/placement-center.toml
 FUZZ_SECONDS ?= 60
-# The documentation is for those who work on the code: it shows private items and may link to them.
+# Rustdoc output is for contributors: it includes private items and may link to them.
 RUSTDOC_LINTS := -D warnings --allow rustdoc::private_intra_doc_links
+# Test binaries with ignored tests that need privileges, and those among their ignored tests that need extra packages.
+PRIVILEGED := --test cluster --test full_disk --test power_fail --test installation
+NEEDS_PACKAGES := --skip monitoring:: --skip zsh_and_fish
+# Two tests per CPU, because most of them wait for elections, leases and timeouts.
+NEXTEST = $(CARGO) nextest run $(subst --profile,--cargo-profile,$(TEST_FLAGS)) --test-threads $$((2 * $$(nproc)))
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/api/*.sh tests/compat/*.sh .ci/run packaging/debian/p*)
 
 .PHONY: help setup build examples dist run cluster cluster-stop demo demo-stop \
-	test test-long corruption-test upgrade-test console-test api-test compat-test \
+	test test-long corruption-test upgrade-test console-test installation-test api-test compat-test \
 	fuzz check fix bench bench-control deny clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
-setup: ## install what the build needs (Debian) and compile RocksDB, unless that is done
+setup: ## install missing build dependencies (Debian) and compile RocksDB once
 	@bin/setup.sh
 	@bin/rocksdb.sh
 
@@ -34,54 +39,62 @@ build: setup ## build the binaries into target/release
 examples: setup ## build the example programs into target/release/examples
 	@$(CARGO) build $(FLAGS) --package placement-center-suite --examples
 
-dist: build ## pack the programs: target/dist receives a tar.gz and a Debian package
+dist: build ## build a tar.gz and a Debian package into target/dist
 	@bin/dist.sh
 
-run: setup ## start one node; ARGS="--grpc-port=9000" adds flags, CONF=FILE names another configuration
+run: setup ## start one server; ARGS="--grpc-port=9000" adds flags, CONF=FILE selects the configuration
 	@$(CARGO) run $(FLAGS) --package cmd --bin placement-center -- --conf=$(CONF) $(ARGS)
 
-cluster: build ## start three nodes on this machine, in the background
+cluster: build ## start a local three-member cluster in the background
 	@bin/cluster.sh start
 
-cluster-stop: ## stop them; their data stays
+cluster-stop: ## stop the local cluster and keep its data
 	@bin/cluster.sh stop
 
-demo: build examples ## start three nodes and six example brokers in three racks, to try cluster control
+demo: build examples ## start three members and six example brokers in three racks, to try out placement
 	@bin/demo.sh start
 
-demo-stop: ## stop them
+demo-stop: ## stop the demo
 	@bin/demo.sh stop
 
-# The programs first: a test that finds them missing has them built within its own time. Two tests for each processor:
-# most of them wait for elections, leases and silence.
-test: setup ## run every test; ARGS=name runs those whose name contains it
+# Build the binaries first, or the first test to need them would do so within its own timeout. The second run covers the
+# privileged tests that tests/privileges.sh finds this machine to allow.
+test: setup ## run the tests; ARGS=name runs those whose name contains it
 	@bin/setup.sh test
 	@$(CARGO) build $(TEST_FLAGS) --bins --examples
-	@if $(CARGO) nextest --version >/dev/null 2>&1; then \
-	    $(CARGO) test $(TEST_FLAGS) --doc --quiet $(ARGS); \
-	    $(CARGO) nextest run $(subst --profile,--cargo-profile,$(TEST_FLAGS)) --test-threads $$((2 * $$(nproc))) $(ARGS); \
+	@skips=$$(tests/privileges.sh); status=0; \
+	if $(CARGO) nextest --version >/dev/null 2>&1; then \
+	    $(CARGO) test $(TEST_FLAGS) --doc --quiet $(ARGS) || status=$$?; \
+	    run="$(NEXTEST) --no-tests=warn"; \
 	else \
-	    $(CARGO) test $(TEST_FLAGS) --no-fail-fast $(ARGS); \
-	fi
+	    run="$(CARGO) test $(TEST_FLAGS) --no-fail-fast"; \
+	fi; \
+	$$run $(ARGS) || status=$$?; \
+	$$run $(PRIVILEGED) $(ARGS) -- --ignored $(NEEDS_PACKAGES) $$skips || status=$$?; \
+	exit $$status
 
 test-long: setup ## simulate 1,000 seeds and every mutant, optimized; ARGS=name runs one of these tests
 	@$(CARGO) test $(FLAGS) --package simulator --test seeds --test mutants -- --ignored --nocapture $(ARGS)
 
-corruption-test: setup ## flip bytes across the files of a killed member, FLIPS per file (20); some minutes
+corruption-test: setup ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes
 	@CORRUPTION_FLIPS=$(or $(FLIPS),20) $(CARGO) test $(TEST_FLAGS) --test corruption -- --nocapture sweep::
 
-console-test: setup ## try the console in a headless browser; pictures in target/console-screenshots
+console-test: setup ## test the console in a headless browser; screenshots go to target/console-screenshots
 	@bin/setup.sh browser
-	@$(CARGO) test $(TEST_FLAGS) --test console -- --nocapture
+	@$(CARGO) test $(TEST_FLAGS) --test console -- --include-ignored --nocapture $(ARGS)
+
+installation-test: setup ## test the documents, packages and monitoring files; installs Prometheus, zsh and fish
+	@bin/setup.sh installation
+	@$(CARGO) test $(TEST_FLAGS) --test installation -- --include-ignored $$(tests/privileges.sh) $(ARGS)
 
 upgrade-test: setup ## upgrade three members one at a time under load; OLD=path names the released server
 	@bin/setup.sh test
 	@test -f "$(OLD)" || { echo "upgrade-test: OLD=path must name a released placement-center binary" >&2; exit 2; }
 	@OLD="$(abspath $(OLD))" $(CARGO) test $(TEST_FLAGS) --test release -- --ignored --nocapture upgrade::
 
-api-test: setup ## try every route of the HTTP API with made-up requests (schemathesis, some minutes)
+api-test: setup ## test every HTTP route with generated requests (schemathesis); takes minutes
 	@tests/api/install.sh
-	@API_TEST=1 $(CARGO) test $(TEST_FLAGS) --test api -- --nocapture
+	@$(CARGO) test $(TEST_FLAGS) --test api -- --include-ignored --nocapture
 
 compat-test: COMPAT_DIR ?= $(or $(CARGO_TARGET_DIR),target)/compat
 compat-test: setup ## run kube-apiserver and RabbitMQ against three members; installs both from conda-forge
@@ -89,7 +102,7 @@ compat-test: setup ## run kube-apiserver and RabbitMQ against three members; ins
 	@$(CARGO) build $(TEST_FLAGS) --bins
 	@COMPAT_DIR="$(abspath $(COMPAT_DIR))" $(CARGO) test $(TEST_FLAGS) --test compat -- --ignored --nocapture --test-threads 1
 
-fuzz: setup ## feed every decoder made-up input, FUZZ_SECONDS each (60); ARGS=name for one of them; see docs/testing.md
+fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects one; see docs/testing.md
 	@if ! $(CARGO) fuzz --version >/dev/null 2>&1; then \
 	    echo "fuzz: cargo-fuzz is not installed; \`cargo install cargo-fuzz --locked\` installs it"; exit 1; \
 	fi
@@ -100,25 +113,25 @@ fuzz: setup ## feed every decoder made-up input, FUZZ_SECONDS each (60); ARGS=na
 	        -- -max_total_time=$(FUZZ_SECONDS) -timeout=10 -rss_limit_mb=2048; \
 	done
 
-check: setup ## formatting, lints, documentation, shell scripts; writes nothing
+check: setup ## check formatting, lints, documentation and shell scripts; changes no files
 	@$(CARGO) fmt --all --check
 	@$(CARGO) clippy $(TEST_FLAGS) --all-targets -- -D warnings
 	@RUSTDOCFLAGS="$(RUSTDOC_LINTS)" $(CARGO) doc $(TEST_FLAGS) --no-deps --document-private-items --quiet
 	@if command -v shellcheck >/dev/null; then shellcheck $(SCRIPTS); else echo "check: no shellcheck here, scripts not checked"; fi
 
-fix: setup ## format, and repair what the lints can repair; writes
+fix: setup ## format the code and apply automatic lint fixes
 	@$(CARGO) fmt --all
 	@$(CARGO) clippy $(TEST_FLAGS) --all-targets --fix --allow-dirty --allow-staged
 	@$(CARGO) fmt --all
 
-bench: setup ## measure against etcd, print the table of docs/benchmarks.md; ARGS="--quick" for a short look
+bench: setup ## benchmark against etcd and print the table in docs/benchmarks.md; ARGS="--quick" for a short run
 	@$(CARGO) bench --profile release --locked --bench compare -- $(ARGS)
 
-bench-control: setup ## measure cluster control: failover, heartbeats, planner; some minutes
+bench-control: setup ## benchmark placement: failover, heartbeats, planner; takes minutes
 	@$(CARGO) bench --profile release --locked --bench control -- $(ARGS)
 	@$(CARGO) bench --profile release --locked --bench planner -- --large --rounds 1
 
-deny: ## licences, sources and advisories of the dependencies
+deny: ## check licenses, sources and advisories of the dependencies
 	@if $(CARGO) deny --version >/dev/null 2>&1; then \
 	    $(CARGO) deny --locked --workspace check --config .deny.toml; \
 	else \

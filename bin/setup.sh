@@ -36,7 +36,7 @@ missing_packages() {
   if ! has_libclang; then
     echo libclang-dev
   fi
-  if [ "$wanted" = test ] || [ "$wanted" = browser ]; then
+  if [ -n "$wanted" ]; then
     compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || [ -d /usr/lib/faketime ] ||
       [ -d /usr/local/lib/faketime ] || echo libfaketime
     command -v nginx >/dev/null || [ -x /usr/sbin/nginx ] || echo nginx
@@ -44,10 +44,28 @@ missing_packages() {
     command -v zstd >/dev/null || echo zstd
     command -v etcdctl >/dev/null || echo etcd-client
     command -v etcd >/dev/null || echo etcd-server
+    command -v curl >/dev/null || echo curl
+    command -v python3 >/dev/null || echo python3
+    command -v dpkg-shlibdeps >/dev/null || echo dpkg-dev
+    command -v systemd-analyze >/dev/null || echo systemd
+    command -v ip >/dev/null || [ -x /usr/sbin/ip ] || echo iproute2
+    command -v mkfs.ext4 >/dev/null || [ -x /usr/sbin/mkfs.ext4 ] || echo e2fsprogs
+    command -v mount >/dev/null || echo mount
+    type -P kill >/dev/null || echo procps
   fi
   if [ "$wanted" = browser ]; then
     command -v chromium >/dev/null || echo chromium
     command -v chromedriver >/dev/null || echo chromium-driver
+  fi
+  # `installation` adds the dependencies of `make installation-test`.
+  if [ "$wanted" = installation ]; then
+    command -v prometheus >/dev/null || echo prometheus
+    # Debian 12 ships promtool in the prometheus package, later releases in one of its own.
+    if ! command -v promtool >/dev/null && apt-cache show promtool >/dev/null 2>&1; then
+      echo promtool
+    fi
+    command -v zsh >/dev/null || echo zsh
+    command -v fish >/dev/null || echo fish
   fi
 }
 
@@ -83,7 +101,7 @@ say "installing ${packages[*]}"
   apt-get install --yes --quiet --quiet --no-install-recommends "${packages[@]}"
 
 # These packages start a server. The tests need only the programs.
-for service in nginx etcd; do
+for service in nginx etcd prometheus; do
   if [[ " ${packages[*]} " =~ \ $service(-server)?\  ]] && [ -d /run/systemd/system ]; then
     "${as_root[@]}" systemctl disable --now "$service"
   fi

@@ -51,12 +51,11 @@ async fn new_server_restores_backup_of_running_server() -> Result<()> {
     let again = ctl(&server, &["snapshot", "save", text(&file)?])?;
     ensure!(again.status.code() == Some(1), "a backup was replaced");
 
-    if let Some(etcdctl) = Etcdctl::if_installed(&server.endpoint()) {
-        let theirs = dir.path().join("theirs.snap");
-        ensure_success(&etcdctl.run(&["snapshot", "save", text(&theirs)?], "")?)?;
-        ensure!(fs::metadata(&theirs)?.permissions().mode() & 0o777 == 0o600);
-        ensure_success(&ctl(&server, &["snapshot", "status", text(&theirs)?])?)?;
-    }
+    let etcdctl = Etcdctl::if_installed(&server.endpoint())?;
+    let theirs = dir.path().join("theirs.snap");
+    ensure_success(&etcdctl.run(&["snapshot", "save", text(&theirs)?], "")?)?;
+    ensure!(fs::metadata(&theirs)?.permissions().mode() & 0o777 == 0o600);
+    ensure_success(&ctl(&server, &["snapshot", "status", text(&theirs)?])?)?;
 
     let restored = dir.path().join("restored");
     fs::create_dir(&restored)?;

@@ -36,9 +36,7 @@ fn parts(txn: &TxnRequest) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn responses_and_errors_match_etcd() -> Result<()> {
-    let Some(etcd) = Server::etcd_if_installed()? else {
-        return Ok(());
-    };
+    let etcd = Server::etcd()?;
     let center = Server::subject()?;
     let mut reference = Clients::open(&etcd.url()).await?;
     let mut subject = Clients::open(&center.url()).await?;

@@ -3,8 +3,8 @@
 use std::process::Output;
 
 use anyhow::{Context, Result, ensure};
+use harness::Server;
 use harness::etcdctl::Etcdctl;
-use harness::{Server, binary};
 use serde_json::Value;
 
 /// One command per line, split at spaces. Text after `|` is standard input, with `;` for newlines.
@@ -245,16 +245,10 @@ user get ann
 
 #[test]
 fn auth_commands_match_etcd() -> Result<()> {
-    if binary::installed("etcdctl").is_none() {
-        println!("skipped: etcdctl is not installed here");
-        return Ok(());
-    }
-    let Some(etcd) = Server::etcd_if_installed()? else {
-        return Ok(());
-    };
+    let etcd = Server::etcd()?;
     let subject = Server::subject()?;
-    let reference = Etcdctl::if_installed(&etcd.endpoint()).context("etcdctl has gone")?;
-    let ours = Etcdctl::if_installed(&subject.endpoint()).context("etcdctl has gone")?;
+    let reference = Etcdctl::if_installed(&etcd.endpoint())?;
+    let ours = Etcdctl::if_installed(&subject.endpoint())?;
     let mut compared = 0;
     for line in USERS.lines().filter(|line| !line.is_empty()) {
         let expected = normalize(&reference.run_line(line)?, &etcd.endpoint(), line)?;
@@ -272,13 +266,7 @@ fn auth_commands_match_etcd() -> Result<()> {
 
 #[test]
 fn lease_commands_match_etcd() -> Result<()> {
-    if binary::installed("etcdctl").is_none() {
-        println!("skipped: etcdctl is not installed here");
-        return Ok(());
-    }
-    let Some(etcd) = Server::etcd_if_installed()? else {
-        return Ok(());
-    };
+    let etcd = Server::etcd()?;
     let subject = Server::subject()?;
     let mut reference = LeaseSession::new(&etcd.endpoint())?;
     let mut ours = LeaseSession::new(&subject.endpoint())?;
@@ -306,7 +294,7 @@ struct LeaseSession {
 impl LeaseSession {
     fn new(endpoint: &str) -> Result<LeaseSession> {
         Ok(LeaseSession {
-            etcdctl: Etcdctl::if_installed(endpoint).context("etcdctl has gone")?,
+            etcdctl: Etcdctl::if_installed(endpoint)?,
             endpoint: endpoint.to_owned(),
             lease: "1".to_owned(),
         })
@@ -357,16 +345,10 @@ fn without_remaining(text: &str) -> String {
 
 #[test]
 fn kv_commands_match_etcd() -> Result<()> {
-    if binary::installed("etcdctl").is_none() {
-        println!("skipped: etcdctl is not installed here");
-        return Ok(());
-    }
-    let Some(etcd) = Server::etcd_if_installed()? else {
-        return Ok(());
-    };
+    let etcd = Server::etcd()?;
     let subject = Server::subject()?;
-    let reference = Etcdctl::if_installed(&etcd.endpoint()).context("etcdctl has gone")?;
-    let ours = Etcdctl::if_installed(&subject.endpoint()).context("etcdctl has gone")?;
+    let reference = Etcdctl::if_installed(&etcd.endpoint())?;
+    let ours = Etcdctl::if_installed(&subject.endpoint())?;
 
     let mut compared = 0;
     for line in SCRIPT.lines().filter(|line| !line.is_empty()) {
@@ -386,13 +368,7 @@ fn kv_commands_match_etcd() -> Result<()> {
 /// Member IDs differ in length, which shifts the layout, so words are compared rather than columns.
 #[test]
 fn member_commands_match_etcd() -> Result<()> {
-    if binary::installed("etcdctl").is_none() {
-        println!("skipped: etcdctl is not installed here");
-        return Ok(());
-    }
-    let Some(etcd) = Server::etcd_if_installed()? else {
-        return Ok(());
-    };
+    let etcd = Server::etcd()?;
     let subject = Server::subject()?;
     let mut reference = MemberSession::new(&etcd)?;
     let mut ours = MemberSession::new(&subject)?;
@@ -418,7 +394,7 @@ struct MemberSession {
 impl MemberSession {
     fn new(server: &Server) -> Result<MemberSession> {
         let endpoint = server.endpoint();
-        let etcdctl = Etcdctl::if_installed(&endpoint).context("etcdctl has gone")?;
+        let etcdctl = Etcdctl::if_installed(&endpoint)?;
         let mut managed = MemberSession {
             etcdctl,
             endpoint,

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use harness::disk::{self, Disk};
+use harness::disk::Disk;
 use harness::{binary, random::Random};
 use storage::{Applied, DataDir, Family, OpenOptions, Stores};
 use tempfile::TempDir;
@@ -37,11 +37,8 @@ fn write_all(stores: &mut Stores) -> storage::Error {
 }
 
 #[test]
+#[ignore = "needs root and loop devices: make test"]
 fn write_stalled_on_full_disk_eventually_fails() -> Result<()> {
-    if let Some(reason) = disk::unavailable() {
-        println!("skipped: {reason}");
-        return Ok(());
-    }
     let dir = TempDir::new_in(binary::scratch()?)?;
     let disk = Disk::format(dir.path())?;
     let options = OpenOptions {

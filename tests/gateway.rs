@@ -82,12 +82,10 @@ fn strip(json: &mut Value) {
     }
 }
 
-fn pair() -> Result<Option<(Server, Server)>> {
-    let Some(etcd) = Server::etcd_if_installed()? else {
-        return Ok(None);
-    };
+fn pair() -> Result<(Server, Server)> {
+    let etcd = Server::etcd()?;
     let center = Server::start(Kind::Center, Options::default())?;
-    Ok(Some((etcd, center)))
+    Ok((etcd, center))
 }
 
 /// Request bodies in many forms. The order gives both servers the same history.
@@ -185,9 +183,7 @@ const BODIES: [(&str, &str); 41] = [
 
 #[test]
 fn responses_match_etcd() -> Result<()> {
-    let Some((etcd, center)) = pair()? else {
-        return Ok(());
-    };
+    let (etcd, center) = pair()?;
     let (etcd, center) = (Gateway::of(&etcd), Gateway::of(&center));
     for (path, body) in BODIES {
         let expected = etcd.post_normalized(path, body)?;
@@ -202,9 +198,7 @@ fn responses_match_etcd() -> Result<()> {
 
 #[test]
 fn invalid_bodies_and_paths_get_same_status_as_etcd() -> Result<()> {
-    let Some((etcd, center)) = pair()? else {
-        return Ok(());
-    };
+    let (etcd, center) = pair()?;
     let (etcd, center) = (Gateway::of(&etcd), Gateway::of(&center));
     let bodies = [
         "{",
@@ -309,9 +303,7 @@ fn large_json_uses_bounded_memory() -> Result<()> {
 
 #[test]
 fn random_requests_match_etcd() -> Result<()> {
-    let Some((etcd, center)) = pair()? else {
-        return Ok(());
-    };
+    let (etcd, center) = pair()?;
     let (etcd, center) = (Gateway::of(&etcd), Gateway::of(&center));
     let mut random = Random::new(Random::seed_from("GATEWAY_SEED"));
     let count = count_from("GATEWAY_REQUESTS", REQUESTS_DEFAULT);

@@ -93,9 +93,7 @@ fn leased(key: &str, lease: i64) -> PutRequest {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn import_copies_and_follows_running_etcd() -> Result<()> {
-    let Some(etcd) = Server::etcd_if_installed()? else {
-        return Ok(());
-    };
+    let etcd = Server::etcd()?;
     let center = Server::center()?;
     let (mut theirs, mut ours) = (
         client::kv(&etcd.url()).await?,
@@ -201,9 +199,7 @@ async fn import_copies_and_follows_running_etcd() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn prefix_import_copies_only_matching_keys() -> Result<()> {
-    let Some(etcd) = Server::etcd_if_installed()? else {
-        return Ok(());
-    };
+    let etcd = Server::etcd()?;
     let center = Server::center()?;
     let (mut theirs, mut ours) = (
         client::kv(&etcd.url()).await?,
@@ -241,9 +237,7 @@ async fn prefix_import_copies_only_matching_keys() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn short_leases_are_renewed_while_alive_in_etcd() -> Result<()> {
-    let Some(etcd) = Server::etcd_if_installed()? else {
-        return Ok(());
-    };
+    let etcd = Server::etcd()?;
     let center = Server::center()?;
     // With authentication enabled, the import's renewals must carry credentials.
     let password = center.folder().join("password");
@@ -283,9 +277,7 @@ async fn short_leases_are_renewed_while_alive_in_etcd() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_expired_between_imports_are_restored() -> Result<()> {
-    let Some(etcd) = Server::etcd_if_installed()? else {
-        return Ok(());
-    };
+    let etcd = Server::etcd()?;
     let center = Server::center()?;
     let (mut theirs, mut ours) = (
         client::kv(&etcd.url()).await?,
@@ -313,9 +305,7 @@ async fn keys_expired_between_imports_are_restored() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn import_does_not_overwrite_existing_keys() -> Result<()> {
-    let Some(etcd) = Server::etcd_if_installed()? else {
-        return Ok(());
-    };
+    let etcd = Server::etcd()?;
     let center = Server::center()?;
     client::kv(&center.url())
         .await?

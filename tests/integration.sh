@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Starts a server, runs checks against it with curl, placement-ctl and (where installed) etcdctl,
+# Starts a server, runs checks against it with curl, placement-ctl and etcdctl,
 # restarts it in between, stops it and reports how many checks passed.
 #
 # PLACEMENT_SERVER_BIN and PLACEMENT_CTL_BIN name the programs; by default those of target/release.
@@ -12,7 +12,10 @@ ctl_program=${PLACEMENT_CTL_BIN:-$programs/placement-ctl}
 for program in "$server" "$ctl_program"; do
     [[ -x $program ]] || { echo "integration: $program is missing: run 'make build' first" >&2; exit 1; }
 done
-command -v curl >/dev/null || { echo "integration: curl is not installed" >&2; exit 1; }
+for program in curl etcdctl; do
+    command -v "$program" >/dev/null ||
+        { echo "integration: $program is not installed: run 'bin/setup.sh test'" >&2; exit 1; }
+done
 
 work=$(mktemp -d "${INTEGRATION_SCRATCH:-${TMPDIR:-/tmp}}/integration.XXXXXX")
 server_pid=
@@ -165,10 +168,6 @@ keys_over_ctl() {
 }
 
 keys_over_etcdctl() {
-    if ! command -v etcdctl >/dev/null; then
-        echo "integration: etcdctl is not installed, its checks are skipped"
-        return
-    fi
     etcd 'OK ' put ship sail
     etcd 'ship sail ' get ship
     etcd 'ship  ' get sh --prefix --keys-only --limit=1

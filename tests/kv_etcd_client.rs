@@ -7,7 +7,7 @@ use etcd_client::{
     KeyValue, PutOptions, SortOrder, SortTarget, Txn, TxnOp, TxnOpResponse,
 };
 use futures::StreamExt;
-use harness::{Kind, Server};
+use harness::Server;
 use tonic::Code;
 
 async fn start() -> Result<(Server, Client)> {
@@ -429,11 +429,9 @@ async fn status_and_members_describe_one_leader() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn streamed_range_equals_plain_range() -> Result<()> {
-    if Kind::subject() == Kind::Etcd {
-        println!("skipped: the installed etcd is older than RangeStream");
-        return Ok(());
-    }
-    let (_server, mut client) = start().await?;
+    // Never against etcd: Debian's version predates RangeStream.
+    let server = Server::center()?;
+    let mut client = Client::connect([server.endpoint()], None).await?;
     // More than one chunk, by keys and by bytes.
     for batch in 0..30 {
         let puts: Vec<TxnOp> = (0..100)

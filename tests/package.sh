@@ -1,17 +1,12 @@
 #!/usr/bin/env bash
 # Installs the Debian package in a throwaway overlay of this system, starts the server as its unit does,
 # removes the package and checks what is left.
-# Usage: tests/package.sh FILE.deb    exit code 77: skipped, the reason is on the last line
+# Usage: tests/package.sh FILE.deb
 set -euo pipefail
 
 etc=/etc/placement-center/placement-center.toml
 data=/var/lib/placement-center
 unit=/usr/lib/systemd/system/placement-center.service
-
-skip() {
-    echo "skipped: $*"
-    exit 77
-}
 
 fail() {
     echo "FAILED: $*" >&2
@@ -21,12 +16,12 @@ fail() {
 # Reruns this script in new mount, network and PID namespaces; `layer` adds a tmpfs overlay over the root.
 in_a_copy() {
     local package=$1 name
-    [[ $(id -u) -eq 0 ]] || skip "only root can install packages"
+    [[ $(id -u) -eq 0 ]] || fail "only root can install packages"
     for name in dpkg unshare ip setpriv systemd-analyze; do
-        command -v "$name" >/dev/null || skip "$name is not installed here"
+        command -v "$name" >/dev/null || fail "$name is not installed: run 'bin/setup.sh test'"
     done
-    unshare --mount --net true 2>/dev/null || skip "no namespaces here"
-    grep -q overlay /proc/filesystems || skip "no overlay file system here"
+    unshare --mount --net true 2>/dev/null || fail "this machine does not allow mount and network namespaces"
+    grep -q overlay /proc/filesystems || fail "this kernel has no overlayfs"
     exec unshare --mount --net --pid --fork --kill-child --mount-proc "$0" --layer "$(realpath "$package")"
 }
 

@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use harness::disk::{self, Disk};
+use harness::disk::Disk;
 use harness::load::{Acknowledged, Load, Plan, Record};
 use harness::process::Signal;
 use harness::random::{Random, count_from};
@@ -29,10 +29,8 @@ struct Image {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and loop devices: make test"]
 async fn disk_images_contain_all_acknowledged_writes() -> Result<()> {
-    if skipped() {
-        return Ok(());
-    }
     let mut random = Random::new(Random::seed_from("POWER_FAIL_SEED"));
     let wanted = count_from("POWER_FAIL_IMAGES", IMAGES_DEFAULT);
     let (mut done, mut acknowledged) = (0, 0);
@@ -112,20 +110,15 @@ fn paused_too_long(load: &Load, images: &[Image]) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and loop devices: make test"]
 async fn power_cut_stops_server_and_loses_nothing() -> Result<()> {
-    if skipped() {
-        return Ok(());
-    }
     let dir = TempDir::new_in(binary::scratch()?)?;
     let mut disk = Disk::format(dir.path())?;
     let mut server = start_on(&disk)?;
     let base = client::revision(&mut client::kv(&server.url()).await?).await?;
     let load = Load::start(&plan(&server)).await?;
     load.reached(3000, DEADLINE).await?;
-    if !disk.cut_power()? {
-        println!("skipped: python3 is not installed, nothing here can cut the power of a disk");
-        return Ok(());
-    }
+    disk.cut_power()?;
     let start = Instant::now();
     if server.kind() == Kind::Center {
         // The server must exit: retrying a failed sync could acknowledge writes that the disk dropped.
@@ -145,14 +138,6 @@ async fn power_cut_stops_server_and_loses_nothing() -> Result<()> {
     let summary = recover_and_verify(&disk, base, &record.acknowledged, &record).await?;
     println!("{summary:?}");
     disk.unmount()
-}
-
-fn skipped() -> bool {
-    let reason = disk::unavailable();
-    if let Some(reason) = &reason {
-        println!("skipped: {reason}");
-    }
-    reason.is_some()
 }
 
 fn plan(server: &Server) -> Plan {

@@ -12,11 +12,8 @@ use tempfile::TempDir;
 
 #[test]
 fn integration_script_passes() -> Result<()> {
-    for program in ["bash", "curl"] {
-        if binary::installed(program).is_none() {
-            println!("skipped: {program} is not installed here");
-            return Ok(());
-        }
+    for program in ["curl", "etcdctl"] {
+        binary::require(program)?;
     }
     let output = Command::new("bash")
         .arg(binary::workspace().join("tests/integration.sh"))
@@ -251,7 +248,9 @@ fn documented_member_add_and_remove_works() -> Result<()> {
 /// Simulates the loss of a member's machine.
 fn lose(dir: &Path, id: u64) -> Result<()> {
     let pid = fs::read_to_string(dir.join(format!("run/node{id}/placement-center.pid")))?;
-    let killed = Command::new("kill").args(["-9", pid.trim()]).status()?;
+    let killed = Command::new(binary::require("kill")?)
+        .args(["-9", pid.trim()])
+        .status()?;
     ensure!(killed.success(), "{killed}");
     fs::remove_dir_all(dir.join(format!("data/node{id}"))).context("wipe a disk")
 }

@@ -248,10 +248,7 @@ fn etcdctl_connects_with_client_certificate() -> Result<()> {
     let certificates = Certificates::new()?;
     let server = start(certificates.client_ports())?;
     let endpoint = format!("https://{}", server.endpoint());
-    let Some(etcdctl) = Etcdctl::if_installed(&endpoint) else {
-        println!("skipped: etcdctl is not installed here");
-        return Ok(());
-    };
+    let etcdctl = Etcdctl::if_installed(&endpoint)?;
     let cacert = format!("--cacert={}", certificates.text("client-ca.crt"));
     let cert = format!("--cert={}", certificates.text("client-alice.crt"));
     let key = format!("--key={}", certificates.text("client-alice.key"));

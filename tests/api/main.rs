@@ -70,15 +70,9 @@ fn send(center: &Cluster, method: &str, path: &str, body: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs schemathesis: make api-test"]
 fn responses_match_openapi_description() -> Result<()> {
-    if std::env::var_os("API_TEST").is_none() {
-        println!("skipped: make api-test runs it");
-        return Ok(());
-    }
-    let Some(tester) = tester() else {
-        println!("skipped: schemathesis is not installed here");
-        return Ok(());
-    };
+    let tester = tester().context("schemathesis is not installed: run `tests/api/install.sh`")?;
     let center = Cluster::start(Plan {
         size: 1,
         ..Plan::default()

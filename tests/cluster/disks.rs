@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, ensure};
 use harness::cluster::Plan;
 use harness::random::Random;
-use harness::{Cluster, client, disk, wait};
+use harness::{Cluster, client, wait};
 use protocol::etcdserverpb::RangeRequest;
 
 use crate::helpers::{DEADLINE, load};
@@ -21,18 +21,14 @@ const RESPONSES: u64 = 150;
 /// Small files, so that a full disk is noticed soon.
 const SMALL_FILES: &str = "[storage]\nwrite_buffer_mib = 1";
 
-/// Three members with a disk each, or why there are none here.
-fn on_disks(config: &str) -> Result<Option<Cluster>> {
-    if let Some(reason) = disk::unavailable() {
-        println!("skipped: {reason}");
-        return Ok(None);
-    }
+/// Three members with a dedicated disk each.
+fn on_disks(config: &str) -> Result<Cluster> {
     let plan = Plan {
         disks: BTreeMap::from([1, 2, 3].map(|id| (id, DISK_BYTES))),
         config: config.to_owned(),
         ..Plan::default()
     };
-    Cluster::start(plan).map(Some)
+    Cluster::start(plan)
 }
 
 /// Waits for a member to exit with `reason`.
@@ -49,10 +45,9 @@ fn expect_disk_exit(cluster: &mut Cluster, id: u64, reason: &str) -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and loop devices: make test"]
 async fn leader_exits_on_full_disk_and_recovers() -> Result<()> {
-    let Some(mut cluster) = on_disks(SMALL_FILES)? else {
-        return Ok(());
-    };
+    let mut cluster = on_disks(SMALL_FILES)?;
     let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
     clients.wait_for_responses(RESPONSES, DEADLINE).await?;
     let full = cluster.leader(DEADLINE)?;
@@ -73,18 +68,14 @@ async fn leader_exits_on_full_disk_and_recovers() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and loop devices: make test"]
 async fn leader_exits_on_io_error_and_recovers_synced_data() -> Result<()> {
-    let Some(mut cluster) = on_disks("")? else {
-        return Ok(());
-    };
+    let mut cluster = on_disks("")?;
     let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
     clients.wait_for_responses(RESPONSES, DEADLINE).await?;
     let broken = cluster.leader(DEADLINE)?;
     // From here on all I/O fails with EIO, and unsynced data is lost.
-    if !cluster.disk(broken)?.cut_power()? {
-        println!("skipped: python3 is not installed, nothing here can break a disk");
-        return Ok(());
-    }
+    cluster.disk(broken)?.cut_power()?;
     expect_disk_exit(&mut cluster, broken, "Input/output error")?;
     cluster.leader_among(&cluster.others(broken), DEADLINE)?;
     clients.wait_for_responses(RESPONSES, DEADLINE).await?;
@@ -106,10 +97,9 @@ const VALUES: u64 = 115;
 const ROOM_BYTES: u64 = 50 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and loop devices: make test"]
 async fn oversized_snapshot_leaves_old_state_intact() -> Result<()> {
-    let Some(mut cluster) = on_disks(SHORT_LOG)? else {
-        return Ok(());
-    };
+    let mut cluster = on_disks(SHORT_LOG)?;
     let leader = cluster.leader(DEADLINE)?;
     let absent = cluster.others(leader)[0];
     let mut kv = client::kv(&cluster.url(leader)?).await?;

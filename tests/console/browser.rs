@@ -18,9 +18,6 @@ use crate::driver::{Driver, Element};
 /// Timeout for anything to appear.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Required programs.
-const PROGRAMS: [&str; 2] = ["chromium", "chromedriver"];
-
 /// Screenshot suffix, window width and preferred color scheme.
 const VIEWPORTS: [(&str, u32, &str); 3] = [
     ("wide", 1280, "light"),
@@ -68,16 +65,6 @@ pub struct Browser {
     base: String,
 }
 
-/// Whether a browser can run here. If not, says what is missing.
-pub fn is_here() -> bool {
-    let is_missing = |program: &&str| binary::installed(program).is_none();
-    let missing: Vec<&str> = PROGRAMS.into_iter().filter(is_missing).collect();
-    if !missing.is_empty() {
-        println!("skipped: {missing:?} not installed here; make console-test installs them");
-    }
-    missing.is_empty()
-}
-
 /// The screenshot directory.
 pub fn screenshot_dir() -> Result<PathBuf> {
     let scratch = binary::scratch()?;
@@ -94,7 +81,8 @@ impl Browser {
     /// Starts a browser and opens the console at `base`.
     pub fn open(base: &str) -> Result<Browser> {
         let dir = TempDir::new_in(binary::scratch()?)?;
-        let mut command = Command::new("chromedriver");
+        binary::require_from("chromium", "browser")?;
+        let mut command = Command::new(binary::require_from("chromedriver", "browser")?);
         command.arg("--port=0").env("HOME", dir.path());
         let process = Process::spawn("chromedriver", command, &dir.path().join("driver.out"))?;
         let port = wait::until("the port of chromedriver", TIMEOUT, || {

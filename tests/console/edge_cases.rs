@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use harness::cluster::Plan;
 use serde_json::{Value, json};
 
-use crate::browser::{self, Browser};
+use crate::browser::Browser;
 use crate::fixture::Fixture;
 
 /// A cluster that has no brokers.
@@ -12,9 +12,6 @@ const FLEET: &str = "/v1/clusters/a:b";
 
 /// Runs `test` against a single member.
 fn with_one_member(test: fn(&Browser, &Fixture) -> Result<()>) -> Result<()> {
-    if !browser::is_here() {
-        return Ok(());
-    }
     let one = Plan {
         size: 1,
         ..Plan::default()
@@ -32,6 +29,7 @@ fn make_root(fixture: &Fixture, password: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Chromium: make console-test"]
 fn empty_field_does_not_clear_password() -> Result<()> {
     with_one_member(|browser, fixture| {
         make_root(fixture, "secret")?;
@@ -46,6 +44,7 @@ fn empty_field_does_not_clear_password() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Chromium: make console-test"]
 fn enabling_auth_warns_if_root_has_no_password() -> Result<()> {
     with_one_member(|browser, fixture| {
         make_root(fixture, "")?;
@@ -56,6 +55,7 @@ fn enabling_auth_warns_if_root_has_no_password() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Chromium: make console-test"]
 fn revoking_lease_lists_consequences() -> Result<()> {
     with_one_member(|browser, fixture| {
         let lease = fixture.lease()?;
@@ -69,6 +69,7 @@ fn revoking_lease_lists_consequences() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Chromium: make console-test"]
 fn editing_preserves_line_endings() -> Result<()> {
     with_one_member(|browser, fixture| {
         let config = format!("{FLEET}/config");
@@ -96,6 +97,7 @@ fn editing_preserves_line_endings() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Chromium: make console-test"]
 fn delete_applies_to_displayed_key() -> Result<()> {
     with_one_member(|browser, fixture| {
         fixture.write("shown", "the one that is shown")?;
@@ -115,6 +117,7 @@ fn delete_applies_to_displayed_key() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Chromium: make console-test"]
 fn force_release_applies_only_to_displayed_holder() -> Result<()> {
     with_one_member(|browser, fixture| {
         let lock = format!("{FLEET}/locks/jobs");
@@ -138,6 +141,7 @@ fn force_release_applies_only_to_displayed_holder() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Chromium: make console-test"]
 fn overview_shows_members_without_leader() -> Result<()> {
     with_one_member(|browser, _| {
         let refusal = json!({ "code": "no_leader", "message": "there is no leader" });
@@ -149,6 +153,7 @@ fn overview_shows_members_without_leader() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Chromium: make console-test"]
 fn dialog_survives_signing_in_again() -> Result<()> {
     with_one_member(|browser, fixture| {
         make_root(fixture, "secret")?;
@@ -174,6 +179,7 @@ fn dialog_survives_signing_in_again() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Chromium: make console-test"]
 fn stale_rejection_does_not_reopen_sign_in() -> Result<()> {
     with_one_member(|browser, fixture| {
         make_root(fixture, "secret")?;
@@ -195,6 +201,7 @@ fn stale_rejection_does_not_reopen_sign_in() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Chromium: make console-test"]
 fn dialog_stays_open_until_outcome_is_known() -> Result<()> {
     with_one_member(|browser, _| {
         let dialog_text = "the user comes in by certificate alone";
@@ -220,6 +227,7 @@ fn dialog_stays_open_until_outcome_is_known() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Chromium: make console-test"]
 fn large_integers_keep_full_precision() -> Result<()> {
     with_one_member(|browser, fixture| {
         fixture.write("order", r#"{"id":9007199254740993}"#)?;
@@ -233,6 +241,7 @@ fn large_integers_keep_full_precision() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Chromium: make console-test"]
 fn learners_do_not_count_toward_quorum() -> Result<()> {
     with_one_member(|browser, fixture| {
         let mut response = fixture.get("/v1/status?all=true")?;
@@ -252,6 +261,7 @@ fn learners_do_not_count_toward_quorum() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Chromium: make console-test"]
 fn open_ended_permission_is_labeled() -> Result<()> {
     with_one_member(|browser, fixture| {
         fixture.post("/v1/roles", r#"{"name":"late"}"#)?;
@@ -263,6 +273,7 @@ fn open_ended_permission_is_labeled() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Chromium: make console-test"]
 fn group_filter_is_text_field_when_groups_are_many() -> Result<()> {
     with_one_member(|browser, _| {
         let groups = json!({ "groups": [], "next": format!("{FLEET}/groups?after=a") });

@@ -16,10 +16,8 @@ use browser::Browser;
 use fixture::Fixture;
 
 #[test]
+#[ignore = "needs Chromium: make console-test"]
 fn all_pages_and_actions_work() -> Result<()> {
-    if !browser::is_here() {
-        return Ok(());
-    }
     let mut fixture = Fixture::start()?;
     let browser = Browser::open(&fixture.url()?)?;
     pages::check_all(&browser)?;

@@ -4,14 +4,12 @@ use anyhow::{Result, ensure};
 use harness::cluster::Plan;
 use harness::nginx::Nginx;
 
-use crate::browser::{self, Browser};
+use crate::browser::Browser;
 use crate::fixture::Fixture;
 
 #[test]
+#[ignore = "needs Chromium: make console-test"]
 fn console_works_behind_reverse_proxy_path() -> Result<()> {
-    if !browser::is_here() {
-        return Ok(());
-    }
     let fixture = Fixture::empty(Plan {
         size: 1,
         ..Plan::default()

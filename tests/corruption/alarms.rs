@@ -1,6 +1,6 @@
 //! Alarms that are activated and cleared by RPC.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use harness::etcdctl::Etcdctl;
 use harness::{Cluster, Kind, Options, Server, client, wait};
 use protocol::etcdserverpb::AlarmType::{Corrupt, Nospace};
@@ -15,8 +15,7 @@ use crate::helpers::*;
 async fn alarms_match_etcd_and_survive_restart() -> Result<()> {
     for kind in [Kind::Etcd, Kind::Center] {
         let mut server = Server::start(kind, Options::default())?;
-        let etcdctl =
-            Etcdctl::if_installed(&server.endpoint()).context("etcdctl is not installed")?;
+        let etcdctl = Etcdctl::if_installed(&server.endpoint())?;
         put(&server, 0..1).await?;
         for _ in 0..2 {
             assert_eq!(

@@ -40,6 +40,21 @@ pub fn installed(name: &str) -> Option<PathBuf> {
         .find(|candidate| candidate.is_file())
 }
 
+/// Looks up a program that `make test` needs. The error names the command that installs it.
+pub fn require(name: &str) -> Result<PathBuf> {
+    require_from(name, "test")
+}
+
+/// Looks up a program that `bin/setup.sh GROUP` installs, on the `PATH` and in the `sbin` directories.
+pub fn require_from(name: &str, group: &str) -> Result<PathBuf> {
+    let in_sbin = || {
+        let paths = ["/usr/sbin", "/sbin"].map(|dir| Path::new(dir).join(name));
+        paths.into_iter().find(|path| path.is_file())
+    };
+    let found = installed(name).or_else(in_sbin);
+    found.with_context(|| format!("{name} is not installed: run `bin/setup.sh {group}`"))
+}
+
 /// A directory for test data under the build directory: on a real disk, outside version control, and removed by `cargo
 /// clean` if a killed test leaves files behind.
 pub fn scratch() -> Result<PathBuf> {

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use tempfile::TempDir;
 
 use crate::binary;
 
@@ -31,25 +30,6 @@ pub struct Disk {
     image: PathBuf,
     mount: PathBuf,
     mounted: bool,
-}
-
-/// Why this machine cannot cut the power of a disk, if it cannot.
-pub fn unavailable() -> Option<String> {
-    for program in ["mkfs.ext4", "mount", "umount", "losetup", "cp", "cmp"] {
-        if !["/sbin", "/usr/sbin", "/bin", "/usr/bin"]
-            .iter()
-            .any(|dir| Path::new(dir).join(program).is_file())
-        {
-            return Some(format!("{program} is not installed"));
-        }
-    }
-    let probe = || -> Result<()> {
-        let dir = TempDir::new_in(binary::scratch()?)?;
-        Disk::format(dir.path())?.unmount()
-    };
-    probe()
-        .err()
-        .map(|error| format!("no ext4 on a loop file here: {error:#}"))
 }
 
 impl Disk {
@@ -92,7 +72,8 @@ impl Disk {
     fn attach(&mut self) -> Result<()> {
         let image = self.image.display().to_string();
         let mount = self.mount.display().to_string();
-        run("mount", &["-t", "ext4", "-o", "loop", &image, &mount])?;
+        run("mount", &["-t", "ext4", "-o", "loop", &image, &mount])
+            .context("mounting a test disk needs root and loop devices")?;
         self.mounted = true;
         Ok(())
     }
@@ -115,15 +96,10 @@ impl Disk {
         Ok(false)
     }
 
-    /// Cuts the power: from now on every write fails, and what was not synced is gone. False where
-    /// this machine has no program to ask the kernel for that.
-    pub fn cut_power(&self) -> Result<bool> {
-        if binary::installed("python3").is_none() {
-            return Ok(false);
-        }
+    /// Simulates a power cut: all further writes fail, and unsynced data is lost.
+    pub fn cut_power(&self) -> Result<()> {
         let path = self.mount.display().to_string();
-        run("python3", &["-c", SHUTDOWN, &path])?;
-        Ok(true)
+        run("python3", &["-c", SHUTDOWN, &path])
     }
 
     /// Unmounts and mounts again, as after a reboot.
@@ -189,13 +165,8 @@ impl Drop for Disk {
 }
 
 fn run(program: &str, arguments: &[&str]) -> Result<()> {
-    let output = Command::new(program)
+    let output = Command::new(binary::require(program)?)
         .args(arguments)
-        // The disk tools are not on every user's PATH.
-        .env(
-            "PATH",
-            "/usr/local/bin:/usr/local/sbin:/usr/bin:/usr/sbin:/bin:/sbin",
-        )
         .output()
         .with_context(|| format!("run {program}"))?;
     let stderr = String::from_utf8_lossy(&output.stderr);

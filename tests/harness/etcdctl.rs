@@ -15,10 +15,10 @@ pub struct Etcdctl {
 }
 
 impl Etcdctl {
-    /// None where `etcdctl` is not installed.
-    pub fn if_installed(endpoint: &str) -> Option<Self> {
-        let program = binary::installed("etcdctl")?;
-        Some(Self {
+    /// Fails if `etcdctl` is not installed.
+    pub fn if_installed(endpoint: &str) -> Result<Self> {
+        let program = binary::require("etcdctl")?;
+        Ok(Self {
             program,
             endpoint: endpoint.to_owned(),
         })

@@ -43,13 +43,10 @@ impl Nginx {
             }}"
         );
         fs::write(directory.path().join("nginx.conf"), config)?;
-        // Debian puts it outside the PATH of ordinary users.
-        let program = binary::installed("nginx").unwrap_or_else(|| "/usr/sbin/nginx".into());
-        let mut command = Command::new(program);
+        let mut command = Command::new(binary::require("nginx")?);
         command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]);
         command.arg(directory.path());
-        let process = Process::spawn("nginx", command, &directory.path().join("output"))
-            .context("`bin/setup.sh test` installs nginx")?;
+        let process = Process::spawn("nginx", command, &directory.path().join("output"))?;
         let listens = || TcpStream::connect(("127.0.0.1", port)).ok();
         wait::until("nginx to listen", START_DEADLINE, listens)
             .with_context(|| process.printed())?;

@@ -89,13 +89,9 @@ impl Server {
         Self::start(Kind::subject(), Options::default())
     }
 
-    /// Starts etcd on a fresh directory; where it is not installed, says so and answers None.
-    pub fn etcd_if_installed() -> Result<Option<Self>> {
-        if binary::installed("etcd").is_none() {
-            println!("skipped: etcd is not installed here, so there is nothing to compare with");
-            return Ok(None);
-        }
-        Self::start(Kind::Etcd, Options::default()).map(Some)
+    /// Starts etcd on a fresh directory and waits until it is ready.
+    pub fn etcd() -> Result<Self> {
+        Self::start(Kind::Etcd, Options::default())
     }
 
     /// Starts a server and waits until it is ready.
@@ -319,7 +315,7 @@ fn spawn(kind: Kind, dir: &Path, options: &Options, ports: Ports) -> Result<Proc
 }
 
 fn etcd_command(dir: &Path, member: Option<&Member>, ports: Ports) -> Result<Command> {
-    let program = binary::installed("etcd").context("etcd is not installed")?;
+    let program = binary::require("etcd")?;
     let client = format!("http://127.0.0.1:{}", ports.grpc);
     let peer = format!("http://127.0.0.1:{}", ports.peer);
     let name = format!("node{}", member.map_or(1, |member| member.node_id));

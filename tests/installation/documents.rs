@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use harness::binary;
 use tempfile::TempDir;
 
-use crate::{isolated_shell, lacks, printed};
+use crate::{isolated_shell, printed};
 
 /// Marks a block that cannot be run automatically.
 const BY_HAND: &str = "<!-- by hand: ";
@@ -44,9 +44,7 @@ fn blocks(document: &str) -> Result<Vec<Block>> {
 
 /// Runs the blocks in order in one shell, like a user pasting them.
 fn run(blocks: &[Block]) -> Result<()> {
-    let Some(mut shell) = isolated_shell() else {
-        return Ok(());
-    };
+    let mut shell = isolated_shell()?;
     let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
     // `set -m` enables job numbers, as in an interactive shell.
     let mut script = "set -euo pipefail\nset -m\nip link set lo up\n".to_owned();
@@ -75,6 +73,7 @@ fn run(blocks: &[Block]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs network namespaces: make test"]
 fn quick_start_works_as_written() -> Result<()> {
     let mut all = blocks("docs/quick-start.md")?;
     let last = all.pop().context("a last block")?;
@@ -94,10 +93,10 @@ fn quick_start_works_as_written() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs network namespaces: make test"]
 fn readme_works_as_written() -> Result<()> {
-    if lacks(&["curl", "etcdctl"]) {
-        return Ok(());
-    }
+    binary::require("curl")?;
+    binary::require("etcdctl")?;
     // Stands in for `make run`, whose block is left out.
     let node = Block {
         commands: "placement-ctl cluster start --members 1\n".to_owned(),

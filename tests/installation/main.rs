@@ -6,7 +6,7 @@ mod package;
 
 use std::process::{Command, Output};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use harness::binary;
 
 /// Checks that a command succeeded and returns its standard output.
@@ -21,17 +21,6 @@ fn printed(output: &Output) -> Result<String> {
     Ok(out)
 }
 
-/// Says why a test cannot run when one of these programs is missing.
-fn lacks(programs: &[&str]) -> bool {
-    let missing = programs
-        .iter()
-        .find(|name| binary::installed(name).is_none());
-    if let Some(name) = missing {
-        println!("skipped: {name} is not installed here");
-    }
-    missing.is_some()
-}
-
 fn isolated() -> Command {
     let mut command = Command::new("unshare");
     command.args(["--net", "--pid", "--fork", "--kill-child", "--mount-proc"]);
@@ -44,17 +33,15 @@ fn isolated_as_user() -> Command {
     command
 }
 
-/// A shell with a network, processes and ports of its own, which all end with it. `None`: not possible here.
-fn isolated_shell() -> Option<Command> {
-    if lacks(&["unshare", "ip", "bash"]) {
-        return None;
-    }
+/// A command prefix that runs its arguments in new network and PID namespaces, which end with it.
+fn isolated_shell() -> Result<Command> {
+    binary::require("unshare")?;
+    binary::require("ip")?;
     for shell in [isolated, isolated_as_user] as [fn() -> Command; 2] {
         let tried = shell().args(["ip", "link", "set", "lo", "up"]).output();
         if tried.is_ok_and(|output| output.status.success()) {
-            return Some(shell());
+            return Ok(shell());
         }
     }
-    println!("skipped: no namespaces here");
-    None
+    bail!("this machine does not allow network and PID namespaces")
 }

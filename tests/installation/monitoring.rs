@@ -13,7 +13,7 @@ use harness::{Options, Server, binary, server, wait};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{lacks, printed};
+use crate::printed;
 
 /// Prefixes of this server's metric names.
 const PREFIXES: [&str; 4] = ["etcd_", "grpc_server_", "placement_", "process_"];
@@ -88,10 +88,9 @@ fn alerts_and_dashboard_use_existing_metrics() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Prometheus: make installation-test"]
 fn alert_rules_pass_promtool() -> Result<()> {
-    if lacks(&["promtool"]) {
-        return Ok(());
-    }
+    binary::require_from("promtool", "installation")?;
     for (what, name) in [("check", "alerts.yaml"), ("test", "alerts.test.yaml")] {
         printed(
             &Command::new("promtool")
@@ -104,10 +103,9 @@ fn alert_rules_pass_promtool() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Prometheus: make installation-test"]
 fn dashboard_queries_return_data_in_prometheus() -> Result<()> {
-    if lacks(&["prometheus"]) {
-        return Ok(());
-    }
+    binary::require_from("prometheus", "installation")?;
     let dir = TempDir::new_in(binary::scratch()?)?;
     let node = node(&dir)?;
     let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;

@@ -8,64 +8,86 @@ use anyhow::{Context, Result, ensure};
 use harness::binary;
 use tempfile::TempDir;
 
-use crate::{lacks, printed};
+use crate::printed;
 
-/// How tests/package.sh ends when something is missing that it needs.
-const SKIPPED: i32 = 77;
+/// The output of `bin/dist.sh`, in a temporary directory.
+struct Packages {
+    /// The root of the unpacked archive.
+    unpacked: PathBuf,
+    deb: PathBuf,
+    _dir: TempDir,
+}
+
+impl Packages {
+    fn build() -> Result<Self> {
+        for program in ["tar", "strip", "dpkg-deb", "dpkg-shlibdeps"] {
+            binary::require(program)?;
+        }
+        let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
+        let packed = Command::new("bash")
+            .arg(binary::workspace().join("bin/dist.sh"))
+            .env("DIST", dir.path())
+            .env("BIN", binary::placement_center()?)
+            .env("CTL", binary::placement_ctl()?)
+            .output()?;
+        let packages: Vec<PathBuf> = printed(&packed)?.lines().map(PathBuf::from).collect();
+        let [archive, deb] = &packages[..] else {
+            anyhow::bail!("two packages, not {packages:?}");
+        };
+        let mut tar = Command::new("tar");
+        printed(
+            &tar.arg("-xzf")
+                .arg(archive)
+                .arg("-C")
+                .arg(dir.path())
+                .output()?,
+        )?;
+        Ok(Self {
+            unpacked: archive.with_extension("").with_extension(""),
+            deb: deb.clone(),
+            _dir: dir,
+        })
+    }
+
+    fn completion(&self, file: &str) -> PathBuf {
+        self.unpacked.join("completions").join(file)
+    }
+
+    fn check_syntax(&self, shell: &str, file: &str) -> Result<()> {
+        let mut command = Command::new(binary::require_from(shell, "installation")?);
+        printed(&command.arg("-n").arg(self.completion(file)).output()?).map(drop)
+    }
+}
 
 #[test]
-fn the_packages_hold_what_runs() -> Result<()> {
-    if lacks(&["bash", "tar", "strip", "dpkg-deb", "dpkg-shlibdeps"]) {
-        return Ok(());
-    }
-    let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
-    let packed = Command::new("bash")
-        .arg(binary::workspace().join("bin/dist.sh"))
-        .env("DIST", dir.path())
-        .env("BIN", binary::placement_center()?)
-        .env("CTL", binary::placement_ctl()?)
-        .output()?;
-    let packages: Vec<PathBuf> = printed(&packed)?.lines().map(PathBuf::from).collect();
-    let [archive, package] = &packages[..] else {
-        anyhow::bail!("two packages, not {packages:?}");
-    };
-
-    let unpacked = Command::new("tar")
-        .arg("-xzf")
-        .arg(archive)
-        .arg("-C")
-        .arg(dir.path())
-        .output()?;
-    printed(&unpacked)?;
-    let root = archive.with_extension("").with_extension("");
+fn archive_has_working_binaries_and_completions() -> Result<()> {
+    let packages = Packages::build()?;
     for program in ["placement-center", "placement-ctl"] {
-        let version = Command::new(root.join("bin").join(program))
+        let version = Command::new(packages.unpacked.join("bin").join(program))
             .arg("--version")
             .output()?;
         ensure!(printed(&version)?.starts_with(program), "{version:?}");
     }
-    for (shell, file) in [
-        ("bash", "placement-ctl.bash"),
-        ("zsh", "_placement-ctl"),
-        ("fish", "placement-ctl.fish"),
-    ] {
-        let file = root.join("completions").join(file);
-        ensure!(
-            fs::metadata(&file)?.len() > 1000,
-            "{} is empty",
-            file.display()
-        );
-        if !lacks(&[shell]) {
-            printed(&Command::new(shell).arg("-n").arg(&file).output()?)?;
-        }
+    for file in ["placement-ctl.bash", "_placement-ctl", "placement-ctl.fish"] {
+        let size = fs::metadata(packages.completion(file))?.len();
+        ensure!(size > 1000, "{file} has only {size} bytes");
     }
+    packages.check_syntax("bash", "placement-ctl.bash")
+}
 
-    let tried = Command::new(binary::workspace().join("tests/package.sh"))
-        .arg(package)
-        .output()?;
-    println!("{}", String::from_utf8_lossy(&tried.stdout));
-    if tried.status.code() != Some(SKIPPED) {
-        printed(&tried)?;
-    }
+#[test]
+#[ignore = "needs zsh and fish: make installation-test"]
+fn zsh_and_fish_parse_their_completions() -> Result<()> {
+    let packages = Packages::build()?;
+    packages.check_syntax("zsh", "_placement-ctl")?;
+    packages.check_syntax("fish", "placement-ctl.fish")
+}
+
+#[test]
+#[ignore = "needs root, namespaces and overlayfs: make test"]
+fn deb_installs_runs_and_purges() -> Result<()> {
+    let packages = Packages::build()?;
+    let mut script = Command::new(binary::workspace().join("tests/package.sh"));
+    println!("{}", printed(&script.arg(&packages.deb).output()?)?);
     Ok(())
 }

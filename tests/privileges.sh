@@ -1,0 +1,37 @@
+#!/bin/bash
+# Probes the privileges that some ignored tests need. Prints a `--skip` argument for each test that this machine
+# cannot run, and the reason on standard error.
+set -euo pipefail
+PATH=$PATH:/usr/sbin:/sbin
+
+has_loop_devices() {
+    local work status=1
+    work=$(mktemp --directory)
+    mkdir "$work/mount"
+    if truncate --size=8M "$work/image" && mkfs.ext4 -q -F "$work/image" &&
+        mount -t ext4 -o loop "$work/image" "$work/mount"; then
+        umount "$work/mount" && status=0
+    fi
+    rm -rf "$work"
+    return $status
+}
+
+has_namespaces() {
+    local isolated=(unshare --net --pid --fork --kill-child --mount-proc)
+    "${isolated[@]}" ip link set lo up || "${isolated[@]}" --map-root-user ip link set lo up
+}
+
+has_overlay_root() {
+    [[ $(id -u) -eq 0 ]] && unshare --mount --net true && grep -q overlay /proc/filesystems
+}
+
+# need PROBE DESCRIPTION TEST...: skips the tests unless the probe succeeds.
+need() {
+    "$1" >/dev/null 2>&1 && return
+    echo "skipping tests that need $2: ${*:3}" >&2
+    printf -- '--skip %s\n' "${@:3}"
+}
+
+need has_loop_devices "root and loop devices" disks:: write_stalled_on_full_disk disk_images_contain power_cut_stops
+need has_namespaces "network namespaces" documents::
+need has_overlay_root "root, namespaces and overlayfs" deb_installs
