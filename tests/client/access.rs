@@ -286,7 +286,7 @@ async fn client_certificate_is_presented_and_required() -> Result<()> {
     let known = tls
         .clone()
         .identity(read("client-ann.crt")?, read("client-ann.key")?);
-    let client = options().tls(known).client()?;
+    let client = options().deadline(DEADLINE).tls(known).client()?;
     client.put("a", "1").await?;
     let unauthenticated = options().tls(tls).client()?;
     let error = unauthenticated

@@ -63,7 +63,8 @@ async fn reported_revision(center: &mut PlacementServiceClient<Channel>, node: u
 
 #[tokio::test(flavor = "multi_thread")]
 async fn applied_revision_is_reported_before_next_heartbeat() -> Result<()> {
-    const INTERVAL: Duration = Duration::from_secs(8);
+    // An early heartbeat is sent after a tenth of the interval, which leaves seconds to tell it from a regular one.
+    const INTERVAL: Duration = Duration::from_secs(20);
     let interval = INTERVAL.as_millis();
     let options = Options {
         config: format!(
@@ -119,14 +120,13 @@ async fn broker_lease_expires_locally_when_center_is_down() -> Result<()> {
     wait::until_async("the lease", DEADLINE, || lease.holds()).await?;
 
     let others = cluster.others(leader);
-    let start = Instant::now();
     for member in &others {
         cluster.kill(*member)?;
     }
+    // No heartbeat sent after this point is answered, so the lease must end within one lease period.
+    let expiry = Instant::now() + LEASE;
     wait::until_async("the end of the lease", DEADLINE, || !lease.holds()).await?;
-    let held = start.elapsed();
-    println!("without a center it led for {held:?}");
-    ensure!(held < LEASE, "longer than its lease");
+    ensure!(!lease.holds_at(expiry), "it outlasted its lease");
     for member in cluster.ids() {
         cluster.respawn(member)?;
     }

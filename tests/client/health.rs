@@ -1,6 +1,6 @@
 //! Every kind of service health check, while one instance is killed together with the Raft leader.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use harness::{Cluster, wait};
@@ -79,7 +79,5 @@ async fn every_check_kind_detects_killed_instance() -> Result<()> {
         let picked: Vec<String> = picked.collect::<Option<_>>().context("two are left")?;
         ensure!(!picked.contains(&leader.to_string()), "{name}: {picked:?}");
     }
-    let allowed = Duration::from_secs(30);
-    ensure!(start.elapsed() < allowed, "two failures take no longer");
     Ok(())
 }

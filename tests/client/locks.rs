@@ -45,9 +45,9 @@ async fn lease_expires_locally_when_server_is_down() -> Result<()> {
     let lease = client.lease(Duration::from_secs(3)).await?;
     ensure!(lease.holds());
     server.kill()?;
-    timeout(Duration::from_secs(10), lease.ended())
+    timeout(DEADLINE, lease.ended())
         .await
-        .context("it should end in three seconds")?;
+        .context("the lease did not expire")?;
     ensure!(!lease.holds());
     Ok(())
 }

@@ -1,7 +1,5 @@
 //! Watches deliver every change once and in order, even when the serving member fails.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use harness::{Cluster, Server, client as wire};
 use placement_client::{Change, Client, Code, Told, Watch, Watcher};
@@ -161,7 +159,7 @@ async fn watch_fails_over_from_hung_member() -> Result<()> {
     cluster.pause(follower)?;
     let written = client([cluster.url(leader)?])?.put("a", "1").await?;
     for watcher in &mut watchers {
-        let response = timeout(Duration::from_secs(30), next(watcher)).await;
+        let response = timeout(DEADLINE, next(watcher)).await;
         ensure!(response.context("it waits for a member that hangs")??.0 == written);
     }
     cluster.resume(follower)?;

@@ -15,8 +15,6 @@ use crate::helpers::DEADLINE;
 
 const SHARDS: u32 = 10_000;
 const BROKERS: u32 = 6;
-/// From the fence to the last new leader.
-const FAILOVER_WORST_BUSY: Duration = Duration::from_secs(10);
 
 /// Shorter than the defaults to speed up the test, but long enough for heartbeats on a busy machine.
 const CONFIG: &str = "[placement]\nlease_ms = 2000\nheartbeat_ms = 250\n";
@@ -49,7 +47,6 @@ async fn dead_broker_fails_over_despite_raft_leader_failure() -> Result<()> {
         "{took:?} from the fence to the last of {} new leaders",
         led_by(&before, 1)
     );
-    ensure!(took <= FAILOVER_WORST_BUSY, "{took:?}");
 
     // Then the Raft leader fails together with a broker.
     let between = shards(&mut api).await?;

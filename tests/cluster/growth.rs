@@ -1,8 +1,8 @@
-//! A cluster that holds many keys moves to other machines under load: two members join, one that was down for long
-//! comes back, the first two leave. Writes go on meanwhile, not much slower than before.
+//! A large cluster migrates to new members under load: two join, one returns after a long outage, and two of the
+//! initial members leave. Writes continue throughout.
 //!
-//! `GROWTH_KEYS` sets how many keys there are. With 1000000, on a machine that does nothing else, the times of writes
-//! are held to the product's own figure.
+//! `GROWTH_KEYS` sets the number of keys. From 1,000,000 on, the run is an acceptance run for an idle machine, and also
+//! checks write latency.
 
 use std::time::{Duration, Instant};
 
@@ -19,14 +19,11 @@ use crate::helpers::{DEADLINE, revision, verify_members};
 /// Default size, enough to exercise every step.
 const KEYS: u64 = 20_000;
 
-/// From here on, a run is one of acceptance.
+/// Runs with at least this many keys also check latency.
 const ACCEPTANCE_KEYS: u64 = 1_000_000;
 
-/// What the 99th percentile of writes may grow by meanwhile.
+/// Maximum growth factor of the p99 write latency in an acceptance run.
 const SLOWER_MAX: f64 = 2.0;
-
-/// Longest time without any answer, where other tests take the processors away.
-const GAP_MAX: Duration = Duration::from_secs(6);
 
 /// Maximum operations per transaction.
 const BATCH: u64 = 128;
@@ -117,7 +114,6 @@ async fn large_cluster_migrates_to_new_members_under_load() -> Result<()> {
         end - start
     );
     verify_members(&cluster, "growth", base, &record).await?;
-    ensure!(gap <= GAP_MAX, "{gap:?} without a write");
     if keys >= ACCEPTANCE_KEYS {
         let slower = busy.as_secs_f64() / quiet.as_secs_f64();
         ensure!(

@@ -10,7 +10,7 @@ use harness::{Cluster, client, history};
 /// Timeout for any step on a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
-/// From this many rounds on, a run is one of acceptance.
+/// Runs with at least this many rounds are acceptance runs.
 const ACCEPTANCE_ROUNDS: u64 = 15;
 
 /// How often a fault is repeated.
@@ -18,7 +18,7 @@ pub fn rounds(default: u64) -> u64 {
     count_from("CLUSTER_ROUNDS", default)
 }
 
-/// Whether times are held to the product's own figures.
+/// Whether this is an acceptance run, which checks latency targets and needs an idle machine.
 pub fn is_acceptance() -> bool {
     rounds(0) >= ACCEPTANCE_ROUNDS
 }

@@ -1,8 +1,8 @@
-//! A cluster of real processes under load and under faults: what was acknowledged stays, reads are not stale,
-//! refusals tell the truth, and all members end with the same state.
+//! Clusters of real processes under load and faults: acknowledged writes survive, reads are not stale, rejected writes
+//! have no effect, and all members converge.
 //!
-//! `CLUSTER_ROUNDS` sets how often each fault is repeated; from 15 on, the times of elections are held to
-//! the product's own figures, on a machine that does nothing else. `CLUSTER_SEED` repeats the choices of a run.
+//! `CLUSTER_ROUNDS` sets how often each fault is repeated. From 15 on, the run is an acceptance run for an idle
+//! machine, and also checks election times. `CLUSTER_SEED` sets the seed.
 
 mod brokers;
 mod calls;

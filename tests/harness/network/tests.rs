@@ -22,10 +22,10 @@ async fn connection(network: &Network) -> (TcpStream, TcpStream) {
     (near.expect("the proxy listens"), far)
 }
 
-async fn arrives(stream: &mut TcpStream) -> Option<u8> {
+async fn arrives(stream: &mut TcpStream, within: Duration) -> Option<u8> {
     let mut byte = [0; 1];
     let read = stream.read_exact(&mut byte);
-    match tokio::time::timeout(NOTHING, read).await {
+    match tokio::time::timeout(within, read).await {
         Ok(Ok(_)) => Some(byte[0]),
         Ok(Err(_)) | Err(_) => None,
     }
@@ -36,14 +36,14 @@ async fn hold_blocks_one_direction_until_healed() {
     let network = Network::new([1, 2]).expect("ports");
     let (mut near, mut far) = connection(&network).await;
     near.write_all(b"a").await.expect("sent");
-    assert_eq!(arrives(&mut far).await, Some(b'a'));
+    assert_eq!(arrives(&mut far, DEADLINE).await, Some(b'a'));
     network.hold(1, 2);
     near.write_all(b"b").await.expect("sent");
-    assert_eq!(arrives(&mut far).await, None);
+    assert_eq!(arrives(&mut far, NOTHING).await, None);
     far.write_all(b"c").await.expect("sent");
-    assert_eq!(arrives(&mut near).await, Some(b'c'));
+    assert_eq!(arrives(&mut near, DEADLINE).await, Some(b'c'));
     network.heal();
-    assert_eq!(arrives(&mut far).await, Some(b'b'));
+    assert_eq!(arrives(&mut far, DEADLINE).await, Some(b'b'));
 }
 
 #[tokio::test]
@@ -53,7 +53,7 @@ async fn delay_applies_and_sever_closes_connection() {
     network.delay(1, 2, NOTHING / 4);
     let start = Instant::now();
     near.write_all(b"a").await.expect("sent");
-    assert_eq!(arrives(&mut far).await, Some(b'a'));
+    assert_eq!(arrives(&mut far, DEADLINE).await, Some(b'a'));
     assert!(start.elapsed() >= NOTHING / 4, "{:?}", start.elapsed());
     network.sever(2, 1);
     let mut rest = Vec::new();
