@@ -1,6 +1,6 @@
 //! Alarms that are activated and cleared by RPC.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use harness::etcdctl::Etcdctl;
 use harness::{Cluster, Kind, Options, Server, client, wait};
 use protocol::etcdserverpb::AlarmType::{Corrupt, Nospace};
@@ -9,14 +9,13 @@ use protocol::etcdserverpb::watch_client::WatchClient;
 use protocol::etcdserverpb::watch_request::RequestUnion;
 use protocol::etcdserverpb::{WatchCreateRequest, WatchRequest};
 
-use crate::steps::*;
+use crate::helpers::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn alarms_act_as_in_etcd_and_survive_a_restart() -> Result<()> {
+async fn alarms_match_etcd_and_survive_restart() -> Result<()> {
     for kind in [Kind::Etcd, Kind::Center] {
         let mut server = Server::start(kind, Options::default())?;
-        let etcdctl =
-            Etcdctl::if_installed(&server.endpoint()).context("etcdctl is not installed")?;
+        let etcdctl = Etcdctl::if_installed(&server.endpoint())?;
         put(&server, 0..1).await?;
         for _ in 0..2 {
             assert_eq!(
@@ -53,7 +52,7 @@ async fn alarms_act_as_in_etcd_and_survive_a_restart() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_with_a_corrupt_alarm_hands_over_and_ends_its_watches() -> Result<()> {
+async fn corrupt_alarm_transfers_leadership_and_ends_watches() -> Result<()> {
     let cluster = Cluster::three()?;
     let corrupt = cluster.leader(DEADLINE)?;
     let other = cluster.member(cluster.others(corrupt)[0])?;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 
 use crate::binary;
 
-/// An installed `etcdctl` that speaks to one endpoint.
+/// An `etcdctl` bound to one endpoint.
 #[derive(Clone, Debug)]
 pub struct Etcdctl {
     program: PathBuf,
@@ -15,10 +15,10 @@ pub struct Etcdctl {
 }
 
 impl Etcdctl {
-    /// None where `etcdctl` is not installed.
-    pub fn if_installed(endpoint: &str) -> Option<Self> {
-        let program = binary::installed("etcdctl")?;
-        Some(Self {
+    /// Fails if `etcdctl` is not installed.
+    pub fn if_installed(endpoint: &str) -> Result<Self> {
+        let program = binary::require("etcdctl")?;
+        Ok(Self {
             program,
             endpoint: endpoint.to_owned(),
         })
