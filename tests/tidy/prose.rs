@@ -164,7 +164,7 @@ pub fn undocumented_keys(configuration: &str, manual: &str) -> Vec<Finding> {
         .filter(|key| !manual.contains(&format!("`{key}`")))
         .map(|key| {
             Finding::file(
-                "docs/operations.md",
+                "docs/configuration.md",
                 format!("the key `{key}` is not documented"),
             )
         })
