@@ -50,7 +50,7 @@ completions() {
 
 documents() {
     local file
-    for file in README.md README.zh-CN.md CHANGELOG.md docs/*.md docs/decisions/*.md; do
+    for file in README.md README.zh-CN.md CHANGELOG.md docs/*.md docs/*.png docs/decisions/*.md; do
         copy "$file" "$1/$file"
     done
 }

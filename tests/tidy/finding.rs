@@ -1,22 +1,22 @@
-//! One breach of a rule: where it is, and what to do about it.
+//! One violation of a rule.
 
 use std::fmt;
 
-/// A place in a file and the rule it breaks.
+/// A violation and its location.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Finding {
     /// Relative to the root of the repository.
     pub path: String,
     /// Counted from 1; 0 means the file as a whole.
     pub line: usize,
-    /// What an exception has to name to excuse this one: a function, a lint, a word.
+    /// The offending name or link.
     pub subject: String,
     /// What is wrong and what is wanted.
     pub message: String,
 }
 
 impl Finding {
-    /// A breach at a line.
+    /// A violation at a line.
     pub fn at(path: &str, line: usize, subject: &str, message: impl Into<String>) -> Finding {
         Finding {
             path: path.to_owned(),
@@ -26,7 +26,7 @@ impl Finding {
         }
     }
 
-    /// A breach of the file as a whole.
+    /// A violation of the file as a whole.
     pub fn file(path: &str, message: impl Into<String>) -> Finding {
         Finding::at(path, 0, "", message)
     }

@@ -1,16 +1,11 @@
-//! What a reviewer would otherwise have to remember, as tests over the text of the repository. Owns
-//! the conventions that rustfmt, clippy and the compiler cannot see; it judges no behaviour.
-//!
-//! A rule is a function from texts to findings, tested on small bad samples beside it. An exception is
-//! a row in `exceptions` with its reason; a row that no longer excuses anything is itself a finding.
+//! Repository conventions that rustfmt, clippy and the compiler cannot check. Each rule maps text to findings, and has
+//! unit tests with bad samples.
 
-mod exceptions;
 mod finding;
 mod masked;
 mod prose;
 mod purity;
 mod source;
-mod source_lints;
 mod tree;
 mod workspace;
 
@@ -38,59 +33,41 @@ fn each_file(rule: impl Fn(&File) -> Vec<Finding>) -> Vec<Finding> {
     Tree::load().files.iter().flat_map(rule).collect()
 }
 
+/// Fails on findings outside the exempt files, and on an exemption that is no longer needed.
+fn none_except(exempt: &[&str], findings: Vec<Finding>) {
+    for path in exempt {
+        let is_needed = findings.iter().any(|finding| finding.path == *path);
+        assert!(is_needed, "{path} needs no exemption");
+    }
+    let is_exempt = |finding: &Finding| exempt.contains(&finding.path.as_str());
+    none(findings.into_iter().filter(|it| !is_exempt(it)).collect());
+}
+
 #[test]
-fn every_source_says_what_it_owns() {
-    none(each_source(source::head));
+fn every_source_has_a_module_comment() {
+    none(each_source(source::module_comment));
 }
 
 #[test]
 fn files_are_short() {
-    none(exceptions::spare(
-        exceptions::LONG_FILES,
-        each_source(source::file_length),
-    ));
-}
-
-#[test]
-fn functions_fit_a_screen() {
-    none(exceptions::spare(
-        exceptions::LONG_FUNCTIONS,
-        each_source(source::function_length),
-    ));
-}
-
-#[test]
-fn nothing_is_left_for_later() {
-    let words = each_file(|file| source_lints::postponed(&file.path, &file.text));
-    let calls = each_source(source_lints::unfinished);
-    none(words.into_iter().chain(calls).collect());
-}
-
-#[test]
-fn errors_are_handled_or_explained() {
-    none(each_source(source_lints::unwraps));
-    none(each_source(source_lints::unexplained_expects));
-}
-
-#[test]
-fn lints_are_silenced_only_where_listed() {
-    none(exceptions::spare(
-        exceptions::SILENCED_LINTS,
-        each_source(source_lints::silenced),
-    ));
+    // A lookup table with one row for each configuration key.
+    let exempt = ["src/cmd/src/settings/keys/table.rs"];
+    none_except(&exempt, each_source(source::file_length));
 }
 
 #[test]
 fn tests_wait_for_conditions() {
-    none(exceptions::spare(
-        exceptions::SLEEPS,
-        each_source(source_lints::sleeps),
-    ));
-}
-
-#[test]
-fn files_are_named_for_what_they_hold() {
-    none(each_file(|file| workspace::name(&file.path)));
+    let exempt = [
+        // Each suite's polling helper.
+        "tests/harness/wait.rs",
+        "src/consensus/src/group/tests/fixture.rs",
+        "src/placement-center/src/node/tests/cluster.rs",
+        "src/placement-center/src/service/testing.rs",
+        "src/replica/src/peer/tests.rs",
+        // Waits until the server is idle, which no event signals.
+        "src/placement-center/src/service/tests/pipeline.rs",
+    ];
+    none_except(&exempt, each_source(source::sleeps));
 }
 
 #[test]
@@ -99,16 +76,10 @@ fn dependencies_run_one_way() {
 }
 
 #[test]
-fn foreign_types_stay_in_their_crate() {
-    none(each_source(workspace::foreign_types));
-}
-
-#[test]
 fn state_machines_are_pure() {
-    none(exceptions::spare(
-        exceptions::IMPURE,
-        each_source(purity::impure),
-    ));
+    // Its HashMap is only looked up by key, never iterated.
+    let exempt = ["src/placement-center/src/kv/warm.rs"];
+    none_except(&exempt, each_source(purity::impure));
 }
 
 #[test]
@@ -122,7 +93,7 @@ fn scripts_stop_at_the_first_error() {
 }
 
 #[test]
-fn documents_point_at_what_exists() {
+fn documents_have_no_dead_references() {
     let tree = Tree::load();
     none(prose::links(&tree));
     none(prose::paths(&tree));

@@ -1,5 +1,4 @@
-//! Rust text with the contents of comments, strings and characters blanked, so that a rule about code
-//! does not stumble over words in prose. A lexer of the few tokens that matter, not a parser.
+//! Rust source with comments, strings and characters blanked, so that rules match code only.
 
 use std::ops::Range;
 
@@ -54,7 +53,7 @@ impl Masked {
 }
 
 /// Offsets at which `word` stands in `text`, not as a part of a longer name.
-pub fn words<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = usize> + 'a {
+fn words<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = usize> + 'a {
     let name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
     let bytes = text.as_bytes();
     text.match_indices(word)
@@ -68,7 +67,7 @@ pub fn words<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = usize> + 
 }
 
 /// The offset after the bracket that closes the one at `open`.
-pub fn close(code: &str, open: usize) -> usize {
+fn close(code: &str, open: usize) -> usize {
     let bytes = code.as_bytes();
     let (begin, end) = match bytes[open] {
         b'{' => (b'{', b'}'),

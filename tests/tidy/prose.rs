@@ -1,4 +1,4 @@
-//! Rules on text that is not Rust: lines, scripts, documents and what they point at.
+//! Rules for lines, shell scripts and documents.
 
 use std::path::{Component, Path};
 
@@ -76,7 +76,7 @@ pub fn links(tree: &Tree) -> Vec<Finding> {
                     &file.path,
                     line,
                     &target,
-                    format!("`{target}` leads nowhere"),
+                    format!("`{target}` is a dead link"),
                 ));
             }
         }
@@ -229,6 +229,8 @@ fn resolves(tree: &Tree, document: &str, target: &str) -> bool {
     let file = tree.files.iter().find(|file| file.path == path);
     match file {
         Some(file) if !anchor.is_empty() => headings(&file.text).any(|heading| heading == anchor),
+        // Images are not in the tree.
+        None if path.ends_with(".png") => Path::new(env!("CARGO_MANIFEST_DIR")).join(path).exists(),
         found => found.is_some() || (!path.is_empty() && tree.has(&path)),
     }
 }

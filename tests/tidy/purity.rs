@@ -1,11 +1,10 @@
-//! State machines and the consensus core give the same output for the same input on every machine. This
-//! keeps out of their files the names through which time, chance, threads and the outside world enter.
+//! State machines and the Raft core must be deterministic, so they may not use clocks, hash maps, threads or I/O.
 
 use crate::finding::Finding;
 use crate::masked::Masked;
 use crate::source::is_test_file;
 
-/// Files and folders that must be pure.
+/// Files and directories that must be pure.
 const PURE: [&str; 5] = [
     "src/placement-center/src/kv/",
     "src/placement-center/src/machine",

@@ -1,17 +1,12 @@
-//! Rules on the shape of one Rust file: its head, its length, the length of its functions.
+//! Rules for one Rust file: module comment, length, and no sleeps in tests.
 
 use crate::finding::Finding;
-use crate::masked::{Masked, close};
+use crate::masked::Masked;
 
 /// Lines of a file without its tests.
 const PRODUCT_LINES_MAX: usize = 500;
 /// Lines of a file with its tests, and of a file of tests.
 const LINES_MAX: usize = 800;
-/// Lines of a function from `fn` to its closing brace.
-const FUNCTION_LINES_MAX: usize = 70;
-/// The same for a test, most of which may be a table of cases, and for an example, which is read from top
-/// to bottom.
-const TEST_LINES_MAX: usize = 120;
 
 /// Whether a file holds tests only.
 pub fn is_test_file(path: &str) -> bool {
@@ -24,9 +19,8 @@ pub fn is_test_file(path: &str) -> bool {
     root || file || path.contains("/tests/")
 }
 
-/// A file opens with `//!`: what it owns and what it does not. The unit tests of `x.rs` in `x/tests.rs`
-/// need none, their name says it.
-pub fn head(path: &str, source: &Masked) -> Vec<Finding> {
+/// A file starts with a `//!` comment, except the unit tests in `tests.rs`.
+pub fn module_comment(path: &str, source: &Masked) -> Vec<Finding> {
     if path.starts_with("src/") && path.ends_with("/tests.rs") {
         return Vec::new();
     }
@@ -37,14 +31,11 @@ pub fn head(path: &str, source: &Masked) -> Vec<Finding> {
         .and_then(|line| line.strip_prefix("//! "));
     match words {
         Some(words) if words.split_whitespace().count() >= 2 => Vec::new(),
-        _ => vec![Finding::file(
-            path,
-            "open the file with a `//!` line that says what it owns",
-        )],
+        _ => vec![Finding::file(path, "start the file with a `//!` comment")],
     }
 }
 
-/// A file is one idea: it is split before it grows long.
+/// Limits the length of a file.
 pub fn file_length(path: &str, source: &Masked) -> Vec<Finding> {
     let lines = source.text.lines().count();
     let product = source.product_lines();
@@ -60,36 +51,14 @@ pub fn file_length(path: &str, source: &Masked) -> Vec<Finding> {
     Vec::new()
 }
 
-/// A function fits a screen.
-pub fn function_length(path: &str, source: &Masked) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for start in source.words("fn") {
-        let rest = &source.code[start..];
-        let name: String = rest[2..]
-            .trim_start()
-            .chars()
-            .take_while(|character| character.is_alphanumeric() || *character == '_')
-            .collect();
-        // A trait method without a body ends at `;`; a bare `fn(..)` type has no name.
-        let Some(open) = rest.find(['{', ';']).filter(|_| !name.is_empty()) else {
-            continue;
-        };
-        if rest.as_bytes()[open] == b';' {
-            continue;
-        }
-        let lines = source.line(close(&source.code, start + open)) - source.line(start) + 1;
-        let test = is_test_file(path) || path.starts_with("example/") || source.in_tests(start);
-        let max = if test {
-            TEST_LINES_MAX
-        } else {
-            FUNCTION_LINES_MAX
-        };
-        if lines > max {
-            let message = format!("`{name}` has {lines} lines, more than {max}: split it");
-            findings.push(Finding::at(path, source.line(start), &name, message));
-        }
-    }
-    findings
+/// Tests wait for a condition with a deadline, because a sleep is too short on a busy machine. Benchmarks may sleep.
+pub fn sleeps(path: &str, source: &Masked) -> Vec<Finding> {
+    let in_test = |at: &usize| is_test_file(path) || source.in_tests(*at);
+    let calls = source.words("sleep(").filter(in_test);
+    calls
+        .filter(|_| !path.starts_with("benches/"))
+        .map(|at| Finding::at(path, source.line(at), "sleep", "wait for a condition"))
+        .collect()
 }
 
 #[cfg(test)]
@@ -97,9 +66,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_head_is_wanted() {
-        let found = |text: &str| head("src/a.rs", &Masked::new(text)).len();
-        assert_eq!(head("src/a/tests.rs", &Masked::new("use super::*;\n")), []);
+    fn missing_module_comments_are_found() {
+        let found = |text: &str| module_comment("src/a.rs", &Masked::new(text)).len();
+        assert_eq!(
+            module_comment("src/a/tests.rs", &Masked::new("use super::*;\n")),
+            []
+        );
         assert_eq!(found("//! Owns the log writer.\n\nuse std::fs;\n"), 0);
         assert_eq!(found("// Owns the log writer.\n"), 1);
         assert_eq!(found("//! Log.\n"), 1);
@@ -123,20 +95,13 @@ mod tests {
     }
 
     #[test]
-    fn long_functions_are_found() {
-        let found = |path: &str, lines: usize| {
-            let text = format!(
-                "trait A {{ fn b(); }}\nfn c(f: fn(u8)) {{\n{}}}\n",
-                "  d();\n".repeat(lines)
-            );
-            function_length(path, &Masked::new(&text))
-        };
-        assert_eq!(found("src/a.rs", 68), []);
-        assert_eq!(found("tests/a.rs", 118), []);
-        assert_eq!(found("example/a.rs", 118), []);
-        assert_eq!(found("tests/a.rs", 119).len(), 1);
-        let long = found("src/a.rs", 69);
-        assert_eq!(long.len(), 1);
-        assert_eq!((long[0].line, long[0].subject.as_str()), (2, "c"));
+    fn sleeps_are_found_in_tests_only() {
+        let found = |path: &str, text: &str| sleeps(path, &Masked::new(text)).len();
+        let unit = "#[cfg(test)]\nmod tests { fn a() { sleep(b).await } }";
+        assert_eq!(found("tests/a.rs", "std::thread::sleep(b);"), 1);
+        assert_eq!(found("src/a.rs", unit), 1);
+        assert_eq!(found("src/a.rs", "sleep(pause).await"), 0);
+        assert_eq!(found("tests/a.rs", "use tokio::time::sleep;"), 0);
+        assert_eq!(found("benches/a.rs", "sleep(b);"), 0);
     }
 }

@@ -1,11 +1,10 @@
-//! The text files of the repository as they lie on disk, so that a rule sees a file before it is
-//! committed. Build output and what a node leaves behind are no part of it.
+//! The text files of the working tree, uncommitted ones included. Build output and server data are skipped.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// Folders that hold no text of ours.
+/// Directories without source files.
 const SKIPPED: [&str; 8] = [
     ".git",
     "target",
@@ -38,17 +37,19 @@ impl Tree {
     pub fn load() -> Tree {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let mut files = Vec::new();
-        let mut folders = vec![root.to_path_buf()];
-        while let Some(folder) = folders.pop() {
-            for entry in fs::read_dir(&folder).expect("a folder of the repository can be listed") {
+        let mut directories = vec![root.to_path_buf()];
+        while let Some(directory) = directories.pop() {
+            for entry in
+                fs::read_dir(&directory).expect("a directory of the repository can be listed")
+            {
                 let path = entry
-                    .expect("a folder of the repository can be listed")
+                    .expect("a directory of the repository can be listed")
                     .path();
                 let relative = path.strip_prefix(root).expect("walked from the root");
                 let relative = relative.to_str().expect("paths are UTF-8").to_owned();
                 if path.is_dir() {
                     if !SKIPPED.contains(&relative.as_str()) {
-                        folders.push(path);
+                        directories.push(path);
                     }
                 } else if let Ok(text) = fs::read_to_string(&path) {
                     let mode = fs::metadata(&path).map_or(0, |data| data.permissions().mode());
@@ -75,11 +76,11 @@ impl Tree {
         &file.unwrap_or_else(|| panic!("{path} is missing")).text
     }
 
-    /// Whether there is a file, or a folder with files, of this path.
+    /// Whether there is a file, or a directory with files, of this path.
     pub fn has(&self, path: &str) -> bool {
-        let folder = format!("{}/", path.trim_end_matches('/'));
+        let directory = format!("{}/", path.trim_end_matches('/'));
         self.files
             .iter()
-            .any(|file| file.path == path || file.path.starts_with(&folder))
+            .any(|file| file.path == path || file.path.starts_with(&directory))
     }
 }

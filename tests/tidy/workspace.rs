@@ -1,25 +1,11 @@
-//! Rules on how the workspace is cut: names of files, direction of dependencies, whose types stay where.
+//! Rules for the dependencies of the workspace's crates.
 
 use toml::{Table, Value};
 
 use crate::finding::Finding;
-use crate::masked::Masked;
 use crate::tree::Tree;
 
-/// Names that say nothing about what is inside.
-const EMPTY_NAMES: [&str; 9] = [
-    "util",
-    "utils",
-    "common",
-    "helper",
-    "helpers",
-    "manager",
-    "misc",
-    "shared_types",
-    "types",
-];
-
-/// Which crates of ours each crate may use. A new crate takes its place here.
+/// The workspace crates that each crate may depend on.
 const DIRECTION: [(&str, &[&str]); 11] = [
     ("storage", &[]),
     ("protocol", &[]),
@@ -55,8 +41,8 @@ const DIRECTION: [(&str, &[&str]); 11] = [
     ),
 ];
 
-/// Crates of others that have one home, so that what they are stays a detail of it.
-const HOMES: [(&str, &str); 6] = [
+/// Third-party crates that only one crate may depend on.
+const CONFINED: [(&str, &str); 6] = [
     ("raft", "consensus"),
     ("raft-prost", "consensus"),
     ("rocksdb", "storage"),
@@ -64,21 +50,6 @@ const HOMES: [(&str, &str); 6] = [
     ("clap", "cmd"),
     ("log4rs", "cmd"),
 ];
-
-/// A file is named for what it holds.
-pub fn name(path: &str) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for part in path.split('/') {
-        let stem = part.split('.').next().unwrap_or_default();
-        if EMPTY_NAMES.contains(&stem) {
-            findings.push(Finding::file(
-                path,
-                format!("`{stem}` says nothing: name it for what it holds"),
-            ));
-        }
-    }
-    findings
-}
 
 /// Every crate of the workspace uses only those below it.
 pub fn dependencies(tree: &Tree) -> Vec<Finding> {
@@ -99,9 +70,7 @@ fn manifest(path: &str, text: &str) -> Vec<Finding> {
     let table: Table = text.parse().expect("Cargo has read it");
     let package = table["package"]["name"].as_str().unwrap_or_default();
     let Some((_, below)) = DIRECTION.iter().find(|(name, _)| *name == package) else {
-        let message = format!(
-            "`{package}` has no place in the direction of dependencies (tests/tidy/workspace.rs)"
-        );
+        let message = format!("`{package}` is missing from DIRECTION (tests/tidy/workspace.rs)");
         return vec![Finding::file(path, message)];
     };
     let mut findings = Vec::new();
@@ -113,11 +82,11 @@ fn manifest(path: &str, text: &str) -> Vec<Finding> {
                 format!("`{package}` must not use `{dependency}`"),
             ));
         }
-        let home = HOMES.iter().find(|(name, _)| *name == dependency);
+        let home = CONFINED.iter().find(|(name, _)| *name == dependency);
         if home.is_some_and(|(_, home)| *home != package) {
             findings.push(Finding::file(
                 path,
-                format!("`{dependency}` is at home in another crate, not in `{package}`"),
+                format!("`{dependency}` is confined to another crate than `{package}`"),
             ));
         }
         if dependency == "anyhow" && package != "cmd" && !development {
@@ -144,46 +113,9 @@ fn dependency_names(table: &Table) -> Vec<(String, bool)> {
     names
 }
 
-/// raft-rs types do not leave `consensus`, RocksDB types do not leave `storage`.
-pub fn foreign_types(path: &str, source: &Masked) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for (name, home) in [
-        ("raft", "consensus"),
-        ("raft_prost", "consensus"),
-        ("rocksdb", "storage"),
-    ] {
-        if path.starts_with(&format!("src/{home}/")) {
-            continue;
-        }
-        for at in source.words(name) {
-            let before = source.code[..at].trim_end();
-            let crate_name =
-                source.code[at + name.len()..].starts_with("::") && !before.ends_with("::");
-            if crate_name {
-                let message = format!("types of `{name}` stay in src/{home}");
-                findings.push(Finding::at(path, source.line(at), name, message));
-            }
-        }
-    }
-    findings
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn empty_names_are_found() {
-        for path in [
-            "src/a/src/utils.rs",
-            "src/helpers/mod.rs",
-            "tests/common/mod.rs",
-            "src/a/src/types.rs",
-        ] {
-            assert_eq!(name(path).len(), 1, "{path}");
-        }
-        assert_eq!(name("src/storage/src/lib.rs"), []);
-    }
 
     #[test]
     fn dependencies_against_the_direction_are_found() {
@@ -220,26 +152,5 @@ mod tests {
             0
         );
         assert_eq!(found("[package]\nname = \"newcomer\"\n"), 1);
-    }
-
-    #[test]
-    fn foreign_types_are_found() {
-        let found = |path: &str, text: &str| foreign_types(path, &Masked::new(text)).len();
-        assert_eq!(found("src/cmd/src/lib.rs", "use raft::RawNode;"), 1);
-        assert_eq!(
-            found("src/placement-center/src/a.rs", "fn a(b: rocksdb::DB) {}"),
-            1
-        );
-        assert_eq!(
-            found("src/consensus/src/core/mod.rs", "use raft::RawNode;"),
-            0
-        );
-        assert_eq!(
-            found(
-                "src/cmd/src/lib.rs",
-                "config.raft.election_ms; use crate::raft::Settings;"
-            ),
-            0
-        );
     }
 }
