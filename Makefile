@@ -32,7 +32,7 @@ build: setup ## build the binaries into target/release
 	@$(CARGO) build $(FLAGS) --package cmd --bins
 
 examples: setup ## build the example programs into target/release/examples
-	@$(CARGO) build $(FLAGS) --package placement-center-suite --examples
+	@$(CARGO) build $(FLAGS) --package cmd --package examples --examples
 
 dist: build ## pack the programs: target/dist receives a tar.gz and a Debian package
 	@bin/dist.sh

@@ -60,6 +60,7 @@ pub fn dependencies(tree: &Tree) -> Vec<Finding> {
     let manifests = members
         .iter()
         .filter_map(Value::as_str)
+        .filter(|member| member.starts_with("src/"))
         .map(|member| format!("{member}/Cargo.toml"));
     manifests
         .flat_map(|path| manifest(&path, tree.text(&path)))
