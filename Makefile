@@ -37,7 +37,7 @@ build: setup ## build the binaries into target/release
 	@$(CARGO) build $(FLAGS) --package cmd --bins
 
 examples: setup ## build the example programs into target/release/examples
-	@$(CARGO) build $(FLAGS) --package placement-center-suite --examples
+	@$(CARGO) build $(FLAGS) --package cmd --package examples --examples
 
 dist: build ## build a tar.gz and a Debian package into target/dist
 	@bin/dist.sh
