@@ -1,6 +1,5 @@
-//! The node's effective configuration: typed, complete, and the rules that hold between its values.
-//! Where values come from (flags, environment, file, defaults), the range of each single key and the
-//! logging settings are the business of `cmd`.
+//! The server's effective configuration and the constraints between its values. Sources (flags, environment, file,
+//! defaults), the range of each key and logging settings are handled in `cmd`.
 
 mod address;
 mod auth;
@@ -24,16 +23,15 @@ pub use replica::ClusterToken;
 pub use tls::{TlsConfig, TlsFiles};
 pub use validate::{check_alias, check_reachable};
 
-/// Longest cluster name and node alias, in bytes: both travel in every status answer.
+/// Maximum length of the cluster name and the member alias, in bytes. Both are in every status response.
 pub const NAME_BYTES_MAX: usize = 64;
 
-/// A follower must miss several heartbeats before it calls an election; with fewer than this many
-/// per election timeout one delayed packet would depose a healthy leader.
+/// Minimum heartbeats per election timeout. With fewer, one delayed packet would depose a healthy leader.
 pub const HEARTBEATS_PER_ELECTION_MIN: u32 = 3;
 
 const MIB: usize = 1024 * 1024;
 
-/// The state is flushed after so many bytes of commands, so a larger write buffer never fills.
+/// The state is flushed after this many bytes of commands, so a larger write buffer never fills.
 pub const WRITE_BUFFER_BYTES_MAX: usize = 64 * MIB;
 
 /// Upper bound of `limits.request_bytes_max`.
@@ -44,24 +42,24 @@ pub const REQUEST_BYTES_LIMIT: usize = 12 * MIB;
 const _: () = assert!(4 * REQUEST_BYTES_LIMIT <= storage::CHUNK_BYTES_MAX);
 const _: () = assert!(5 * REQUEST_BYTES_LIMIT <= crate::peer::FRAME_BYTES_MAX);
 
-/// Watchers are told of their progress no more often than this.
+/// Shortest interval between watch progress notifications.
 pub const WATCH_PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// Shortest interval between two corruption checks, each of which reads the whole state.
 pub const CORRUPTION_CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// Everything a node needs to know before it starts.
+/// Everything a server needs to start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// Name of the cluster; part of its identity, the same on every member.
     pub cluster_name: String,
-    /// This member's number, unique in the cluster, never 0 and never reused.
+    /// This member's id: unique in the cluster, never 0 and never reused.
     pub node_id: u64,
-    /// This member's name for people.
+    /// This member's human-readable name.
     pub node_alias: String,
     /// Address that both client listeners bind.
     pub addr: IpAddr,
-    /// Address that the peer listener binds. Whoever reaches it needs the cluster token.
+    /// Address that the peer listener binds. Peers must prove the cluster token.
     pub peer_addr: IpAddr,
     /// Port of the gRPC services.
     pub grpc_port: u16,
@@ -73,41 +71,40 @@ pub struct Config {
     pub metrics_addr: IpAddr,
     /// Port of a listener without TLS that serves health and metrics only; `None`: no such listener.
     pub metrics_port: Option<u16>,
-    /// Directory that holds everything durable.
+    /// Directory of all durable data.
     pub data_path: PathBuf,
-    /// Where others reach this node, where that differs from what it binds.
+    /// Advertised addresses, where they differ from the bound ones.
     pub advertise: AdvertiseConfig,
-    /// Founding members: node id to `host:peer_port`. Read once, when the data directory is new; but see
+    /// Initial members: id to `host:peer_port`. Read only when the data directory is new, except by
     /// [`Config::advertised`].
     pub nodes: BTreeMap<u64, String>,
-    /// Members to join by, `host:peer_port`; any one that answers is enough. Read in place of `nodes` until the data
-    /// directory holds something of the cluster.
+    /// Members to join through, as `host:peer_port`; one reachable member is enough. Used instead of `nodes` until the
+    /// data directory holds cluster state.
     pub join: Vec<String>,
-    /// What members prove to each other that they know.
+    /// Shared secret with which members authenticate each other.
     pub cluster_token: ClusterToken,
-    /// Make this node the only member of its cluster when it starts: the way back when a majority is lost
-    /// for good. A single start asks for it; it is no key of the configuration file.
+    /// Start as the only member of the cluster, to recover from the permanent loss of a majority. Applies to a single
+    /// start and is not a key of the configuration file.
     pub force_new_cluster: bool,
-    /// How far `force_new_cluster` moves the revisions.
+    /// How far `force_new_cluster` advances the revisions.
     pub force_bump: crate::backup::Bump,
-    /// Origins of other sites, such as `https://admin.example`, whose pages may use the HTTP API and the JSON
-    /// gateway.
+    /// Other origins, such as `https://admin.example`, whose pages may use the HTTP API and the JSON gateway.
     pub allowed_origins: Vec<String>,
     /// Consensus timing and log retention.
     pub raft: RaftConfig,
-    /// Memory and space of the stores.
+    /// Memory and disk limits of the stores.
     pub storage: StorageConfig,
-    /// What a client may ask for.
+    /// Limits on client requests and connections.
     pub limits: LimitsConfig,
     /// TLS of all ports.
     pub tls: TlsConfig,
-    /// The tokens of users.
+    /// Authentication tokens.
     pub auth: AuthConfig,
-    /// How patient the center is with brokers.
+    /// Broker liveness settings.
     pub placement: PlacementConfig,
 }
 
-/// Addresses told to others, `host:port`; what is absent follows from the listeners.
+/// Advertised addresses, as `host:port`. Absent ones are derived from the listeners.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AdvertiseConfig {
     /// Where other members reach this node.
@@ -123,64 +120,63 @@ pub struct AdvertiseConfig {
 pub struct RaftConfig {
     /// Interval between the heartbeats of a leader.
     pub heartbeat: Duration,
-    /// Silence after which a follower calls an election; drawn per node between one and two times this.
+    /// Election timeout. Each member picks a random value between one and two times this.
     pub election: Duration,
     /// Applied log entries kept for followers that lag.
     pub log_retention_entries: u64,
     /// Bytes of applied log entries kept at most.
     pub log_retention_bytes: u64,
-    /// Rate at which a snapshot is sent to a member, so that it does not take the network from the log.
+    /// Rate limit of a snapshot transfer, so that it does not starve log replication.
     pub snapshot_bytes_per_second: u64,
-    /// Messages that wait for one member; more are dropped, and Raft sends them again.
+    /// Size of the send queue for one member. Excess messages are dropped, and Raft resends them.
     pub peer_queue_bytes: usize,
 }
 
-/// Memory and space of the stores.
+/// Memory and disk limits of the stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageConfig {
     /// Cache of uncompressed blocks, shared by all stores.
     pub block_cache_bytes: usize,
-    /// Memory of each family of the state that collects writes before they are flushed; see
-    /// [`WRITE_BUFFER_BYTES_MAX`].
+    /// Write buffer size of each column family of the state; see [`WRITE_BUFFER_BYTES_MAX`].
     pub write_buffer_bytes: usize,
     /// Logical bytes of all retained versions above which writes that grow the store are refused.
     pub quota_bytes: u64,
-    /// Newest revisions that are kept when history is compacted by itself; 0: all.
+    /// Revisions that auto-compaction retains; 0 retains all.
     pub auto_compaction_revisions: u64,
-    /// How long what was readable stays so then; zero: for ever.
+    /// How long auto-compaction retains history; zero retains it forever.
     pub auto_compaction_period: Duration,
     /// How often each member verifies its stored state and the leader compares the members' state hashes; zero: never.
     pub corruption_check_interval: Duration,
 }
 
-/// What a client may ask for.
+/// Limits on client requests and connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimitsConfig {
     /// Largest encoded request (etcd: 1.5 MiB).
     pub request_bytes_max: usize,
-    /// Memory of one answer to a range request, or to a transaction that only reads.
+    /// Memory limit of one response to a range request or a read-only transaction.
     pub range_bytes_max: usize,
-    /// Operations in one branch of a transaction, with those of all transactions within.
+    /// Operations in one branch of a transaction, including nested transactions.
     pub txn_ops_max: usize,
-    /// Leases that live at the same time.
+    /// Concurrent leases.
     pub leases_max: usize,
-    /// Proposals that wait for consensus; more are refused at once.
+    /// Pending proposals; further ones are rejected immediately.
     pub proposals_count_max: usize,
-    /// Bytes of the proposals that wait for consensus.
+    /// Total bytes of pending proposals.
     pub proposals_bytes_max: usize,
     /// Concurrent requests on one HTTP/2 connection.
     pub concurrent_streams_max: u32,
     /// Client connections of each listener.
     pub connections_max: usize,
-    /// Those of them that come from one address.
+    /// Client connections from one address.
     pub connections_per_address_max: usize,
-    /// Silence after which a client of gRPC is asked whether it lives; after as much again it is gone.
+    /// Idle time after which a gRPC client is pinged, and the timeout of that ping.
     pub keepalive: Duration,
-    /// How long a gRPC connection is kept on which nothing is asked.
+    /// How long a gRPC connection without requests stays open.
     pub idle_timeout: Duration,
-    /// TLS handshakes that wait for their clients.
+    /// Pending TLS handshakes.
     pub handshakes_max: usize,
-    /// Operations of one Pipeline stream read ahead of their answers.
+    /// Operations of one Pipeline stream that are read ahead of their responses.
     pub pipeline_window: usize,
     /// Watchers of one stream.
     pub watchers_per_stream_max: usize,
@@ -188,7 +184,7 @@ pub struct LimitsConfig {
     pub watchers_max: usize,
     /// Key and range end of one watcher, in bytes.
     pub watch_key_bytes_max: usize,
-    /// How often a watcher that asked for it is told how far it has seen.
+    /// Interval of progress notifications, for watchers that requested them.
     pub watch_progress_interval: Duration,
     /// Deadline of a request whose client set none, and the longest one granted.
     pub request_timeout: Duration,
@@ -205,8 +201,8 @@ impl LimitsConfig {
 }
 
 impl Config {
-    /// Seconds below which no lease is granted: one and a half election timeouts, rounded up, as in etcd. A
-    /// lease must be longer than the time in which nobody can renew it.
+    /// Minimum lease TTL in seconds: one and a half election timeouts, rounded up, as in etcd. A lease must outlast an
+    /// election, during which it cannot be renewed.
     pub fn lease_ttl_min(&self) -> i64 {
         let ms = self.raft.election.as_millis().saturating_mul(3).div_ceil(2);
         i64::try_from(ms.div_ceil(1000)).unwrap_or(i64::MAX)
@@ -296,7 +292,7 @@ impl Default for LimitsConfig {
     }
 }
 
-/// A value that no node can run with. Names the key as it is written in the configuration file.
+/// An invalid configuration value, with its key as written in the configuration file.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{key} = {value} is not allowed: {allowed}")]
 pub struct Invalid {

@@ -1,34 +1,33 @@
-//! The line in the audit log for each change that somebody asked for, by whichever API: who, from where, what, and
-//! what became of it. Writes the lines, and takes them apart again for those who look them up.
+//! Writes and parses the audit log. Each change requested through any API gets one line: user, address, change and
+//! outcome.
 
 use super::{AdminError, AuditEntry, MemberView, wording};
 use crate::auth::Caller;
 use serde_json::json;
 use std::fmt::Display;
 
-/// Where changes that people make are logged.
+/// Log target of the audit log.
 const AUDIT: &str = "audit";
 
-/// Longest description of a change, and of what became of it, in bytes. Names are part of it, and their lengths are the
-/// choice of whoever asks; one line must not push all others out of the log.
-const WORDS_BYTES_MAX: usize = 1024;
+/// Maximum length of a change's description, and of its error, in bytes. Both contain names chosen by the caller, and
+/// one line must not rotate all others out of the log.
+const TEXT_BYTES_MAX: usize = 1024;
 
-/// How the line of a change ends that was made.
+/// Suffix of the line of a successful change.
 const DONE: &str = ": done";
 
-/// How it ends when nobody was there any more to hear what became of the change.
-const UNKNOWN: &str = "the outcome is unknown: nobody waited for it";
+/// Suffix of the line when the client disconnected before the outcome was known.
+const UNKNOWN: &str = "the outcome is unknown: the request was cancelled";
 
-/// The way to what was logged. It belongs to the program that embeds the node.
+/// Read access to the audit log, provided by the binary that embeds the server.
 pub trait AuditLog: Send + Sync {
-    /// The newest lines of the audit log, at most so many, the oldest first. Reads a file. An error is a sentence for
-    /// the operator.
+    /// Reads the newest `count` lines from the log file, oldest first. An error is a message for the operator.
     fn newest(&self, count: usize) -> Result<Vec<String>, String>;
 }
 
-/// The result of a change of members.
+/// The result of a membership change.
 pub(crate) trait Detail {
-    /// What the result adds to the line of its change.
+    /// Text that the result adds to the audit line.
     fn detail(&self) -> Option<String>;
 }
 
@@ -41,7 +40,7 @@ impl Detail for () {
 /// The leader after a transfer.
 impl Detail for u64 {
     fn detail(&self) -> Option<String> {
-        Some(format!("member {self} leads"))
+        Some(format!("member {self} is the leader"))
     }
 }
 
@@ -52,7 +51,7 @@ impl Detail for MemberView {
     }
 }
 
-/// Has the cluster changed, and logs what became of that.
+/// Runs a membership change and audits its outcome.
 pub(crate) async fn audited<T: Detail>(
     what: &impl Display,
     change: impl Future<Output = Result<T, AdminError>>,
@@ -60,13 +59,13 @@ pub(crate) async fn audited<T: Detail>(
     let mut line = Line::begin(what);
     let result = change.await;
     if let Some(detail) = result.as_ref().ok().and_then(Detail::detail) {
-        line.what = short(&format!("{what}: {detail}"));
+        line.what = sanitize(&format!("{what}: {detail}"));
     }
     line.end(result.as_ref());
     result
 }
 
-/// Has something changed, and logs what became of `what`. No secret may be in it.
+/// Runs `change` and audits its outcome. `what` must not contain secrets.
 pub(crate) async fn noted<T, E: Display>(
     what: &impl Display,
     change: impl Future<Output = Result<T, E>>,
@@ -77,13 +76,13 @@ pub(crate) async fn noted<T, E: Display>(
     result
 }
 
-/// Logs what became of `what`. No secret may be in it.
+/// Audits the outcome of a finished change. `what` must not contain secrets.
 pub(crate) fn note<T, E: Display>(what: &impl Display, result: Result<T, E>) {
     Line::begin(what).end(result);
 }
 
-/// The line of a change that is under way. When the client goes away, whatever waits for the change is dropped, and
-/// the change goes on: then the line says that nobody knows.
+/// The audit line of a change in progress. If the client disconnects, the request future is dropped but the change may
+/// still be applied, so dropping this logs the outcome as unknown.
 pub(crate) struct Line {
     who: String,
     what: String,
@@ -91,11 +90,11 @@ pub(crate) struct Line {
 }
 
 impl Line {
-    /// To be called before the change begins.
+    /// Call before the change starts.
     pub(crate) fn begin(what: &impl Display) -> Line {
         Line {
             who: Caller::described(),
-            what: short(what),
+            what: sanitize(what),
             is_written: false,
         }
     }
@@ -106,11 +105,11 @@ impl Line {
         let Line { who, what, .. } = &self;
         match result {
             Ok(_) => log::info!(target: AUDIT, "{who}: {what}{DONE}"),
-            Err(error) => log::warn!(target: AUDIT, "{who}: {what}: {}", short(&error)),
+            Err(error) => log::warn!(target: AUDIT, "{who}: {what}: {}", sanitize(&error)),
         }
     }
 
-    /// Nothing was changed that is worth a line.
+    /// Writes no line, because nothing worth auditing changed.
     pub(crate) fn leave_out(mut self) {
         self.is_written = true;
     }
@@ -125,24 +124,24 @@ impl Drop for Line {
     }
 }
 
-/// The words, or as many of them as a line may have. Names must not begin a line of their own.
-fn short(words: &impl Display) -> String {
-    let mut words = words.to_string();
-    if words.contains(char::is_control) {
+/// Truncates the text and escapes control characters, so that a name cannot forge a line.
+fn sanitize(text: &impl Display) -> String {
+    let mut text = text.to_string();
+    if text.contains(char::is_control) {
         let escape = |letter: char| match letter.is_control() {
             true => letter.escape_default().to_string(),
             false => letter.to_string(),
         };
-        words = words.chars().map(escape).collect();
+        text = text.chars().map(escape).collect();
     }
-    if words.len() > WORDS_BYTES_MAX {
-        words.truncate(words.floor_char_boundary(WORDS_BYTES_MAX));
-        words.push_str("...");
+    if text.len() > TEXT_BYTES_MAX {
+        text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+        text.push_str("...");
     }
-    words
+    text
 }
 
-/// Takes a line apart. Whoever has the log written in another way finds the whole line in `what`.
+/// Parses a line. If the log uses a custom format, the whole line ends up in `what`.
 pub(super) fn entry(line: &str) -> AuditEntry {
     let stamped = line
         .split_once(' ')
@@ -166,7 +165,7 @@ pub(super) fn entry(line: &str) -> AuditEntry {
     }
 }
 
-/// Where a name ends that was written with escapes.
+/// Position of the first unescaped quote.
 fn closing_quote(name: &str) -> Option<usize> {
     let mut is_escaped = false;
     name.bytes().position(|byte| {
@@ -181,23 +180,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_name_makes_a_line_long() {
-        assert_eq!(short(&"add user \"ann\""), "add user \"ann\"");
-        let long = short(&format!("add user {:?}", "\u{20ac}".repeat(1 << 20)));
+    fn long_names_are_truncated() {
+        assert_eq!(sanitize(&"add user \"ann\""), "add user \"ann\"");
+        let long = sanitize(&format!("add user {:?}", "\u{20ac}".repeat(1 << 20)));
         assert!(long.starts_with("add user \"\u{20ac}") && long.ends_with("\u{20ac}..."));
-        assert!(long.len() <= WORDS_BYTES_MAX + 3, "{}", long.len());
+        assert!(long.len() <= TEXT_BYTES_MAX + 3, "{}", long.len());
     }
 
     #[test]
-    fn no_name_makes_a_line_of_its_own() {
+    fn names_cannot_forge_lines() {
         let forged = "remove member x\n2026-12-18T15:43:36.123Z \"ann\" at 1: all: done\r\u{85}";
-        let told = short(&forged);
-        assert!(!told.contains(char::is_control), "{told:?}");
-        assert!(told.starts_with("remove member x\\n2026-"), "{told}");
+        let sanitized = sanitize(&forged);
+        assert!(!sanitized.contains(char::is_control), "{sanitized:?}");
+        assert!(
+            sanitized.starts_with("remove member x\\n2026-"),
+            "{sanitized}"
+        );
     }
 
     #[test]
-    fn a_line_is_taken_apart_as_it_was_put_together() {
+    fn entry_parses_written_lines() {
         let time = "2026-12-18T15:43:36.123Z";
         let cases = [
             (

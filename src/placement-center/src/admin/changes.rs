@@ -1,8 +1,8 @@
-//! What the leader does of what administrators ask: changes of membership, handing leadership over, and whether a
-//! member may be restarted. Everything here answers "ask the leader" on a node that does not lead.
+//! Administrative requests that run on the leader: membership changes, leadership transfer and restart checks. On a
+//! follower they return `NotLeader`.
 
-use super::cluster::RETRY_PAUSE;
-use super::wire::Told;
+use super::cluster::RETRY_DELAY;
+use super::wire::Response;
 use super::{AddMember, AdminError, Cluster, MemberRef, RestartCheck};
 use crate::integrity::Alarm;
 use crate::members::MemberRecord;
@@ -12,16 +12,16 @@ use prost::Message;
 use protocol::placement::internal::v1::MembershipContext;
 use tokio::time::{Instant, timeout_at};
 
-/// Entries that a voter may lack and still take the place of one that is restarted.
+/// Maximum lag, in entries, of a voter that counts towards the quorum during another member's restart.
 const RESTART_LAG_MAX: u64 = 1000;
-/// Ticks of silence after which a voter counts as gone.
-const SILENT_TICKS_MAX: u64 = 10;
-/// Heartbeats after which a new leader has heard of every member that is there. Until then it knows of those
-/// alone that elected it, and holds the others for gone.
-const HEARTBEATS_TO_HEAR: u32 = 5;
+/// Ticks without a message after which a voter counts as unresponsive.
+const UNRESPONSIVE_TICKS_MAX: u64 = 10;
+/// Heartbeat intervals that a new leader needs to get a response from every live member. Until then it knows only those
+/// that voted for it, and considers the others unresponsive.
+const NEW_LEADER_GRACE_HEARTBEATS: u32 = 5;
 
-/// What the group's refusal means to an administrator.
-fn refusal(refused: ChangeRefused) -> AdminError {
+/// Converts a rejected configuration change to an admin error.
+fn admin_error(refused: ChangeRefused) -> AdminError {
     match refused {
         ChangeRefused::Behind(id) => AdminError::Behind(id),
         ChangeRefused::Unknown(id) => AdminError::NotFound(MemberRef::Id(id)),
@@ -33,22 +33,22 @@ fn refusal(refused: ChangeRefused) -> AdminError {
 }
 
 impl Cluster {
-    /// Makes a change and waits for it.
+    /// Proposes a membership change and waits until it is applied.
     async fn change(
         &self,
         change: MemberChange,
         context: MembershipContext,
         deadline: Instant,
-    ) -> Result<Option<Told>, AdminError> {
+    ) -> Result<Option<Response>, AdminError> {
         let context = Bytes::from(context.encode_to_vec());
-        let heard = Instant::now() + HEARTBEATS_TO_HEAR * self.heartbeat;
+        let grace_end = Instant::now() + NEW_LEADER_GRACE_HEARTBEATS * self.heartbeat;
         let changed = loop {
             let changing = self.handle.change_members(vec![change], context.clone());
             match timeout_at(deadline, changing).await {
                 Ok(Err(ChangeError::Refused(ChangeRefused::QuorumAtRisk { .. })))
-                    if Instant::now() < heard.min(deadline) =>
+                    if Instant::now() < grace_end.min(deadline) =>
                 {
-                    tokio::time::sleep(RETRY_PAUSE).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 changed => break changed,
             }
@@ -56,34 +56,34 @@ impl Cluster {
         match changed {
             Ok(Ok(_)) => Ok(None),
             Ok(Err(ChangeError::Refused(ChangeRefused::NotLeader { .. })))
-            | Ok(Err(ChangeError::Superseded { .. })) => Ok(Some(Told::NotLeader)),
+            | Ok(Err(ChangeError::Superseded { .. })) => Ok(Some(Response::NotLeader)),
             Ok(Err(ChangeError::Refused(ChangeRefused::Leads))) => {
-                // Leadership is on its way to another member, which can do it then.
+                // Leadership is being transferred; the new leader can make the change.
                 let _ = timeout_at(deadline, self.handle.leader_changed()).await;
-                Ok(Some(Told::NotLeader))
+                Ok(Some(Response::NotLeader))
             }
             Ok(Err(ChangeError::Refused(ChangeRefused::Pending)))
             | Ok(Err(ChangeError::Overloaded)) => Err(AdminError::Busy),
-            Ok(Err(ChangeError::Refused(refused))) => Err(refusal(refused)),
+            Ok(Err(ChangeError::Refused(refused))) => Err(admin_error(refused)),
             Ok(Err(error @ (ChangeError::OutcomeUnknown | ChangeError::Stopping))) => {
                 Err(AdminError::Unknown(error.to_string()))
             }
             Err(_) => Err(AdminError::Unknown(
-                "the change takes longer than a request may".to_owned(),
+                "the membership change timed out".to_owned(),
             )),
         }
     }
 
-    pub(super) async fn add_here(
+    pub(super) async fn add_as_leader(
         &self,
         member: AddMember,
         deadline: Instant,
-    ) -> Result<Told, AdminError> {
+    ) -> Result<Response, AdminError> {
         let refused = |text: String| Err(AdminError::Refused(text));
         let members = self.members();
         if let Err(reason) = crate::config::check_reachable(&member.peer_address) {
             return Err(AdminError::BadAddress(format!(
-                "{} is no address of a member: {reason}",
+                "{} is not a valid peer address: {reason}",
                 member.peer_address
             )));
         }
@@ -94,19 +94,22 @@ impl Cluster {
         if !member.alias.is_empty()
             && let Err(reason) = crate::config::check_alias(&member.alias)
         {
-            return refused(format!("{} is no name of a member: {reason}", member.alias));
+            return refused(format!(
+                "{} is not a valid member alias: {reason}",
+                member.alias
+            ));
         }
         if members.was_removed(id) {
             return refused(format!(
-                "the number {id} belonged to a member that was removed; take another"
+                "id {id} belonged to a removed member; choose another"
             ));
         }
         if let Some(known) = members.get(id) {
-            // The same node asks again, because the first answer was lost.
+            // A retry by the same server after a lost response.
             if known.peer_address == member.peer_address && known.instance.is_empty() {
-                return Ok(Told::Member(self.view_of(id)));
+                return Ok(Response::Member(self.view_of(id)));
             }
-            return refused(format!("the number {id} belongs to a member; take another"));
+            return refused(format!("id {id} belongs to a member; choose another"));
         }
         let same_address = members
             .iter()
@@ -117,7 +120,7 @@ impl Cluster {
                 id: known.id,
             });
         }
-        // A name is a convenience: one that is taken does not keep a node from joining.
+        // An alias is only a convenience, so a duplicate does not prevent a join.
         let alias = match members.named(&member.alias) {
             Some(_) => String::new(),
             None => member.alias,
@@ -133,44 +136,44 @@ impl Cluster {
             ..MembershipContext::default()
         };
         let change = MemberChange::AddLearner(id);
-        let elsewhere = self.change(change, context, deadline).await?;
-        Ok(elsewhere.unwrap_or_else(|| Told::Member(self.view_of(id))))
+        let redirect = self.change(change, context, deadline).await?;
+        Ok(redirect.unwrap_or_else(|| Response::Member(self.view_of(id))))
     }
 
-    /// The number behind the highest one that was ever used.
+    /// One more than the highest member id ever used.
     fn free_id(&self) -> Result<u64, AdminError> {
         let status = self.handle.status();
         let members = self.members();
         let now = status.voters.iter().chain(&status.learners).copied();
         let used = now.chain(members.numbers_used()).max().unwrap_or(0);
-        // Numbers beyond do not fit the types of some clients.
+        // Larger ids overflow the signed integers of some clients.
         match used < i64::MAX as u64 {
             true => Ok(used + 1),
-            false => Err(AdminError::Refused("no number is left".to_owned())),
+            false => Err(AdminError::Refused("no member id is left".to_owned())),
         }
     }
 
-    pub(super) async fn remove_here(
+    pub(super) async fn remove_as_leader(
         &self,
         member: &MemberRef,
         deadline: Instant,
-    ) -> Result<Told, AdminError> {
+    ) -> Result<Response, AdminError> {
         let id = self.id_of(member)?;
         let context = MembershipContext {
             removed: id,
             ..MembershipContext::default()
         };
-        let elsewhere = self
+        let redirect = self
             .change(MemberChange::Remove(id), context, deadline)
             .await?;
-        Ok(elsewhere.unwrap_or(Told::Done))
+        Ok(redirect.unwrap_or(Response::Done))
     }
 
-    pub(super) async fn promote_here(
+    pub(super) async fn promote_as_leader(
         &self,
         member: &MemberRef,
         deadline: Instant,
-    ) -> Result<Told, AdminError> {
+    ) -> Result<Response, AdminError> {
         let id = self.id_of(member)?;
         if self.handle.status().voters.contains(&id) {
             return Err(AdminError::NotLearner(id));
@@ -182,82 +185,82 @@ impl Cluster {
             promoted: id,
             ..MembershipContext::default()
         };
-        let elsewhere = self
+        let redirect = self
             .change(MemberChange::AddVoter(id), context, deadline)
             .await?;
-        Ok(elsewhere.unwrap_or_else(|| Told::Member(self.view_of(id))))
+        Ok(redirect.unwrap_or_else(|| Response::Member(self.view_of(id))))
     }
 
-    pub(super) async fn demote_here(
+    pub(super) async fn demote_as_leader(
         &self,
         member: &MemberRef,
         deadline: Instant,
-    ) -> Result<Told, AdminError> {
+    ) -> Result<Response, AdminError> {
         let id = self.id_of(member)?;
         let context = MembershipContext {
             demoted: id,
             ..MembershipContext::default()
         };
-        let elsewhere = self
+        let redirect = self
             .change(MemberChange::Demote(id), context, deadline)
             .await?;
-        Ok(elsewhere.unwrap_or_else(|| Told::Member(self.view_of(id))))
+        Ok(redirect.unwrap_or_else(|| Response::Member(self.view_of(id))))
     }
 
-    pub(super) async fn transfer_here(
+    pub(super) async fn transfer_as_leader(
         &self,
         to: Option<&MemberRef>,
         deadline: Instant,
-    ) -> Result<Told, AdminError> {
+    ) -> Result<Response, AdminError> {
         let to = to.map(|member| self.id_of(member)).transpose()?;
         if to == Some(self.node_id) {
-            return Ok(Told::Leader(self.node_id));
+            return Ok(Response::Leader(self.node_id));
         }
         match timeout_at(deadline, self.handle.transfer_leader(to)).await {
-            Ok(Ok(leader)) => Ok(Told::Leader(leader)),
-            Ok(Err(TransferError::NotLeader { .. })) => Ok(Told::NotLeader),
+            Ok(Ok(leader)) => Ok(Response::Leader(leader)),
+            Ok(Err(TransferError::NotLeader { .. })) => Ok(Response::NotLeader),
             Ok(Err(TransferError::CannotLead(id))) => Err(AdminError::CannotLead(id)),
             Ok(Err(error)) => Err(AdminError::Refused(error.to_string())),
             Err(_) => Err(AdminError::Unknown(
-                "the hand-over takes longer than a request may".to_owned(),
+                "the leadership transfer timed out".to_owned(),
             )),
         }
     }
 
-    /// Whether the others keep a quorum, and keep up, while a member is away.
-    pub(super) fn check_here(&self, member: &MemberRef) -> Result<RestartCheck, AdminError> {
+    /// Checks that an up-to-date quorum remains while a member is down.
+    pub(super) fn check_as_leader(&self, member: &MemberRef) -> Result<RestartCheck, AdminError> {
         let id = self.id_of(member)?;
         let status = self.handle.status();
         let mut reasons = Vec::new();
-        let mut steady = 0;
+        let mut healthy = 0;
         for voter in status.voters.iter().filter(|voter| **voter != id) {
             let progress = status.progress.iter().find(|peer| peer.node_id == *voter);
-            let is_silent = progress.is_none_or(|peer| {
+            let is_unresponsive = progress.is_none_or(|peer| {
                 peer.silent_ticks
-                    .is_none_or(|ticks| ticks > SILENT_TICKS_MAX)
+                    .is_none_or(|ticks| ticks > UNRESPONSIVE_TICKS_MAX)
             });
             let lag = progress.map_or(0, |peer| status.last_index.saturating_sub(peer.matched));
-            if *voter != self.node_id && is_silent {
-                reasons.push(format!("node {voter} does not answer"));
+            if *voter != self.node_id && is_unresponsive {
+                reasons.push(format!("member {voter} is unresponsive"));
             } else if self.published.integrity.is_active(Alarm::corrupt(*voter)) {
-                reasons.push(format!("node {voter} is corrupt"));
+                reasons.push(format!("member {voter} is corrupt"));
             } else if lag > RESTART_LAG_MAX {
-                reasons.push(format!("node {voter} lacks {lag} entries"));
+                reasons.push(format!("member {voter} lags by {lag} entries"));
             } else {
-                steady += 1;
+                healthy += 1;
             }
         }
         let quorum = status.voters.len() / 2 + 1;
         let votes = status.voters.contains(&id);
-        let may_restart = !votes || steady >= quorum;
+        let may_restart = !votes || healthy >= quorum;
         if !may_restart {
             reasons.push(format!(
-                "without node {id}, {steady} of {} voters would be left, and {quorum} are needed",
+                "without member {id}, {healthy} of {} voters would be left, and {quorum} are needed",
                 status.voters.len()
             ));
         }
         if !status.outgoing.is_empty() {
-            reasons.push("a change of membership is under way".to_owned());
+            reasons.push("a membership change is in progress".to_owned());
         }
         Ok(RestartCheck {
             member: id,

@@ -1,10 +1,9 @@
-//! Administration on a real node. What needs the leader goes there, whichever member is asked; the leader decides
-//! and proposes.
+//! The production implementation of [`Admin`]. Any member accepts a request and forwards it to the leader if needed.
 
-use super::wire::{Ask, Told};
+use super::wire::{Request, Response};
 use super::{
-    AddMember, Admin, AdminError, Answer, AuditEntry, AuditLog, AuditLogs, Figures, MemberRef,
-    MemberRole, MemberView, MembersView, NodeStatus, ProgressView, RestartCheck, audit,
+    AddMember, Admin, AdminError, Answer, AuditEntry, AuditLog, AuditLogs, MemberRef, MemberRole,
+    MemberStats, MemberView, MembersView, NodeStatus, ProgressView, RestartCheck, audit,
 };
 use crate::machine::{Published, Reply};
 use crate::members::{MemberRecord, Members};
@@ -21,40 +20,40 @@ use std::time::Duration;
 use storage::StateStore;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// Pause before a request that found no leader looks again.
-pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// What another member gets to say where it stands; one that is down must not hold up the answer.
-const STATUS_TIME: Duration = Duration::from_secs(2);
-/// Entries of an audit log that one answer holds: some hundred kilobytes.
+/// Delay before retrying a request that found no leader.
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Timeout for another member's status, so that one that is down does not delay the response.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum audit entries per response: a few hundred kilobytes.
 const AUDIT_MAX: usize = 1_000;
-/// What the watches get to say how far behind they are. They have more to do.
-const SURVEY_TIME: Duration = Duration::from_millis(200);
+/// Timeout for the watch lag survey; the watch hub may be busy.
+const SURVEY_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// What the administration of a node works with.
+/// Cluster administration on one member.
 pub struct Cluster {
-    /// This member.
+    /// This member's id.
     pub(crate) node_id: u64,
-    /// The cluster's id and name.
+    /// The cluster's id.
     pub(crate) cluster_id: u64,
-    /// Its name.
+    /// The cluster's name.
     pub(crate) cluster_name: String,
     /// The consensus group.
     pub(crate) handle: Handle<Reply>,
     /// The read side of the state.
     pub(crate) state: StateStore,
-    /// What the state machine shows.
+    /// Read handles of the state machine.
     pub(crate) published: Published,
-    /// The way to the other members.
+    /// Sends requests to other members.
     pub(crate) requester: Requester,
-    /// Bound of every request.
+    /// Timeout of every request.
     pub(crate) request_timeout: Duration,
     /// Heartbeat interval, to turn ticks into time.
     pub(crate) heartbeat: Duration,
     /// When the node started.
     pub(crate) started: Instant,
-    /// The watches, once they run.
+    /// The watch hub, once started.
     pub(crate) watches: OnceLock<watch::Hub>,
-    /// Where changes are logged.
+    /// Read access to the audit log.
     pub(crate) audit_log: Arc<dyn AuditLog>,
 }
 
@@ -63,70 +62,77 @@ impl Cluster {
         self.published.members.members()
     }
 
-    /// Asks the leader, here or elsewhere; waits for one while there is none.
-    async fn at_leader(&self, ask: Ask) -> Result<Told, AdminError> {
+    /// Runs a request on the leader, local or remote. Waits while there is no leader.
+    async fn on_leader(&self, request: Request) -> Result<Response, AdminError> {
         let deadline = Instant::now() + self.request_timeout;
         loop {
-            let told = match self.handle.status().leader {
-                None => Told::NotLeader,
+            let response = match self.handle.status().leader {
+                None => Response::NotLeader,
                 Some(leader) if leader == self.node_id => {
-                    self.carry_out(ask.clone(), deadline).await
+                    self.execute(request.clone(), deadline).await
                 }
-                Some(leader) => self.ask(leader, &ask, deadline).await?,
+                Some(leader) => self.call(leader, &request, deadline).await?,
             };
-            match told {
-                Told::NotLeader if Instant::now() < deadline => {
-                    let changed = timeout(RETRY_PAUSE, self.handle.leader_changed());
+            match response {
+                Response::NotLeader if Instant::now() < deadline => {
+                    let changed = timeout(RETRY_DELAY, self.handle.leader_changed());
                     let _ = timeout_at(deadline, changed).await;
                 }
-                Told::NotLeader => return Err(AdminError::NoLeader),
-                Told::Error(error) => return Err(error),
-                told => return Ok(told),
+                Response::NotLeader => return Err(AdminError::NoLeader),
+                Response::Error(error) => return Err(error),
+                response => return Ok(response),
             }
         }
     }
 
-    /// Asks one member.
-    async fn ask(&self, to: u64, ask: &Ask, deadline: Instant) -> Result<Told, AdminError> {
-        let unknown = |what: &str| AdminError::Unknown(format!("node {to} {what}"));
-        let answer = self.requester.request(to, ADMINISTRATION, &ask.encode());
-        match timeout_at(deadline, answer).await {
+    /// Sends a request to one member.
+    async fn call(
+        &self,
+        to: u64,
+        request: &Request,
+        deadline: Instant,
+    ) -> Result<Response, AdminError> {
+        let unknown = |what: &str| AdminError::Unknown(format!("member {to} {what}"));
+        let pending = self
+            .requester
+            .request(to, ADMINISTRATION, &request.encode());
+        match timeout_at(deadline, pending).await {
             Ok(Ok(Ok(bytes))) => {
-                Told::decode(&bytes).ok_or_else(|| unknown("gave no answer we understand"))
+                Response::decode(&bytes).ok_or_else(|| unknown("sent an invalid response"))
             }
             Ok(Ok(Err(crate::peer::RequestError::Unknown))) | Ok(Err(_)) => {
-                Err(unknown("went away before it answered"))
+                Err(unknown("disconnected before responding"))
             }
-            // It did not leave this node, so another attempt is safe.
-            Ok(Ok(Err(_))) => Ok(Told::NotLeader),
-            Err(_) => Err(unknown("did not answer in time")),
+            // The request was never sent, so a retry is safe.
+            Ok(Ok(Err(_))) => Ok(Response::NotLeader),
+            Err(_) => Err(unknown("did not respond in time")),
         }
     }
 
-    /// Answers what another member asks.
-    pub(crate) async fn asked(&self, body: &[u8]) -> Bytes {
+    /// Handles an administrative request from another member.
+    pub(crate) async fn handle_peer_request(&self, body: &[u8]) -> Bytes {
         let deadline = Instant::now() + self.request_timeout;
-        match Ask::decode(body) {
-            Some(ask) => self.carry_out(ask, deadline).await.encode(),
+        match Request::decode(body) {
+            Some(request) => self.execute(request, deadline).await.encode(),
             None => Bytes::new(),
         }
     }
 
-    /// Whether a node that asks to join is a member already. It has heard nothing since then.
-    fn is_member(&self, asking: &MemberRecord) -> bool {
+    /// Whether a joining server is already a member, but has received nothing since it was added.
+    fn is_member(&self, joiner: &MemberRecord) -> bool {
         let members = self.members();
-        let known = members.get(asking.id).map(|known| &known.instance);
-        !asking.instance.is_empty() && known == Some(&asking.instance)
+        let known = members.get(joiner.id).map(|known| &known.instance);
+        !joiner.instance.is_empty() && known == Some(&joiner.instance)
     }
 
-    /// Answers a node that asks to join.
+    /// Handles a join request.
     pub(crate) async fn join(&self, request: Bytes) -> Bytes {
         let member = JoinRequest::decode(request)
             .ok()
             .and_then(|request| request.member);
         let joined = match member {
             Some(member) if self.is_member(&member) => Ok(()),
-            // Its number is in its data directory: nobody else can choose it.
+            // The id is already stored in the joiner's data directory, so the leader cannot choose it.
             Some(member) if member.id != 0 => {
                 let add = AddMember {
                     id: member.id,
@@ -136,9 +142,7 @@ impl Cluster {
                 };
                 self.add(add).await.map(|_| ())
             }
-            _ => Err(AdminError::Refused(
-                "the request is not understood".to_owned(),
-            )),
+            _ => Err(AdminError::Refused("invalid join request".to_owned())),
         };
         let reply = match joined {
             Ok(()) => JoinReply {
@@ -156,36 +160,36 @@ impl Cluster {
         reply.encode_to_vec().into()
     }
 
-    /// Does here what is asked; what needs the leader is refused elsewhere.
-    async fn carry_out(&self, ask: Ask, deadline: Instant) -> Told {
-        match ask {
-            Ask::Status => return Told::Status(self.own_status().await),
-            Ask::Audit(count) => return Told::Audit(self.own_audit(count).await),
+    /// Executes a request locally. A follower returns `NotLeader` for requests that need the leader.
+    async fn execute(&self, request: Request, deadline: Instant) -> Response {
+        match request {
+            Request::Status => return Response::Status(self.own_status().await),
+            Request::Audit(count) => return Response::Audit(self.own_audit(count).await),
             _ => {}
         }
         if self.handle.status().role != Role::Leader {
-            return Told::NotLeader;
+            return Response::NotLeader;
         }
-        let told = match ask {
-            // Those that every member answers were answered above.
-            Ask::Status | Ask::Audit(_) => Ok(Told::NotLeader),
-            Ask::Members => Ok(Told::Members(self.view())),
-            Ask::Add(member) => self.add_here(member, deadline).await,
-            Ask::Remove(member) => self.remove_here(&member, deadline).await,
-            Ask::Promote(member) => self.promote_here(&member, deadline).await,
-            Ask::Demote(member) => self.demote_here(&member, deadline).await,
-            Ask::Transfer(to) => self.transfer_here(to.as_ref(), deadline).await,
-            Ask::Check(member) => self.check_here(&member).map(Told::Check),
+        let response = match request {
+            // Handled above, on any member.
+            Request::Status | Request::Audit(_) => Ok(Response::NotLeader),
+            Request::Members => Ok(Response::Members(self.view())),
+            Request::Add(member) => self.add_as_leader(member, deadline).await,
+            Request::Remove(member) => self.remove_as_leader(&member, deadline).await,
+            Request::Promote(member) => self.promote_as_leader(&member, deadline).await,
+            Request::Demote(member) => self.demote_as_leader(&member, deadline).await,
+            Request::Transfer(to) => self.transfer_as_leader(to.as_ref(), deadline).await,
+            Request::Check(member) => self.check_as_leader(&member).map(Response::Check),
         };
-        told.unwrap_or_else(Told::Error)
+        response.unwrap_or_else(Response::Error)
     }
 
-    /// The number of a member that a person named.
+    /// Resolves an id or alias to a member id.
     pub(super) fn id_of(&self, member: &MemberRef) -> Result<u64, AdminError> {
         let members = self.members();
         let status = self.handle.status();
         let found = match member {
-            // A founder that has not announced itself yet has no record and is a member nevertheless.
+            // An initial member has no record until it announces itself.
             MemberRef::Id(id) => {
                 let mut known = status.voters.iter().chain(&status.learners);
                 known.find(|known| *known == id).copied()
@@ -221,7 +225,7 @@ impl Cluster {
         }
     }
 
-    /// How far a member is, with the snapshot that the transport is sending it.
+    /// A member's replication progress, including any snapshot being sent to it.
     fn progress_of(
         &self,
         status: &Status,
@@ -278,7 +282,7 @@ impl Cluster {
             oldest_entry_age_ms: self.handle.oldest_entry_age().map(millis),
             chain_hash: format!("{:016x}", applied.chain_hash),
             revision: self.published.kv.revision(),
-            figures: Some(self.figures().await),
+            figures: Some(self.stats().await),
             integrity: Some(self.published.integrity.report(self.node_id)),
             features: [
                 crate::machine::SKIP_FEATURE,
@@ -289,16 +293,16 @@ impl Cluster {
         }
     }
 
-    async fn figures(&self) -> Figures {
+    async fn stats(&self) -> MemberStats {
         let counters = self.handle.counters();
         let surveyed = match self.watches.get() {
             Some(watches) => {
                 let survey = watches.survey(SurveyRequest::default());
-                timeout(SURVEY_TIME, survey).await.ok().flatten()
+                timeout(SURVEY_TIMEOUT, survey).await.ok().flatten()
             }
             None => None,
         };
-        Figures {
+        MemberStats {
             uptime_ms: millis(self.started.elapsed()),
             syncs: counters.syncs.load(Relaxed),
             sync_micros: counters.sync_micros_total.load(Relaxed),
@@ -307,7 +311,7 @@ impl Cluster {
         }
     }
 
-    /// The newest entries of this node's audit log, the oldest first.
+    /// The newest entries of the local audit log, oldest first.
     async fn own_audit(&self, count: usize) -> Result<Vec<AuditEntry>, String> {
         let (log, count) = (Arc::clone(&self.audit_log), count.min(AUDIT_MAX));
         let read = tokio::task::spawn_blocking(move || log.newest(count));
@@ -319,9 +323,9 @@ impl Cluster {
         if id == self.node_id {
             return self.own_audit(count).await;
         }
-        let deadline = Instant::now() + STATUS_TIME;
-        match self.ask(id, &Ask::Audit(count), deadline).await {
-            Ok(Told::Audit(entries)) => entries,
+        let deadline = Instant::now() + STATUS_TIMEOUT;
+        match self.call(id, &Request::Audit(count), deadline).await {
+            Ok(Response::Audit(entries)) => entries,
             Ok(_) => Err("it cannot be reached".to_owned()),
             Err(error) => Err(error.to_string()),
         }
@@ -331,9 +335,9 @@ impl Cluster {
         if id == self.node_id {
             return Ok(self.own_status().await);
         }
-        let deadline = Instant::now() + STATUS_TIME;
-        match self.ask(id, &Ask::Status, deadline).await {
-            Ok(Told::Status(status)) => Ok(status),
+        let deadline = Instant::now() + STATUS_TIMEOUT;
+        match self.call(id, &Request::Status, deadline).await {
+            Ok(Response::Status(status)) => Ok(status),
             Ok(_) => Err("it cannot be reached".to_owned()),
             Err(error) => Err(error.to_string()),
         }
@@ -348,56 +352,56 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The leader answered something else than was asked.
-fn strange() -> AdminError {
-    AdminError::Unknown("the leader gave the answer of another request".to_owned())
+/// The error for a response that does not match the request.
+fn unexpected_response() -> AdminError {
+    AdminError::Unknown("the leader sent an unexpected response".to_owned())
 }
 
 impl Admin for Cluster {
     fn members(&self) -> Answer<'_, MembersView> {
         Box::pin(async {
-            match self.at_leader(Ask::Members).await? {
-                Told::Members(view) => Ok(view),
-                _ => Err(strange()),
+            match self.on_leader(Request::Members).await? {
+                Response::Members(view) => Ok(view),
+                _ => Err(unexpected_response()),
             }
         })
     }
 
     fn add(&self, member: AddMember) -> Answer<'_, MemberView> {
-        Box::pin(self.member(Ask::Add(member)))
+        Box::pin(self.member(Request::Add(member)))
     }
 
     fn remove(&self, member: MemberRef) -> Answer<'_, ()> {
         Box::pin(async {
-            match self.at_leader(Ask::Remove(member)).await? {
-                Told::Done => Ok(()),
-                _ => Err(strange()),
+            match self.on_leader(Request::Remove(member)).await? {
+                Response::Done => Ok(()),
+                _ => Err(unexpected_response()),
             }
         })
     }
 
     fn promote(&self, member: MemberRef) -> Answer<'_, MemberView> {
-        Box::pin(self.member(Ask::Promote(member)))
+        Box::pin(self.member(Request::Promote(member)))
     }
 
     fn demote(&self, member: MemberRef) -> Answer<'_, MemberView> {
-        Box::pin(self.member(Ask::Demote(member)))
+        Box::pin(self.member(Request::Demote(member)))
     }
 
     fn transfer(&self, to: Option<MemberRef>) -> Answer<'_, u64> {
         Box::pin(async {
-            match self.at_leader(Ask::Transfer(to)).await? {
-                Told::Leader(leader) => Ok(leader),
-                _ => Err(strange()),
+            match self.on_leader(Request::Transfer(to)).await? {
+                Response::Leader(leader) => Ok(leader),
+                _ => Err(unexpected_response()),
             }
         })
     }
 
     fn check(&self, member: MemberRef) -> Answer<'_, RestartCheck> {
         Box::pin(async {
-            match self.at_leader(Ask::Check(member)).await? {
-                Told::Check(check) => Ok(check),
-                _ => Err(strange()),
+            match self.on_leader(Request::Check(member)).await? {
+                Response::Check(check) => Ok(check),
+                _ => Err(unexpected_response()),
             }
         })
     }
@@ -413,35 +417,35 @@ impl Admin for Cluster {
 
     fn status_all(&self) -> Answer<'_, Vec<(MemberView, Result<NodeStatus, String>)>> {
         Box::pin(async {
-            // Without a leader this node's own view has to do: that is when people look.
-            let view = match self.at_leader(Ask::Members).await {
-                Ok(Told::Members(view)) => view,
+            // Fall back to the local view: status is needed most when there is no leader.
+            let view = match self.on_leader(Request::Members).await {
+                Ok(Response::Members(view)) => view,
                 _ => self.view(),
             };
-            let asked = view.members.into_iter().map(|member| async {
+            let calls = view.members.into_iter().map(|member| async {
                 let status = self.status_of(member.id).await;
                 (member, status)
             });
-            Ok(futures::future::join_all(asked).await)
+            Ok(futures::future::join_all(calls).await)
         })
     }
 
     fn audit_all(&self, count: usize) -> Answer<'_, AuditLogs> {
         Box::pin(async move {
             let members = self.view().members;
-            let asked = members
+            let calls = members
                 .into_iter()
                 .map(|member| async move { (member.id, self.audit_of(member.id, count).await) });
-            Ok(futures::future::join_all(asked).await)
+            Ok(futures::future::join_all(calls).await)
         })
     }
 }
 
 impl Cluster {
-    async fn member(&self, ask: Ask) -> Result<MemberView, AdminError> {
-        match self.at_leader(ask).await? {
-            Told::Member(view) => Ok(view),
-            _ => Err(strange()),
+    async fn member(&self, request: Request) -> Result<MemberView, AdminError> {
+        match self.on_leader(request).await? {
+            Response::Member(view) => Ok(view),
+            _ => Err(unexpected_response()),
         }
     }
 }

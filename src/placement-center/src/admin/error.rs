@@ -1,47 +1,47 @@
-//! Why an administrator's request was not carried out.
+//! Errors of administrative requests.
 
 use super::MemberRef;
 use serde::{Deserialize, Serialize};
 
-/// Every variant says whether something may have happened.
+/// A failed administrative request. Only after `Unknown` may the request have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum AdminError {
-    /// Nothing happened: no member is called so.
+    /// No member has this id or alias.
     #[error("there is no member {0}")]
     NotFound(MemberRef),
-    /// Nothing happened, for the reason given; repeating it as it is will not help.
+    /// Rejected for the given reason; retrying will not help.
     #[error("{0}")]
     Refused(String),
-    /// Nothing happened: no member can be reached there.
+    /// The peer address is invalid.
     #[error("{0}")]
     BadAddress(String),
-    /// Nothing happened: a member has the address already.
-    #[error("{address} is the address of node {id}")]
+    /// Another member has the peer address.
+    #[error("{address} is the address of member {id}")]
     AddressTaken {
-        /// The address asked for.
+        /// The requested address.
         address: String,
-        /// Whose it is.
+        /// The member that has it.
         id: u64,
     },
-    /// Nothing happened: the member has a vote already.
-    #[error("node {0} votes already")]
+    /// The member is already a voter.
+    #[error("member {0} is already a voter")]
     NotLearner(u64),
-    /// Nothing happened: the learner would hold the cluster up if it voted.
-    #[error("node {0} has not caught up yet")]
+    /// The learner lags too far to be promoted.
+    #[error("member {0} has not caught up yet")]
     Behind(u64),
-    /// Nothing happened: too few voters would be left, or be there.
+    /// Too few voters would remain or be reachable.
     #[error("{0}")]
     QuorumAtRisk(String),
-    /// Nothing happened: the member cannot lead.
-    #[error("node {0} cannot take leadership over")]
+    /// The member cannot become leader.
+    #[error("member {0} cannot become leader")]
     CannotLead(u64),
-    /// Nothing happened: another change is under way; retry later.
-    #[error("another membership change is under way")]
+    /// Another change is in progress; retry later.
+    #[error("another membership change is in progress")]
     Busy,
-    /// Nothing happened: no leader is known; retry later.
+    /// No leader is known; retry later.
     #[error("no leader is known")]
     NoLeader,
-    /// It may have happened or may still happen: look at the members before retrying.
+    /// The request may have taken effect, or still may. Check the members before retrying.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),
 }

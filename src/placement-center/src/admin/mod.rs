@@ -1,5 +1,5 @@
-//! Administration of the cluster on any member: the members, the leader, where each node stands. What needs
-//! the leader is carried out there, whichever member is asked.
+//! Cluster administration: membership, leadership and member status. Any member accepts a request and forwards it to
+//! the leader if needed.
 
 mod audit;
 mod changes;
@@ -25,35 +25,35 @@ use crate::peer::LinkStatus;
 use std::future::Future;
 use std::pin::Pin;
 
-/// A boxed answer; administration is rare, its cost does not matter.
+/// A boxed result future. Administration is rare, so the allocation does not matter.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, AdminError>> + Send + 'a>>;
 
-/// Members with the entries of their audit logs, the oldest first; the text says why one did not answer.
+/// Each member's audit entries, oldest first, or the reason why they could not be read.
 pub type AuditLogs = Vec<(u64, Result<Vec<AuditEntry>, String>)>;
 
-/// What administrators may ask of a node. Behind a trait so that REST can be tested without a cluster.
-/// Every answer comes within the node's request timeout.
+/// Administrative operations. A trait, so that the REST API can be tested without a cluster. Every call completes
+/// within the request timeout.
 pub trait Admin: Send + Sync + 'static {
     /// All members, with their progress, as the leader sees them.
     fn members(&self) -> Answer<'_, MembersView>;
-    /// Adds a learner, which is promoted by itself once it has caught up. Resolves when the change is applied.
+    /// Adds a learner, which is promoted automatically once it has caught up. Resolves when the change is applied.
     fn add(&self, member: AddMember) -> Answer<'_, MemberView>;
-    /// Removes a member; a leader hands over first. Resolves when the change is applied.
+    /// Removes a member; a leader transfers leadership first. Resolves when the change is applied.
     fn remove(&self, member: MemberRef) -> Answer<'_, ()>;
     /// Makes a learner a voter.
     fn promote(&self, member: MemberRef) -> Answer<'_, MemberView>;
-    /// Makes a voter a learner, which is not promoted by itself.
+    /// Makes a voter a learner, which is not promoted automatically.
     fn demote(&self, member: MemberRef) -> Answer<'_, MemberView>;
-    /// Hands leadership over, to the most caught-up voter if none is named; answers the new leader's number.
+    /// Transfers leadership, by default to the most up-to-date voter. Returns the new leader's id.
     fn transfer(&self, to: Option<MemberRef>) -> Answer<'_, u64>;
     /// Whether a member can be restarted now.
     fn check(&self, member: MemberRef) -> Answer<'_, RestartCheck>;
-    /// The links of this node to the others, as they are.
+    /// The current state of this member's peer connections.
     fn links(&self) -> Vec<LinkStatus>;
-    /// Where this node stands.
+    /// This member's status.
     fn status(&self) -> Answer<'_, NodeStatus>;
-    /// Where every member stands; the text says why one did not answer.
+    /// Every member's status, or the reason why it is unavailable.
     fn status_all(&self) -> Answer<'_, Vec<(MemberView, Result<NodeStatus, String>)>>;
-    /// The newest entries of every member's audit log, at most so many of each.
+    /// The newest `count` entries of every member's audit log.
     fn audit_all(&self, count: usize) -> Answer<'_, AuditLogs>;
 }

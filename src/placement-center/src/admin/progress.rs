@@ -1,13 +1,12 @@
-//! How far the other members are, in the units of people: milliseconds instead of ticks, lag instead of
-//! positions.
+//! Replication progress for display: milliseconds instead of ticks, lag instead of log indexes.
 
 use super::{ProgressView, ReplicationState};
 use consensus::{PeerProgress, Replication, Status};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The other members by number, as this node sees them; empty unless it leads. `tick` is the unit in which
-/// the group counts silence. What a snapshot under way has sent, the transport knows.
+/// The progress of the other members by id; empty on a follower. `tick` is the duration of a Raft tick. Snapshot
+/// progress is left unset; it comes from the transport.
 pub fn progress(status: &Status, tick: Duration) -> BTreeMap<u64, ProgressView> {
     let peers = status.progress.iter();
     peers
@@ -37,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ticks_become_milliseconds_and_positions_a_lag() {
+    fn converts_ticks_to_milliseconds_and_index_to_lag() {
         let seen = |matched, silent_ticks| {
             let peer = PeerProgress {
                 node_id: 2,
@@ -50,7 +49,7 @@ mod tests {
         };
         assert_eq!(seen(93, Some(3)), (7, Some(60)));
         assert_eq!(seen(100, None), (0, None));
-        // A member may be ahead of what a leader that was just elected has seen.
+        // A member may be ahead of a newly elected leader.
         assert_eq!(seen(101, Some(0)), (0, Some(0)));
         assert!(seen(0, Some(u64::MAX)).1 > Some(80_000_000_000));
     }

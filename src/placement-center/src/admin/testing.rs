@@ -1,4 +1,4 @@
-//! The audit log of tests: what this process has logged, kept in memory.
+//! An in-memory audit log for tests, shared by the whole process.
 
 use log::{LevelFilter, Log, Metadata, Record};
 use parking_lot::Mutex;
@@ -21,14 +21,14 @@ impl Log for Recorder {
     fn flush(&self) {}
 }
 
-/// Keeps what is logged from now on.
+/// Starts recording.
 pub(crate) fn record() {
-    // Another test of this process may have begun before.
+    // Another test in this process may already have set the logger.
     let _ = log::set_logger(&RECORDER);
     log::set_max_level(LevelFilter::Info);
 }
 
-/// Whether a line holds these words.
-pub(crate) fn is_recorded(words: &str) -> bool {
-    RECORDER.0.lock().iter().any(|line| line.contains(words))
+/// Whether any line contains the text.
+pub(crate) fn is_recorded(text: &str) -> bool {
+    RECORDER.0.lock().iter().any(|line| line.contains(text))
 }

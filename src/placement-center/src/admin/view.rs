@@ -1,5 +1,4 @@
-//! What administrators see and ask: plain data, serialisable, so that members can ask each other and REST
-//! can show the answers as they are.
+//! Request and response types of administration. They serve both as JSON between members and as REST responses.
 
 use crate::integrity::Integrity;
 use serde::{Deserialize, Serialize};
@@ -7,19 +6,19 @@ use std::fmt;
 use std::str::FromStr;
 use utoipa::ToSchema;
 
-/// How a person names a member: by number or by alias.
+/// A reference to a member by id or alias.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberRef {
-    /// Its number.
+    /// By id.
     Id(u64),
-    /// Its name.
+    /// By alias.
     Alias(String),
 }
 
 impl FromStr for MemberRef {
     type Err = std::convert::Infallible;
 
-    /// A number is an id; an alias that looks like one cannot be used to name a member.
+    /// A number is parsed as an id, so a numeric alias cannot be referenced.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         Ok(match text.parse() {
             Ok(id) => MemberRef::Id(id),
@@ -37,13 +36,13 @@ impl fmt::Display for MemberRef {
     }
 }
 
-/// What a member is in the group.
+/// A member's role in the Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberRole {
-    /// Votes, and leads.
+    /// The voter that currently leads.
     Leader,
-    /// Votes.
+    /// A voting follower.
     Voter,
     /// Receives the log, does not vote.
     Learner,
@@ -53,49 +52,49 @@ pub enum MemberRole {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ReplicationState {
-    /// The leader looks for the point where the logs agree.
+    /// The leader is searching for the last index at which the logs match.
     Probe,
-    /// Entries flow.
+    /// The leader streams entries.
     Replicate,
-    /// The member receives a snapshot.
+    /// The leader is sending a snapshot.
     Snapshot,
 }
 
-/// How far a member is, as the leader sees it.
+/// A member's replication progress, as the leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProgressView {
-    /// Highest entry known to be durable there.
+    /// Highest log index known to be durable on the member.
     pub matched: u64,
-    /// Entries it lacks.
+    /// Entries by which it lags the leader.
     pub lag_entries: u64,
     /// Milliseconds since its last message; `None` before the first.
     pub last_contact_ms: Option<u64>,
     /// How the leader replicates to it.
     pub state: ReplicationState,
-    /// Snapshot under way: bytes sent and bytes in all.
+    /// Snapshot in progress: bytes sent and total bytes.
     pub snapshot: Option<(u64, u64)>,
 }
 
 /// One member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MemberView {
-    /// Its number.
+    /// Member id.
     pub id: u64,
-    /// Its name; empty if it has none.
+    /// Alias; empty if it has none.
     pub alias: String,
-    /// What it is in the group.
+    /// Role in the Raft group.
     pub role: MemberRole,
     /// `host:port` at which other members reach it.
     pub peer_address: String,
-    /// URLs of its gRPC API; empty before it started first.
+    /// URLs of its gRPC API; empty before its first start.
     pub client_urls: Vec<String>,
-    /// URL of its HTTP API; empty before it started first.
+    /// URL of its HTTP API; empty before its first start.
     pub http_url: String,
-    /// Its data directory, 32 hexadecimal digits; empty before it started first.
+    /// Id of its data directory, 32 hexadecimal digits; empty before its first start.
     pub instance: String,
-    /// How far it is; known on the leader's answer, for members other than the leader.
+    /// Replication progress. Reported by the leader for the other members.
     pub progress: Option<ProgressView>,
-    /// Why the member that answers has no connection to it; `None` while it has one.
+    /// Why the responding member has no connection to it; absent while connected.
     #[serde(default)]
     pub unreachable: Option<String>,
 }
@@ -107,21 +106,21 @@ pub struct MembersView {
     pub leader: Option<u64>,
     /// The term.
     pub term: u64,
-    /// The members in order of their numbers.
+    /// The members, ordered by id.
     pub members: Vec<MemberView>,
 }
 
-/// A member to add. It enters as a learner and becomes a voter by itself once it has caught up.
+/// A member to add. It joins as a learner and is promoted automatically once it has caught up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddMember {
-    /// Its number, never used before; 0 lets the leader choose one.
+    /// An id that was never used; 0 lets the leader choose one.
     pub id: u64,
-    /// Its name for people, unique or empty.
+    /// Alias, unique or empty.
     #[serde(default)]
     pub alias: String,
     /// `host:port` at which other members will reach it.
     pub peer_address: String,
-    /// It is not promoted by itself.
+    /// Disables automatic promotion.
     #[serde(default)]
     pub stays_learner: bool,
 }
@@ -129,24 +128,24 @@ pub struct AddMember {
 /// Whether a member can be restarted without the cluster losing its quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestartCheck {
-    /// The member asked about.
+    /// Id of the checked member.
     pub member: u64,
-    /// Yes: the others alone keep a quorum, and lag little.
+    /// Whether the other voters form a quorum and are nearly up to date.
     pub may_restart: bool,
-    /// Why not, or what to know before.
+    /// Reasons against a restart, and warnings.
     pub reasons: Vec<String>,
 }
 
-/// Where one node stands.
+/// The status of one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeStatus {
-    /// Its number.
+    /// Member id.
     pub node_id: u64,
-    /// Its name.
+    /// Member alias.
     pub alias: String,
     /// Version of the software.
     pub version: String,
-    /// What it is, in raft's words: `leader`, `follower`, `candidate`, `pre_candidate`.
+    /// Raft role: `leader`, `follower`, `candidate` or `pre_candidate`.
     pub role: String,
     /// The leader it knows.
     pub leader: Option<u64>,
@@ -162,13 +161,13 @@ pub struct NodeStatus {
     pub applied_index: u64,
     /// Age of the oldest entry of its log in milliseconds, if known.
     pub oldest_entry_age_ms: Option<u64>,
-    /// Hash over everything applied; equal on all nodes at the same applied index.
+    /// Hash over all applied entries; equal on all members at the same applied index.
     pub chain_hash: String,
     /// Revision of the key-value store.
     pub revision: i64,
-    /// What it has counted; of an older version, nothing.
+    /// Statistics; absent in older versions.
     #[serde(default)]
-    pub figures: Option<Figures>,
+    pub figures: Option<MemberStats>,
     /// Alarms and the results of its corruption checks; absent in version 0.1.0.
     #[serde(default)]
     pub integrity: Option<Integrity>,
@@ -177,32 +176,33 @@ pub struct NodeStatus {
     pub features: Vec<String>,
 }
 
-/// What a node has counted since it started. Two readings tell how it did in between.
+/// A member's statistics since its start. Subtract two samples to get rates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Figures {
+#[schema(as = Figures)]
+pub struct MemberStats {
     /// Milliseconds since its start.
     pub uptime_ms: u64,
     /// Syncs of the log.
     pub syncs: u64,
-    /// Microseconds that these took together.
+    /// Total duration of these syncs, in microseconds.
     pub sync_micros: u64,
-    /// Watchers of keys.
+    /// Active key watchers.
     pub watchers: u64,
-    /// Revisions that the watcher furthest behind has not been told of. `None`: that could not be found out in time.
+    /// Lag of the slowest watcher, in revisions; absent if the measurement timed out.
     pub watch_lag: Option<u64>,
 }
 
 /// A line of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditEntry {
-    /// When, as the log has it.
+    /// Timestamp, as written in the log.
     pub time: String,
-    /// The user; `somebody` while access is open.
+    /// The user; `somebody` while authentication is disabled.
     pub who: String,
-    /// Where the request came from.
+    /// The client's address.
     pub address: String,
-    /// What was to be changed, and why it was not.
+    /// The requested change, and the error if it failed.
     pub what: String,
-    /// Whether it was.
+    /// Whether the change succeeded.
     pub done: bool,
 }

@@ -1,5 +1,5 @@
-//! What members ask each other about administration. JSON, because it is rare and people read it in traces; a member
-//! that does not understand a request says nothing, and the one that asked reports that.
+//! Administrative requests and responses between members. They are JSON, because they are rare and are read in traces.
+//! A member replies to an unknown request with an empty body, which the sender reports as an error.
 
 use super::{
     AddMember, AdminError, AuditEntry, MemberRef, MemberView, MembersView, NodeStatus, RestartCheck,
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// A request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Ask {
+pub(super) enum Request {
     Status,
     Audit(usize),
     Members,
@@ -22,10 +22,10 @@ pub(super) enum Ask {
     Check(MemberRef),
 }
 
-/// An answer.
+/// A response.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Told {
+pub(super) enum Response {
     Status(NodeStatus),
     Audit(Result<Vec<AuditEntry>, String>),
     Members(MembersView),
@@ -33,42 +33,42 @@ pub(super) enum Told {
     Leader(u64),
     Check(RestartCheck),
     Done,
-    /// Nothing happened: the member that was asked does not lead.
+    /// The member is not the leader and did nothing.
     NotLeader,
     Error(AdminError),
 }
 
-impl Ask {
+impl Request {
     pub(super) fn encode(&self) -> Bytes {
         serde_json::to_vec(self)
-            .expect("plain data has a JSON form")
+            .expect("plain data serializes to JSON")
             .into()
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<Ask> {
+    pub(super) fn decode(bytes: &[u8]) -> Option<Request> {
         serde_json::from_slice(bytes).ok()
     }
 }
 
-impl Told {
+impl Response {
     pub(super) fn encode(&self) -> Bytes {
         serde_json::to_vec(self)
-            .expect("plain data has a JSON form")
+            .expect("plain data serializes to JSON")
             .into()
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<Told> {
+    pub(super) fn decode(bytes: &[u8]) -> Option<Response> {
         serde_json::from_slice(bytes).ok()
     }
 }
 
-/// Words of another member that a fuzzer makes.
+/// Fuzz target: whatever decodes as a request or response must survive a round trip.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn fuzz_words(bytes: &[u8]) {
-    if let Some(ask) = Ask::decode(bytes) {
-        assert!(Ask::decode(&ask.encode()).is_some());
+    if let Some(request) = Request::decode(bytes) {
+        assert!(Request::decode(&request.encode()).is_some());
     }
-    if let Some(told) = Told::decode(bytes) {
-        assert!(Told::decode(&told.encode()).is_some());
+    if let Some(response) = Response::decode(bytes) {
+        assert!(Response::decode(&response.encode()).is_some());
     }
 }

@@ -1,4 +1,4 @@
-//! Renders values as plain words for the audit log and the events, which operators read.
+//! Formats values as readable text for the audit log and the events.
 
 use crate::service::native::prefix_end;
 use protocol::authpb::Permission;
@@ -8,13 +8,13 @@ use serde_json::Value;
 
 /// A value under the names that the HTTP API uses: `weight 300, labels (rack "a")`. Unset fields are left out.
 pub(crate) fn value(value: &impl Serialize) -> String {
-    words(&serde_json::to_value(value).unwrap_or_default())
+    render(&serde_json::to_value(value).unwrap_or_default())
 }
 
-fn words(value: &Value) -> String {
+fn render(value: &Value) -> String {
     let parts: Vec<String> = match value {
         Value::Null => Vec::new(),
-        Value::Array(items) => items.iter().map(words).collect(),
+        Value::Array(items) => items.iter().map(render).collect(),
         Value::Object(fields) => fields.iter().filter_map(field).collect(),
         Value::String(text) => return format!("{text:?}"),
         scalar => return scalar.to_string(),
@@ -31,8 +31,8 @@ fn field((name, value): (&String, &Value)) -> Option<String> {
         Value::Null => None,
         Value::String(text) if text.is_empty() => None,
         Value::Object(fields) if fields.is_empty() => None,
-        Value::Object(_) | Value::Array(_) => Some(format!("{name} ({})", words(value))),
-        _ => Some(format!("{name} {}", words(value))),
+        Value::Object(_) | Value::Array(_) => Some(format!("{name} ({})", render(value))),
+        _ => Some(format!("{name} {}", render(value))),
     }
 }
 
@@ -80,7 +80,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn values_are_plain_words() {
+    fn values_render_as_plain_text() {
         let labels = json!({ "rack": "a", "zone": "", "others": {} });
         for (given, expected) in [
             (

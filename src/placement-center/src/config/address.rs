@@ -1,25 +1,24 @@
-//! Addresses as text: what `host:port` may look like, and which ones a node tells to others.
+//! Validation of `host:port` strings, and derivation of the advertised addresses.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use super::Config;
 
-/// Where others reach a node, `host:port` each.
+/// A member's advertised addresses, each as `host:port`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advertised {
-    /// The other members.
+    /// For other members.
     pub peer: String,
-    /// Clients, by gRPC.
+    /// For gRPC clients.
     pub client: String,
-    /// Clients, by HTTP.
+    /// For HTTP clients.
     pub http: String,
 }
 
 impl Config {
-    /// Where others reach this node, whose listeners are bound to these addresses. What is not configured
-    /// follows: the peer address from `nodes`, the host of a listener that is bound to every address from
-    /// the peer address.
+    /// The advertised addresses, given the bound listener addresses. Unless configured, the peer address comes from
+    /// `nodes`, and a listener bound to a wildcard address takes its host from the peer address.
     pub fn advertised(&self, peer: SocketAddr, grpc: SocketAddr, http: SocketAddr) -> Advertised {
         let listed = self
             .nodes
@@ -44,14 +43,14 @@ impl Config {
         }
     }
 
-    /// Where `nodes` has others look for this node, if that is another address than the one it listens on: it has moved
-    /// since, or something in between passes connections on, and then `advertise_peer` should say so.
-    pub fn strange_address(&self) -> Option<&str> {
+    /// This member's address in `nodes`, if it does not listen there. Either it has moved, or a proxy forwards
+    /// connections, in which case `advertise_peer` should be set.
+    pub fn mismatched_address(&self) -> Option<&str> {
         let listed = self.nodes.get(&self.node_id)?;
-        let is_told = self.join.is_empty() && self.advertise.peer.is_none();
-        let ip = ip_of(listed).filter(|_| is_told)?;
+        let is_advertised = self.join.is_empty() && self.advertise.peer.is_none();
+        let ip = ip_of(listed).filter(|_| is_advertised)?;
         let is_own = match self.peer_addr.is_unspecified() {
-            true => is_of_this_machine(ip),
+            true => is_local_ip(ip),
             false => ip == self.peer_addr,
         };
         (!is_own).then_some(listed.as_str())
@@ -98,19 +97,19 @@ fn bracketed(host: &str) -> Option<&str> {
         .and_then(|rest| rest.strip_suffix(']'))
 }
 
-/// The address in a checked `host:port`, when its host is not a name.
+/// The IP address in a checked `host:port`, unless the host is a name.
 pub(super) fn ip_of(address: &str) -> Option<IpAddr> {
     let host = host_of(address);
     bracketed(host).unwrap_or(host).parse().ok()
 }
 
-/// Whether a socket can have the address; in doubt, yes.
-pub(super) fn is_of_this_machine(ip: IpAddr) -> bool {
+/// Whether a socket can bind the address; true if in doubt.
+pub(super) fn is_local_ip(ip: IpAddr) -> bool {
     let refused = UdpSocket::bind((ip, 0)).err();
     refused.is_none_or(|error| error.kind() != ErrorKind::AddrNotAvailable)
 }
 
-/// Whether only this machine can be meant. A name other than localhost may mean any machine.
+/// Whether the address is a loopback address. Of host names, only `localhost` counts.
 pub(super) fn is_loopback(address: &str) -> bool {
     match ip_of(address) {
         Some(ip) => ip.is_loopback(),
@@ -118,7 +117,7 @@ pub(super) fn is_loopback(address: &str) -> bool {
     }
 }
 
-/// Whether nobody can connect to it, because it means every address of a machine.
+/// Whether the address is a wildcard, which cannot be connected to.
 pub(super) fn is_unspecified(address: &str) -> bool {
     ip_of(address).is_some_and(|ip| ip.is_unspecified())
 }

@@ -1,20 +1,19 @@
-//! With which keys the tokens of users are signed and checked. What must stand in the files `auth` knows.
+//! Settings for authentication tokens. The `auth` module validates the contents of the key files.
 
 use super::{Config, Invalid};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The tokens of users.
+/// Settings for authentication tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthConfig {
-    /// Public key that signed tokens (JWT) are checked with, PEM. Without it tokens are random, and members tell each
-    /// other of them.
+    /// PEM public key that verifies signed tokens (JWT). Without it, tokens are random and shared between members.
     pub jwt_public_key: Option<PathBuf>,
-    /// Private key that this member signs tokens with, PEM. Without it users log in at other members.
+    /// PEM private key that this member signs tokens with. Without it, users must log in at other members.
     pub jwt_private_key: Option<PathBuf>,
-    /// How long a token is good for: a random one after its last use, a signed one after the login.
+    /// Token lifetime: since the last use for a random token, since the login for a signed one.
     pub token_ttl: Duration,
-    /// Whether `Maintenance.Status` is served without a login while access is restricted.
+    /// Whether `Maintenance.Status` is served without a login while authentication is enabled.
     pub anonymous_status: bool,
 }
 
@@ -36,15 +35,16 @@ impl Config {
             return Err(Invalid {
                 key: "auth.jwt_private_key",
                 value: format!("{:?}", path.display().to_string()),
-                allowed: "nobody could check what it signs: set auth.jwt_public_key too".to_owned(),
+                allowed: "its tokens could not be verified: set auth.jwt_public_key too".to_owned(),
             });
         }
         if auth.token_ttl < Duration::from_secs(1) {
             return Err(Invalid {
                 key: "auth.token_ttl_ms",
                 value: auth.token_ttl.as_millis().to_string(),
-                allowed: "it must be 1000 or more: the end of a signed token is told in seconds"
-                    .to_owned(),
+                allowed:
+                    "it must be 1000 or more: the expiry of a signed token is in whole seconds"
+                        .to_owned(),
             });
         }
         Ok(())

@@ -1,28 +1,29 @@
-//! How patient the center is with brokers, and the rules between the values.
+//! Broker liveness settings and their validation.
 
 use super::Invalid;
 use std::time::Duration;
 
-/// A broker must miss several heartbeats before it is given up on.
+/// A broker must miss several heartbeats before it is fenced.
 const HEARTBEATS_PER_LEASE_MIN: u32 = 2;
 
-/// Leases of brokers, and what happens when they end.
+/// Broker leases and fencing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlacementConfig {
-    /// What a heartbeat is good for.
+    /// Duration of the lease that a heartbeat grants.
     pub lease: Duration,
-    /// How often brokers are told to send one.
+    /// Heartbeat interval that brokers are told to use.
     pub heartbeat: Duration,
-    /// What the clocks of a broker and of the center may differ by within a lease.
+    /// Maximum clock drift between a broker and the center during one lease.
     pub drift: Duration,
-    /// What a silent broker gets beyond its lease, once, if it still accepts connections. Zero: nobody tries.
+    /// One-time lease extension for a broker that missed heartbeats but still accepts connections. Zero disables
+    /// probing.
     pub probe: Duration,
     /// Share of a cluster, in percent and rounded up, that may be fenced within `fence_window`.
     pub fence_percent: u32,
     /// See `fence_percent`.
     pub fence_window: Duration,
-    /// How long a shard without leader waits for the copies that had everything last, before an incomplete one leads.
-    /// Only where the policy of its group allows that.
+    /// How long a leaderless shard waits for an eligible leader replica before an unclean election. Applies only if its
+    /// group's policy allows unclean elections.
     pub unclean_wait: Duration,
 }
 
@@ -41,7 +42,7 @@ impl Default for PlacementConfig {
 }
 
 impl PlacementConfig {
-    /// Checks the rules that the leader of the center relies on.
+    /// Checks the constraints that the placement controller relies on.
     pub(super) fn check(&self) -> Result<(), Invalid> {
         if self.heartbeat.is_zero() {
             return Err(Invalid {

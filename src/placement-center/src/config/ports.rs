@@ -1,8 +1,8 @@
-//! Checks the ports against each other, and against the addresses that are meant to lead to them.
+//! Checks the ports against each other, and against the configured addresses.
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use super::address::{ip_of, is_loopback, is_of_this_machine};
+use super::address::{ip_of, is_local_ip, is_loopback};
 use super::validate::invalid;
 use super::{Config, Invalid};
 
@@ -25,12 +25,12 @@ impl Config {
             .find_map(|(key, own)| (own == port).then_some(key))
     }
 
-    /// As [`Config::listener_at`], for the listeners that do not speak the peer protocol.
+    /// Like [`Config::listener_at`], but excludes the peer listener.
     fn client_listener_at(&self, address: &str) -> Option<&'static str> {
         self.listener_at(address).filter(|key| *key != "peer_port")
     }
 
-    /// Where other members are told to reach this node, and the key that says so.
+    /// This member's advertised peer address, and the key that sets it.
     fn own_peer_address(&self) -> Option<(&'static str, &String)> {
         let listed = self.nodes.get(&self.node_id);
         let listed = listed.filter(|_| self.join.is_empty());
@@ -41,9 +41,9 @@ impl Config {
 
     /// The configured peer addresses of other members, each with the key that lists it.
     pub fn other_peer_addresses(&self) -> impl Iterator<Item = (&'static str, &String)> {
-        let founders = self.nodes.iter().filter(|(id, _)| **id != self.node_id);
-        let founders = founders.map(|(_, address)| ("nodes", address));
-        founders.chain(self.join.iter().map(|address| ("join", address)))
+        let initial = self.nodes.iter().filter(|(id, _)| **id != self.node_id);
+        let initial = initial.map(|(_, address)| ("nodes", address));
+        initial.chain(self.join.iter().map(|address| ("join", address)))
     }
 
     pub(super) fn check_ports(&self) -> Result<(), Invalid> {
@@ -57,7 +57,7 @@ impl Config {
         Ok(())
     }
 
-    /// A member of several must be reachable. A single node that has data already only gets a warning.
+    /// A member with peers must be reachable. A single member with existing data only gets a warning.
     pub(super) fn check_peer_ports(&self) -> Result<(), Invalid> {
         match self.other_peer_addresses().next() {
             Some(_) => self.check_own_peer_port(),
@@ -74,11 +74,11 @@ impl Config {
         let Some(listener) = self.client_listener_at(address).filter(|_| !is_alone) else {
             return Ok(());
         };
-        let is_local = is_loopback(address) || ip_of(address).is_some_and(is_of_this_machine);
+        let is_local = is_loopback(address) || ip_of(address).is_some_and(is_local_ip);
         let value = match key {
             "nodes" => self.nodes_text(),
             _ if is_local => format!("{address:?}"),
-            // An address that was advertised on purpose may belong to a proxy that maps ports.
+            // An explicitly advertised address may belong to a proxy that maps ports.
             _ => return Ok(()),
         };
         let reason = format!(
@@ -89,8 +89,8 @@ impl Config {
         Err(invalid(key, value, reason))
     }
 
-    /// No address of another member may lead to this node.
-    pub(super) fn check_founding_ports(&self) -> Result<(), Invalid> {
+    /// No other member's address may point to this member.
+    pub(super) fn check_bootstrap_ports(&self) -> Result<(), Invalid> {
         self.check_own_peer_port()?;
         for (key, address) in self.other_peer_addresses() {
             let Some(listener) = self.listener_at(address) else {
@@ -101,9 +101,9 @@ impl Config {
                 "metrics_port" => self.metrics_addr,
                 _ => self.addr,
             };
-            // The same `join` list on every member may include the member itself, if it has others too.
+            // A `join` list shared by all members may include this one, if it has others too.
             let is_harmless = key == "join" && listener == "peer_port" && self.join.len() > 1;
-            if leads_to(address, bound) && !is_harmless {
+            if reaches(address, bound) && !is_harmless {
                 let reason = format!(
                     "that is this node's own {listener}; expected the peer port (peer_port) of another member"
                 );
@@ -113,8 +113,8 @@ impl Config {
         Ok(())
     }
 
-    /// Addresses that are probably wrong. They are not refused, because a proxy or another member's own choice of
-    /// ports can make them right.
+    /// Addresses that are probably wrong. They are only warnings, because a proxy or another member's ports can make
+    /// them valid.
     pub fn address_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         for (key, address) in self.other_peer_addresses().chain(self.own_peer_address()) {
@@ -140,18 +140,21 @@ impl Config {
                 ));
             }
         }
-        if let Some(listed) = self.strange_address().or_else(|| self.unserved_address()) {
+        if let Some(listed) = self
+            .mismatched_address()
+            .or_else(|| self.unserved_address())
+        {
             warnings.push(format!(
-                "the others are told to reach this node at {listed}, as nodes lists it, and it does not listen there \
-                 (peer_addr = {}, peer_port = {}): correct that, or set advertise_peer to the same if it is right",
+                "nodes lists this node at {listed}, but it does not listen there \
+                 (peer_addr = {}, peer_port = {}): correct the entry, or set advertise_peer to it if it is right",
                 self.peer_addr, self.peer_port
             ));
         }
         warnings
     }
 
-    /// This node's entry in a list of several founders, if it has an unknown port, or names a host that cannot reach a
-    /// listener on loopback.
+    /// This member's entry in `nodes`, if there are other members and the entry has an unknown port, or a non-loopback
+    /// host while the listener is on loopback.
     fn unserved_address(&self) -> Option<&str> {
         let (key, address) = self.own_peer_address()?;
         let is_unserved = self.listener_at(address).is_none()
@@ -161,7 +164,7 @@ impl Config {
 }
 
 /// Whether the host of `address` certainly reaches a listener of this machine that is bound to `bound`.
-fn leads_to(address: &str, bound: IpAddr) -> bool {
+fn reaches(address: &str, bound: IpAddr) -> bool {
     let localhost = is_loopback(address).then_some(IpAddr::V4(Ipv4Addr::LOCALHOST));
     let Some(ip) = ip_of(address).or(localhost) else {
         return false;

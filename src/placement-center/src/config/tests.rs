@@ -1,4 +1,4 @@
-//! Each rule of `Config::validate` and `Config::validate_founding`, by a value that breaks it alone.
+//! Tests each rule of `Config::validate` and `Config::validate_founding` with a value that breaks only that rule.
 
 use std::net::SocketAddr;
 
@@ -9,8 +9,8 @@ fn token() -> ClusterToken {
     ClusterToken::new("0123456789abcdef").expect("long enough")
 }
 
-/// Breaks one rule and returns the complaint.
-fn complaint(break_rule: impl FnOnce(&mut Config)) -> Invalid {
+/// Breaks one rule and returns the error.
+fn error_of(break_rule: impl FnOnce(&mut Config)) -> Invalid {
     let mut config = Config::default();
     break_rule(&mut config);
     config
@@ -22,7 +22,7 @@ type Break = fn(&mut Config);
 
 fn check_each(table: &[(&str, Break)]) {
     for (position, (key, break_rule)) in table.iter().enumerate() {
-        assert_eq!(complaint(break_rule).key, *key, "row {position}");
+        assert_eq!(error_of(break_rule).key, *key, "row {position}");
     }
 }
 
@@ -123,7 +123,7 @@ fn each_broken_rule_names_its_key() {
 }
 
 #[test]
-fn each_limit_that_cannot_be_names_its_key() {
+fn each_invalid_limit_names_its_key() {
     check_each(&[
         ("storage.corruption_check_interval_ms", |c| {
             c.storage.corruption_check_interval = Duration::from_millis(99)
@@ -181,8 +181,8 @@ fn each_limit_that_cannot_be_names_its_key() {
 }
 
 #[test]
-fn the_complaint_about_elections_says_what_would_do() {
-    let text = complaint(|c| c.raft.election = Duration::from_millis(299)).to_string();
+fn election_timeout_error_states_the_minimum() {
+    let text = error_of(|c| c.raft.election = Duration::from_millis(299)).to_string();
     assert_eq!(
         text,
         "raft.election_ms = 299 is not allowed: it must be at least 3 x raft.heartbeat_ms (100), so 300 or more"
@@ -216,7 +216,7 @@ fn member_addresses_are_host_and_port() {
 }
 
 #[test]
-fn a_new_directory_is_founded_or_joins() {
+fn new_directory_bootstraps_or_joins() {
     type Change = fn(&mut Config);
     let table: &[(Option<&str>, Change)] = &[
         (None, |_| ()),
@@ -250,26 +250,26 @@ fn a_new_directory_is_founded_or_joins() {
 }
 
 #[test]
-fn members_on_one_machine_need_no_token_and_others_do() {
+fn token_is_required_unless_all_members_are_local() {
     let mut config = Config::default();
     for local in ["localhost:1", "127.1.2.3:1", "[::1]:1"] {
         config.nodes.insert(2, local.to_owned());
         assert_eq!(config.validate(), Ok(()), "{local}");
     }
     config.nodes.insert(3, "node-3:8872".to_owned());
-    let told = config
+    let actual = config
         .validate()
         .expect_err("a name may be any machine")
         .to_string();
-    assert!(told.contains("node-3:8872 is not loopback"), "{told}");
+    assert!(actual.contains("node-3:8872 is not loopback"), "{actual}");
     config.cluster_token = token();
     assert_eq!(config.validate(), Ok(()));
 }
 
 #[test]
-fn what_is_advertised_follows_from_what_is_bound() {
+fn advertised_addresses_derive_from_listeners() {
     let bound = |text: &str| text.parse::<SocketAddr>().expect("an address");
-    let told = |config: &Config, address: &str| {
+    let actual = |config: &Config, address: &str| {
         let advertised = config.advertised(
             bound(&format!("{address}:11")),
             bound(&format!("{address}:12")),
@@ -279,40 +279,43 @@ fn what_is_advertised_follows_from_what_is_bound() {
     };
     let mut config = Config::default();
     assert_eq!(
-        told(&config, "127.0.0.1"),
+        actual(&config, "127.0.0.1"),
         ["127.0.0.1:8872", "127.0.0.1:12", "127.0.0.1:13"],
-        "the founders know each other as listed"
+        "initial members use the listed address"
     );
     config.nodes.clear();
-    assert_eq!(told(&config, "[::1]"), ["[::1]:11", "[::1]:12", "[::1]:13"]);
+    assert_eq!(
+        actual(&config, "[::1]"),
+        ["[::1]:11", "[::1]:12", "[::1]:13"]
+    );
     config.advertise.peer = Some("node-4:8872".to_owned());
     assert_eq!(
-        told(&config, "0.0.0.0"),
+        actual(&config, "0.0.0.0"),
         ["node-4:8872", "node-4:12", "node-4:13"]
     );
     config.advertise.client = Some("client:1".to_owned());
     config.advertise.http = Some("http:2".to_owned());
     assert_eq!(
-        told(&config, "0.0.0.0"),
+        actual(&config, "0.0.0.0"),
         ["node-4:8872", "client:1", "http:2"]
     );
 }
 
 #[test]
-fn a_founder_that_nodes_lists_at_another_address_is_noticed() {
-    // Of a network for documents, which no machine has.
+fn detects_mismatched_address_in_nodes() {
+    // An address reserved for documentation, which no machine has.
     const MOVED: &str = "192.0.2.1:8872";
     let listed = |address: &str, peer_addr: &str| Config {
         nodes: BTreeMap::from([(1, address.to_owned())]),
         peer_addr: peer_addr.parse().expect("an address"),
         ..Config::default()
     };
-    assert_eq!(Config::default().strange_address(), None);
-    assert_eq!(listed("127.0.0.1:1", "0.0.0.0").strange_address(), None);
-    assert_eq!(listed("node-1:8872", "0.0.0.0").strange_address(), None);
-    assert_eq!(listed(MOVED, "0.0.0.0").strange_address(), Some(MOVED));
-    assert_eq!(listed(MOVED, "127.0.0.1").strange_address(), Some(MOVED));
-    let mut said = listed(MOVED, "0.0.0.0");
-    said.advertise.peer = Some(MOVED.to_owned());
-    assert_eq!(said.strange_address(), None);
+    assert_eq!(Config::default().mismatched_address(), None);
+    assert_eq!(listed("127.0.0.1:1", "0.0.0.0").mismatched_address(), None);
+    assert_eq!(listed("node-1:8872", "0.0.0.0").mismatched_address(), None);
+    assert_eq!(listed(MOVED, "0.0.0.0").mismatched_address(), Some(MOVED));
+    assert_eq!(listed(MOVED, "127.0.0.1").mismatched_address(), Some(MOVED));
+    let mut explicit = listed(MOVED, "0.0.0.0");
+    explicit.advertise.peer = Some(MOVED.to_owned());
+    assert_eq!(explicit.mismatched_address(), None);
 }

@@ -1,35 +1,35 @@
-//! Which files TLS reads, and the rules between them. What must stand in the files `tls` knows.
+//! TLS file settings and their validation. The `tls` module validates the contents of the files.
 
 use super::{Config, Invalid};
 use crate::tls::MemberNames;
 use std::path::PathBuf;
 
-/// TLS of all ports. Without files a port is plain.
+/// TLS of all ports. A port without files is plaintext.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsConfig {
-    /// The ports for clients: gRPC and HTTP.
+    /// The client ports: gRPC and HTTP.
     pub client: TlsFiles,
-    /// The port for members, and the connections to theirs.
+    /// The peer port and outgoing peer connections.
     pub peer: TlsFiles,
-    /// DNS name in the certificate of a member; `{id}` stands for its number.
+    /// DNS name in a member's certificate; `{id}` stands for the member id.
     pub peer_name: String,
 }
 
-/// PEM files of one purpose.
+/// The PEM files of the client ports or of the peer port.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// Certificate that this node shows, with those between it and its authority.
+    /// This member's certificate, with any intermediates.
     pub cert: Option<PathBuf>,
     /// Its private key.
     pub key: Option<PathBuf>,
-    /// Authorities whose certificates are accepted; with one the other side must show a certificate.
+    /// Trusted CAs. If set, the other side must present a certificate.
     pub ca: Option<PathBuf>,
-    /// Revocation lists of those authorities.
+    /// Revocation lists of those CAs.
     pub crl: Option<PathBuf>,
 }
 
 impl TlsFiles {
-    /// Whether these ports speak TLS.
+    /// Whether TLS is enabled.
     pub fn is_set(&self) -> bool {
         self.cert.is_some()
     }
@@ -46,7 +46,7 @@ impl Default for TlsConfig {
 }
 
 impl Config {
-    /// A file that is named and has no effect would leave somebody in the belief that it protects him.
+    /// Rejects a file that would have no effect, since it would give a false sense of security.
     pub(super) fn check_tls(&self) -> Result<(), Invalid> {
         let (client, peer) = (&self.tls.client, &self.tls.peer);
         let needs = [

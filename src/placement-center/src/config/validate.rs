@@ -1,4 +1,4 @@
-//! The rules between the values: what no node can run with, and what a new data directory needs.
+//! Validation of the configuration, with additional checks for a new data directory.
 
 use std::collections::BTreeSet;
 
@@ -11,9 +11,9 @@ use super::{
 };
 
 impl Config {
-    /// Checks the rules that a node relies on, whoever built the configuration.
+    /// Checks the constraints that a server relies on, however the configuration was built.
     ///
-    /// Port 0 passes: embedding code and tests hand over listeners that are already bound.
+    /// Port 0 is accepted, because embedding code and tests pass listeners that are already bound.
     ///
     /// # Errors
     /// The first rule that does not hold.
@@ -35,9 +35,8 @@ impl Config {
         self.placement.check()
     }
 
-    /// Checks what must hold besides [`Config::validate`] when the data directory is new: it is either
-    /// founded from `nodes` or joins by `join`. Once it exists, membership is replicated state, and neither
-    /// is read again.
+    /// Additional checks for a new data directory, which either bootstraps from `nodes` or joins through `join`.
+    /// Afterwards membership is replicated state, and neither key is read again.
     ///
     /// # Errors
     /// The first rule that does not hold.
@@ -50,14 +49,14 @@ impl Config {
             ));
         }
         if self.join.is_empty() {
-            self.check_founding_by_nodes()?;
-            return self.check_founding_ports();
+            self.check_bootstrap_nodes()?;
+            return self.check_bootstrap_ports();
         }
         if !self.nodes.is_empty() {
             return Err(invalid(
                 "join",
                 self.join_text(),
-                "a new node either founds a cluster with others (nodes) or joins one (join): leave one of \
+                "a new node either bootstraps a cluster with others (nodes) or joins one (join): leave one of \
                  them out",
             ));
         }
@@ -66,25 +65,25 @@ impl Config {
             return Err(invalid(
                 "join",
                 self.join_text(),
-                format!("{own} is this node itself; name a member that runs already"),
+                format!("{own} is this node itself; name a running member"),
             ));
         }
-        self.check_founding_ports()
+        self.check_bootstrap_ports()
     }
 
-    /// Checks only what a cluster is founded from: its name and its founding members.
+    /// Checks only the bootstrap settings: the cluster name and the initial members.
     pub(crate) fn check_founders(&self) -> Result<(), Invalid> {
         check_name("cluster_name", &self.cluster_name)?;
         self.check_members()?;
-        self.check_founding_by_nodes()
+        self.check_bootstrap_nodes()
     }
 
-    /// Whether the data directory belongs to somebody already, so that its own record of the members counts.
+    /// Whether the data directory is initialized, so that its stored membership applies.
     pub fn is_founded(&self) -> bool {
         DataDir::is_founded(&self.data_path)
     }
 
-    fn check_founding_by_nodes(&self) -> Result<(), Invalid> {
+    fn check_bootstrap_nodes(&self) -> Result<(), Invalid> {
         let Some(listed) = self.nodes.get(&self.node_id) else {
             let reason = format!(
                 "it must list this node's own id, node_id = {}, for example {{ {} = \"{}:{}\" }}",
@@ -97,7 +96,7 @@ impl Config {
                 "advertise_peer",
                 format!("{advertised:?}"),
                 format!(
-                    "nodes lists this node at {listed:?}: the founders must agree on one address"
+                    "nodes lists this node at {listed:?}: the initial members must agree on one address"
                 ),
             )),
             _ => Ok(()),
@@ -111,7 +110,7 @@ impl Config {
         }
         let mut addresses = BTreeSet::new();
         for (id, address) in &self.nodes {
-            let wrong = |reason: &str| {
+            let reject = |reason: &str| {
                 Err(invalid(
                     "nodes",
                     format!("{{ {id} = {address:?} }}"),
@@ -119,13 +118,13 @@ impl Config {
                 ))
             };
             if *id == 0 {
-                return wrong("a member id is 1 or greater");
+                return reject("a member id is 1 or greater");
             }
             if let Err(reason) = check_reachable(address) {
-                return wrong(reason);
+                return reject(reason);
             }
             if !addresses.insert(address) {
-                return wrong("every member needs an address of its own");
+                return reject("every member needs an address of its own");
             }
         }
         let mut addresses = BTreeSet::new();
@@ -161,7 +160,7 @@ impl Config {
         let peer = self.advertised_as_configured().peer;
         if is_unspecified(&peer) {
             let reason = format!(
-                "peer_addr = {} is no address that others can connect to: say where they reach this node, \
+                "peer_addr = {} is not an address that others can connect to: set the address at which they reach this node, \
                  as \"host:port\"",
                 self.peer_addr
             );
@@ -170,24 +169,24 @@ impl Config {
         Ok(())
     }
 
-    /// Browsers compare origins letter by letter.
+    /// Browsers compare origins byte for byte.
     fn check_origins(&self) -> Result<(), Invalid> {
-        let wrong = self
+        let reject = self
             .allowed_origins
             .iter()
             .find(|origin| !is_origin(origin));
-        match wrong {
+        match reject {
             None => Ok(()),
             Some(origin) => Err(invalid(
                 "allowed_origins",
                 format!("{origin:?}"),
-                "expected an origin as browsers write it: https://host or https://host:port, in small letters, \
-                 without a path and without the port that is usual",
+                "expected an origin as browsers send it: https://host or https://host:port, in lower case, \
+                 without a path and without the default port",
             )),
         }
     }
 
-    /// Without a token, whoever reaches the peer port could join, vote and read everything.
+    /// Without a token, any client of the peer port could join, vote and read everything.
     fn check_token(&self) -> Result<(), Invalid> {
         if self.cluster_token.is_set() {
             return Ok(());
@@ -217,7 +216,7 @@ impl Config {
         }
     }
 
-    /// The founding members as the configuration file writes them.
+    /// The initial members, in the syntax of the configuration file.
     pub fn nodes_text(&self) -> String {
         if self.nodes.is_empty() {
             return "{}".to_owned();
@@ -230,7 +229,7 @@ impl Config {
         format!("{{ {} }}", members.join(", "))
     }
 
-    /// The members to join by, as the configuration file writes them.
+    /// The `join` list, in the syntax of the configuration file.
     pub fn join_text(&self) -> String {
         format!("{:?}", self.join)
     }
@@ -276,7 +275,7 @@ impl Config {
         ))
     }
 
-    /// Of each of these there must be some.
+    /// Checks the limits that must not be zero.
     fn check_counts(limits: &LimitsConfig) -> Result<(), Invalid> {
         let counts = [
             ("limits.request_bytes_max", limits.request_bytes_max),
@@ -335,7 +334,7 @@ impl Config {
                 "limits.watch_progress_interval_ms",
                 limits.watch_progress_interval.as_millis().to_string(),
                 format!(
-                    "it must be at least {}: more often would only burn the processor",
+                    "it must be at least {}: a shorter interval would only waste CPU",
                     WATCH_PROGRESS_INTERVAL_MIN.as_millis()
                 ),
             ));
@@ -396,7 +395,7 @@ fn name_allowed(name: &str) -> Result<(), String> {
     ))
 }
 
-/// Checks a member's name for people. A number would be taken for an id wherever a member is named.
+/// Checks a member alias. A number is rejected, because it would be parsed as an id.
 ///
 /// # Errors
 /// What is allowed.
@@ -407,14 +406,14 @@ pub fn check_alias(alias: &str) -> Result<(), String> {
     name_allowed(alias)
 }
 
-/// Checks the address at which members will reach another: `host:port` of one machine.
+/// Checks a peer address: `host:port`, and not a wildcard.
 ///
 /// # Errors
 /// What is allowed.
 pub fn check_reachable(address: &str) -> Result<(), &'static str> {
     check_host_port(address)?;
     if is_unspecified(address) {
-        return Err("nobody can connect to it: name one address of the machine");
+        return Err("a wildcard cannot be connected to: use a specific address");
     }
     Ok(())
 }
@@ -431,19 +430,19 @@ pub(super) fn invalid(
     }
 }
 
-/// Whether a browser may send this as the origin of a page.
+/// Whether the text is an origin as a browser would send it.
 fn is_origin(text: &str) -> bool {
     let Some((scheme, authority)) = text.split_once("://") else {
         return false;
     };
-    let usual = match scheme {
+    let default_port = match scheme {
         "http" => ":80",
         "https" => ":443",
         _ => return false,
     };
     let named = authority.parse::<http::uri::Authority>();
     named.is_ok_and(|named| !named.host().is_empty() && named.as_str() == authority)
-        && !authority.ends_with(usual)
+        && !authority.ends_with(default_port)
         && !authority.contains(['@', '*'])
         && !authority.contains(|c: char| c.is_ascii_uppercase())
 }

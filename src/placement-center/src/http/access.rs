@@ -1,5 +1,5 @@
-//! Whom each route is for. Who may not come in gets no further than here; what users may see and change of the keys
-//! is judged where they are read and written, as for gRPC.
+//! Authentication and authorization per route. Permissions on keys are checked later, where the keys are read and
+//! written, as for gRPC.
 
 use super::error::ApiError;
 use crate::auth::{Client, Refusal};
@@ -11,22 +11,22 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, Method, StatusCode, header};
 use std::sync::Arc;
 
-/// Routes, and whom reading them is for, then whom anything else. What has no row is for `root` alone.
+/// Each route with its rule for reads and its rule for other methods. Unlisted routes require `root`.
 const TABLE: &[(&str, Rule, Rule)] = &[
     ("/v1/kv/{*key}", User, User),
     ("/v1/kv", User, User),
     ("/v1/kv/", User, User),
     ("/v1/watch", User, Root),
-    // Of probes and collectors of figures, which have no user.
+    // For probes and metrics collectors, which have no user.
     ("/health", Anybody, Root),
     ("/livez", Anybody, Root),
     ("/livez/{check}", Anybody, Root),
     ("/readyz", Anybody, Root),
     ("/readyz/{check}", Anybody, Root),
     ("/version", Anybody, Root),
-    // What there is, not what is in it.
+    // Describes the API and contains no data.
     ("/v1/openapi.json", Anybody, Root),
-    // The console itself is no secret, and has to be there for somebody to sign in.
+    // The console's files are not secret, and are needed to sign in.
     ("/", Anybody, Root),
     ("/console/{*file}", Anybody, Root),
     ("/metrics", Anybody, Root),
@@ -36,12 +36,12 @@ const TABLE: &[(&str, Rule, Rule)] = &[
     ("/v1/members/{member}", User, Root),
     ("/v1/members/{member}/check", User, Root),
     ("/v1/leader", User, Root),
-    // Ending a lease deletes its keys, which is judged with them.
+    // Revoking a lease deletes its keys, so the permissions on those keys apply.
     ("/v1/leases/{lease}", User, User),
     ("/v1/leases/{lease}/renew", Root, User),
     // Every user may grant a lease; the list would reveal those of others.
     ("/v1/leases", Root, User),
-    // Who changes brokers and their shards is an administrator; those of their routes that only change have no row.
+    // Changing brokers and shards requires `root`, so routes that only write are not listed.
     ("/v1/clusters", User, Root),
     ("/v1/clusters/{cluster}", User, Root),
     ("/v1/clusters/{cluster}/health", User, Root),
@@ -87,11 +87,11 @@ const TABLE: &[(&str, Rule, Rule)] = &[
     ("/v1/access", Anybody, Root),
 ];
 
-/// The routes that a corrupt member refuses begin with these.
+/// Prefixes of the routes that a corrupt member rejects.
 const DATA_ROUTES: [&str; 4] = ["/v1/kv", "/v1/watch", "/v1/leases", "/v1/clusters"];
 
-/// What scripts of pages send along by custom.
-const SCRIPT: &str = "x-requested-with";
+/// The header by which browser scripts conventionally identify their requests.
+const SCRIPT_HEADER: &str = "x-requested-with";
 
 pub(super) fn rule(method: &Method, route: Option<&str>) -> Rule {
     let row = TABLE.iter().find(|(listed, ..)| Some(*listed) == route);
@@ -101,17 +101,17 @@ pub(super) fn rule(method: &Method, route: Option<&str>) -> Rule {
     })
 }
 
-/// Judges the sender of a request once more when its body is there, which may be long after its head.
+/// Authorizes a request again once its body has arrived, which may be long after its headers.
 #[derive(Clone)]
-pub(super) struct Door(Arc<Context>);
+pub(super) struct Reauthorizer(Arc<Context>);
 
-impl Door {
-    pub(super) fn judge_again(&self) -> Result<(), ApiError> {
+impl Reauthorizer {
+    pub(super) fn reauthorize(&self) -> Result<(), ApiError> {
         Ok(self.0.readmit().map_err(Failure::from)?)
     }
 }
 
-/// The middleware: serves the request on behalf of its user, if it may come in.
+/// Middleware that authorizes the request and serves it as its user.
 pub async fn admit(
     State(context): State<Arc<Context>>,
     mut request: Request,
@@ -128,24 +128,24 @@ pub async fn admit(
     let client = extensions.get::<Client>().cloned().unwrap_or_default();
     let reads = [Method::GET, Method::HEAD].contains(request.method());
     let what = (!reads).then(|| format!("{} {}", request.method(), request.uri().path()));
-    let asks_itself = request.headers().contains_key(SCRIPT);
+    let is_script = request.headers().contains_key(SCRIPT_HEADER);
     let admitted = context.admit((rule, what.as_deref()), request.headers(), &client);
     match admitted.await {
         Ok(caller) => {
-            request.extensions_mut().insert(Door(context));
+            request.extensions_mut().insert(Reauthorizer(context));
             caller.serve(next.run(request)).await
         }
-        Err(failure) => refused(failure, asks_itself),
+        Err(failure) => rejection(failure, is_script),
     }
 }
 
-/// Tells clients of HTTP how they can say who they are. A page that asks for name and password itself must not be
-/// told of the scheme for which browsers put up a window of their own.
-fn refused(failure: Failure, asks_itself: bool) -> Response {
-    let asks = !matches!(failure, Failure::Auth(Refusal::PermissionDenied));
+/// Builds the rejection, with a `WWW-Authenticate` challenge. A script with its own login form gets `Bearer`, because
+/// `Basic` makes browsers show their login dialog.
+fn rejection(failure: Failure, is_script: bool) -> Response {
+    let needs_challenge = !matches!(failure, Failure::Auth(Refusal::PermissionDenied));
     let mut response = ApiError::from(failure).into_response();
-    if asks && response.status() == StatusCode::UNAUTHORIZED {
-        let scheme = match asks_itself {
+    if needs_challenge && response.status() == StatusCode::UNAUTHORIZED {
+        let scheme = match is_script {
             true => "Bearer realm=\"placement-center\"",
             false => "Basic realm=\"placement-center\"",
         };
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_listed_is_for_root_alone() {
+    fn unlisted_routes_require_root() {
         for route in [None, Some("/v1/config"), Some("/v1/users"), Some("/v1/kv2")] {
             assert_eq!(rule(&Method::GET, route), Root, "{route:?}");
         }

@@ -1,4 +1,4 @@
-//! `GET /v1/audit`: who changed what, by whichever member of the center.
+//! `GET /v1/audit`: the merged audit logs of all members.
 
 use super::Shared;
 use super::decode::Query;
@@ -12,27 +12,27 @@ use serde::Serialize;
 use std::cmp::Reverse;
 use utoipa::ToSchema;
 
-/// Entries when the client does not say.
+/// Default number of entries.
 const LIMIT_DEFAULT: u64 = 200;
 
-/// Every member reads as many lines of its log for one question.
+/// Each member reads this many lines of its log per request.
 const LIMIT: Parameter = Parameter::new(
     "limit",
     Values::Number(1, 1_000),
-    "Most entries; 200 unless it is given.",
+    "Maximum number of entries. Default: 200.",
 );
 
 /// The route.
 pub(super) fn routes() -> Api<Shared> {
-    let text = "Lists who changed what, by whichever member of the center, the newest first.";
+    let text = "Lists the audit entries of all members, newest first.";
     let about = about("list_audit", text).query(&[LIMIT]);
-    Api::section("users").get("/v1/audit", list, about.answers::<Audit>(200))
+    Api::section("users").get("/v1/audit", list, about.returns::<Audit>(200))
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 struct Audit {
     entries: Vec<Line>,
-    /// Members whose logs are not among them.
+    /// Members whose logs could not be read.
     missing: Vec<Missing>,
 }
 
@@ -41,7 +41,7 @@ struct Audit {
 struct Line {
     #[serde(flatten)]
     entry: AuditEntry,
-    /// Who was asked for the change.
+    /// The member that received the request.
     member: u64,
 }
 
@@ -56,13 +56,13 @@ async fn list(State(shared): State<Shared>, uri: Uri) -> Result<Json<Audit>, Api
     let limit = Query::parse(&uri, &[LIMIT])?.number(LIMIT)?;
     let limit = usize::try_from(limit.unwrap_or(LIMIT_DEFAULT)).expect("bounded above");
     let (mut entries, mut missing) = (Vec::new(), Vec::new());
-    for (member, told) in shared.parts.admin.audit_all(limit).await? {
-        match told {
-            Ok(told) => entries.extend(told.into_iter().map(|entry| Line { entry, member })),
+    for (member, log) in shared.parts.admin.audit_all(limit).await? {
+        match log {
+            Ok(log) => entries.extend(log.into_iter().map(|entry| Line { entry, member })),
             Err(reason) => missing.push(Missing { member, reason }),
         }
     }
-    // Of one member and time, the last of the log goes first.
+    // Among one member's entries with equal timestamps, the later one comes first.
     entries.reverse();
     entries.sort_by(|one, other| Reverse(&one.entry.time).cmp(&Reverse(&other.entry.time)));
     entries.truncate(limit);

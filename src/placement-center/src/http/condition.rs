@@ -1,6 +1,6 @@
-//! Changes that depend on what the client has read: `If-Match`, `If-None-Match`, and the entity tags they take.
+//! Conditional requests: `If-Match`, `If-None-Match` and entity tags.
 //!
-//! A condition is never ignored. Who sends one believes that nobody else's change is lost.
+//! A condition is never ignored, because the client relies on it to prevent lost updates.
 
 use super::error::ApiError;
 use super::reference::{Parameter, Values};
@@ -13,21 +13,21 @@ use std::fmt::Display;
 
 const HINT_CONDITION: &str = "If-Match: <mod_revision> changes the key only at that revision, If-None-Match: * writes it only if it does not exist";
 
-/// Changes a key as it was read.
+/// Makes a key change conditional on its revision.
 pub(super) const IF_MATCH: Parameter = Parameter::new(
     "if-match",
     Values::Pattern(r#"^([1-9][0-9]{0,17}|"[1-9][0-9]{0,17}")$"#),
     "Changes the key only if this is its `mod_revision`, plain or as an entity tag.",
 );
 
-/// Makes a key.
+/// Makes a put create-only.
 pub(super) const IF_NONE_MATCH: Parameter = Parameter::new(
     "if-none-match",
     Values::Word(&["*"]),
     "Writes the key only if it does not exist.",
 );
 
-/// The `expected_mod_revision` that the conditional headers ask for; zero means "does not exist".
+/// The `expected_mod_revision` in the conditional headers; zero means "does not exist".
 pub(super) fn condition(headers: &HeaderMap) -> Result<Option<i64>, ApiError> {
     let wrong = |what: &str| Err(ApiError::bad_request(what.to_owned(), HINT_CONDITION));
     if headers.get_all(header::IF_MATCH).iter().count()
@@ -52,7 +52,7 @@ pub(super) fn condition(headers: &HeaderMap) -> Result<Option<i64>, ApiError> {
     }
 }
 
-/// A version, plain or quoted, so that an entity tag can be sent back as it came.
+/// Strips optional quotes, so that an entity tag can be sent back unchanged.
 fn unquoted(value: &HeaderValue) -> &str {
     let text = value.to_str().unwrap_or_default().trim();
     let inner = text.strip_prefix('"');
@@ -66,7 +66,7 @@ pub(super) fn condition_failed(expected: i64) -> ApiError {
         0 => "the key exists".to_owned(),
         revision => format!("the key is not at mod_revision {revision}"),
     };
-    let hint = "read the key for its mod_revision, then decide again";
+    let hint = "read the key's current mod_revision before retrying";
     ApiError::new(
         StatusCode::PRECONDITION_FAILED,
         "precondition_failed",
@@ -76,20 +76,20 @@ pub(super) fn condition_failed(expected: i64) -> ApiError {
     .with_outcome(Outcome::NotApplied)
 }
 
-/// Changes something else as it was read.
+/// Makes a change of any other resource conditional on its entity tag.
 pub(super) const IF_TAG: Parameter = Parameter::new(
     "if-match",
     Values::Pattern(r#"^"[0-9a-f]+"$"#),
-    "Changes it only if this is still its entity tag: the header `etag` of the answer that showed it.",
+    "Applies the change only if this is still the entity tag, as returned in the `etag` header.",
 );
 
-/// The version of what an answer shows.
+/// The `ETag` header for a version.
 pub(super) fn etag(version: impl Display) -> [(HeaderName, HeaderValue); 1] {
     let tag = HeaderValue::try_from(format!("\"{version}\""));
     [(header::ETAG, tag.expect("a number is a header value"))]
 }
 
-/// The version that a change asks for, as [`etag`] has shown it.
+/// The version in `If-Match`, as produced by [`etag`].
 pub(super) fn version(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
     let mut given = headers.get_all(header::IF_MATCH).iter();
     let (first, second) = (given.next(), given.next());
@@ -100,42 +100,45 @@ pub(super) fn version(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
         || headers.contains_key(header::IF_NONE_MATCH)
     {
         let message = "the condition is not one entity tag";
-        let hint = "send If-Match with the header etag of the answer that you have seen";
+        let hint = "send If-Match with the etag header of an earlier response";
         return Err(ApiError::bad_request(message, hint));
     }
     Ok(version)
 }
 
-/// The same, where versions are numbers.
+/// Like [`version`], for numeric versions.
 pub(super) fn version_number(headers: &HeaderMap) -> Result<Option<u64>, ApiError> {
-    // What is no number was never shown, so it cannot be the version.
+    // A non-numeric tag was never issued, so it cannot match.
     let parse = |version: &str| version.parse().map_err(|_| changed());
     version(headers)?.map(parse).transpose()
 }
 
-/// The version that a change depends on, where the body can name it as well as the header.
-pub(super) fn agreed(header: Option<u64>, body: Option<u64>) -> Result<Option<u64>, ApiError> {
+/// The expected version, from the header, the body or both.
+pub(super) fn merge_versions(
+    header: Option<u64>,
+    body: Option<u64>,
+) -> Result<Option<u64>, ApiError> {
     match (header, body) {
-        // Both are to hold, and cannot.
+        // Both conditions must hold, which is impossible.
         (Some(header), Some(body)) if header != body => Err(changed()),
         (header, body) => Ok(header.or(body)),
     }
 }
 
-/// 412: somebody else was here since.
+/// 412: the resource was changed concurrently.
 pub(super) fn changed() -> ApiError {
-    let (message, hint) = ("it has changed since", "read it again, then decide again");
+    let (message, hint) = ("the resource has changed", "read it again before retrying");
     let status = StatusCode::PRECONDITION_FAILED;
     ApiError::new(status, "precondition_failed", message, hint).with_outcome(Outcome::NotApplied)
 }
 
-/// The middleware of changes that cannot depend on a version.
+/// Middleware that rejects conditional headers on routes that do not support them.
 pub(super) async fn refuse(request: Request, next: Next) -> Response {
     let headers = request.headers();
     if headers.contains_key(header::IF_MATCH) || headers.contains_key(header::IF_NONE_MATCH) {
-        let message = "this change cannot depend on a version";
+        let message = "this route does not support conditional requests";
         let hint =
-            "leave If-Match and If-None-Match out; GET /v1/openapi.json says where they can be";
+            "omit If-Match and If-None-Match; GET /v1/openapi.json lists the routes that take them";
         let refused = ApiError::bad_request(message, hint).with_outcome(Outcome::NotApplied);
         return refused.into_response();
     }
@@ -172,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_conditions_are_refused() {
+    fn invalid_conditions_are_rejected() {
         let cases: [&[(&str, &str)]; 9] = [
             &[("if-match", "*")],
             &[("if-match", "")],
@@ -194,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_is_one_tag() {
+    fn version_requires_exactly_one_tag() {
         let cases = [(vec![], None), (vec![("if-match", "\"17\"")], Some(17))];
         for (given, expected) in cases {
             let version = version_number(&headers(&given)).expect("a good condition");
@@ -215,16 +218,19 @@ mod tests {
     }
 
     #[test]
-    fn what_header_and_body_demand_has_to_hold_together() {
+    fn header_and_body_conditions_must_agree() {
         for (header, body, expected) in [
             (None, None, None),
             (Some(1), None, Some(1)),
             (None, Some(1), Some(1)),
             (Some(1), Some(1), Some(1)),
         ] {
-            assert_eq!(agreed(header, body).expect("no contradiction"), expected);
+            assert_eq!(
+                merge_versions(header, body).expect("no contradiction"),
+                expected
+            );
         }
-        let error = agreed(Some(1), Some(2)).expect_err("a contradiction");
+        let error = merge_versions(Some(1), Some(2)).expect_err("a contradiction");
         assert_eq!(error.code(), "precondition_failed");
     }
 }

@@ -1,7 +1,7 @@
-//! `GET /v1/config`: how this member is set up, under the names of the configuration file.
+//! `GET /v1/config`: this member's configuration, with the key names of the configuration file.
 //!
-//! The configuration is taken apart field by field, so that a new one cannot be forgotten, and a secret one is left out
-//! on purpose rather than by luck.
+//! The structs are destructured exhaustively, so that a new field cannot be forgotten and a secret is omitted
+//! deliberately.
 
 use super::Shared;
 use super::error::ApiError;
@@ -23,8 +23,8 @@ const MIB: u64 = 1024 * 1024;
 
 /// The route.
 pub(super) fn routes() -> Api<Shared> {
-    let text = "Shows how this member is set up, under the names of its configuration file.";
-    let about = about("get_config", text).answers::<Configuration>(200);
+    let text = "Shows this member's configuration, with the key names of the configuration file.";
+    let about = about("get_config", text).returns::<Configuration>(200);
     Api::section("node").get("/v1/config", config, about)
 }
 
@@ -40,7 +40,7 @@ fn ms(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// What stands in the configuration file, and what is usual where nothing does.
+/// The effective configuration, including defaults.
 #[derive(Debug, Serialize, ToSchema)]
 struct Configuration {
     cluster_name: String,
@@ -60,15 +60,15 @@ struct Configuration {
     advertise_http: Option<String>,
     nodes: BTreeMap<String, String>,
     join: Vec<String>,
-    /// A secret: only whether there is one.
+    /// Whether a cluster token is set; the token itself is secret.
     cluster_token_set: bool,
     allowed_origins: Vec<String>,
-    raft: RaftTold,
-    storage: StorageTold,
-    limits: LimitsTold,
-    tls: TlsTold,
-    auth: AuthTold,
-    placement: PlacementTold,
+    raft: RaftView,
+    storage: StorageView,
+    limits: LimitsView,
+    tls: TlsView,
+    auth: AuthView,
+    placement: PlacementView,
 }
 
 impl Configuration {
@@ -89,7 +89,7 @@ impl Configuration {
             nodes,
             join,
             cluster_token,
-            // Asked for on one command line, not configured.
+            // Command-line flags of a single start, not configuration.
             force_new_cluster: _,
             force_bump: _,
             allowed_origins,
@@ -123,12 +123,12 @@ impl Configuration {
             join: join.clone(),
             cluster_token_set: cluster_token.is_set(),
             allowed_origins: allowed_origins.clone(),
-            raft: RaftTold::of(raft),
-            storage: StorageTold::of(storage),
-            limits: LimitsTold::of(limits),
-            tls: TlsTold::of(tls),
-            auth: AuthTold::of(auth),
-            placement: PlacementTold::of(placement),
+            raft: RaftView::of(raft),
+            storage: StorageView::of(storage),
+            limits: LimitsView::of(limits),
+            tls: TlsView::of(tls),
+            auth: AuthView::of(auth),
+            placement: PlacementView::of(placement),
         }
     }
 }
@@ -136,7 +136,7 @@ impl Configuration {
 /// See `[raft]` of the configuration file.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = RaftConfiguration)]
-struct RaftTold {
+struct RaftView {
     heartbeat_ms: u64,
     election_ms: u64,
     log_retention_entries: u64,
@@ -145,8 +145,8 @@ struct RaftTold {
     peer_queue_bytes: usize,
 }
 
-impl RaftTold {
-    fn of(raft: &RaftConfig) -> RaftTold {
+impl RaftView {
+    fn of(raft: &RaftConfig) -> RaftView {
         let RaftConfig {
             heartbeat,
             election,
@@ -155,7 +155,7 @@ impl RaftTold {
             snapshot_bytes_per_second,
             peer_queue_bytes,
         } = raft;
-        RaftTold {
+        RaftView {
             heartbeat_ms: ms(*heartbeat),
             election_ms: ms(*election),
             log_retention_entries: *log_retention_entries,
@@ -169,7 +169,7 @@ impl RaftTold {
 /// See `[storage]` of the configuration file.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = StorageConfiguration)]
-struct StorageTold {
+struct StorageView {
     block_cache_mib: u64,
     write_buffer_mib: u64,
     quota_mib: u64,
@@ -178,8 +178,8 @@ struct StorageTold {
     corruption_check_interval_ms: u64,
 }
 
-impl StorageTold {
-    fn of(storage: &StorageConfig) -> StorageTold {
+impl StorageView {
+    fn of(storage: &StorageConfig) -> StorageView {
         let StorageConfig {
             block_cache_bytes,
             write_buffer_bytes,
@@ -188,7 +188,7 @@ impl StorageTold {
             auto_compaction_period,
             corruption_check_interval,
         } = storage;
-        StorageTold {
+        StorageView {
             block_cache_mib: *block_cache_bytes as u64 / MIB,
             write_buffer_mib: *write_buffer_bytes as u64 / MIB,
             quota_mib: *quota_bytes / MIB,
@@ -199,10 +199,10 @@ impl StorageTold {
     }
 }
 
-/// Names of files; what stands in them stays there.
+/// File paths only, never their contents.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = TlsConfiguration)]
-struct TlsTold {
+struct TlsView {
     cert: Option<String>,
     key: Option<String>,
     client_ca: Option<String>,
@@ -214,14 +214,14 @@ struct TlsTold {
     peer_name: String,
 }
 
-impl TlsTold {
-    fn of(tls: &TlsConfig) -> TlsTold {
+impl TlsView {
+    fn of(tls: &TlsConfig) -> TlsView {
         let TlsConfig {
             client,
             peer,
             peer_name,
         } = tls;
-        TlsTold {
+        TlsView {
             cert: path(client.cert.as_ref()),
             key: path(client.key.as_ref()),
             client_ca: path(client.ca.as_ref()),
@@ -238,22 +238,22 @@ impl TlsTold {
 /// See `[auth]` of the configuration file.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = AuthConfiguration)]
-struct AuthTold {
+struct AuthView {
     jwt_public_key: Option<String>,
     jwt_private_key: Option<String>,
     token_ttl_ms: u64,
     anonymous_status: bool,
 }
 
-impl AuthTold {
-    fn of(auth: &AuthConfig) -> AuthTold {
+impl AuthView {
+    fn of(auth: &AuthConfig) -> AuthView {
         let AuthConfig {
             jwt_public_key,
             jwt_private_key,
             token_ttl,
             anonymous_status,
         } = auth;
-        AuthTold {
+        AuthView {
             jwt_public_key: path(jwt_public_key.as_ref()),
             jwt_private_key: path(jwt_private_key.as_ref()),
             token_ttl_ms: ms(*token_ttl),
@@ -265,7 +265,7 @@ impl AuthTold {
 /// See `[placement]` of the configuration file.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = PlacementConfiguration)]
-struct PlacementTold {
+struct PlacementView {
     lease_ms: u64,
     heartbeat_ms: u64,
     drift_ms: u64,
@@ -275,8 +275,8 @@ struct PlacementTold {
     unclean_wait_ms: u64,
 }
 
-impl PlacementTold {
-    fn of(placement: &PlacementConfig) -> PlacementTold {
+impl PlacementView {
+    fn of(placement: &PlacementConfig) -> PlacementView {
         let PlacementConfig {
             lease,
             heartbeat,
@@ -286,7 +286,7 @@ impl PlacementTold {
             fence_window,
             unclean_wait,
         } = placement;
-        PlacementTold {
+        PlacementView {
             lease_ms: ms(*lease),
             heartbeat_ms: ms(*heartbeat),
             drift_ms: ms(*drift),
@@ -301,7 +301,7 @@ impl PlacementTold {
 /// See `[limits]` of the configuration file.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = LimitsConfiguration)]
-struct LimitsTold {
+struct LimitsView {
     request_bytes_max: usize,
     range_bytes_max: usize,
     txn_ops_max: usize,
@@ -323,8 +323,8 @@ struct LimitsTold {
     shutdown_timeout_ms: u64,
 }
 
-impl LimitsTold {
-    fn of(limits: &LimitsConfig) -> LimitsTold {
+impl LimitsView {
+    fn of(limits: &LimitsConfig) -> LimitsView {
         let LimitsConfig {
             request_bytes_max,
             range_bytes_max,
@@ -346,7 +346,7 @@ impl LimitsTold {
             request_timeout,
             shutdown_timeout,
         } = limits;
-        LimitsTold {
+        LimitsView {
             request_bytes_max: *request_bytes_max,
             range_bytes_max: *range_bytes_max,
             txn_ops_max: *txn_ops_max,

@@ -1,5 +1,5 @@
-//! The console: the files of `console/`, embedded as they are, for any browser that reaches this port. It does nothing
-//! that the HTTP API does not do, on behalf of whoever signs in.
+//! Serves the web console from the embedded files of `console/`. The console only calls the HTTP API, as the signed-in
+//! user.
 
 use super::Shared;
 use super::error::ApiError;
@@ -10,15 +10,15 @@ use axum::routing::get;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// What a page of the console may do: load its own files and ask this server. Names and values of other people cannot
-/// become markup or code, whatever a mistake in the console does with them.
+/// Content security policy: the console may load only its own files and call only this server. Even with a bug in the
+/// console, user data cannot become markup or code.
 const POLICY: &str = "default-src 'none'; script-src 'self' 'sha256-MDI1FhfwcPyU5K4BUYjKyml/oGwfum+DkZArfwkuR34='; \
                       style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'; require-trusted-types-for 'script'";
 
 const INDEX: &str = "index.html";
 
-/// Every file. A test compares this with the folder.
+/// Every file. A test compares this list with the directory.
 const FILES: &[(&str, &[u8])] = &[
     (INDEX, include_bytes!("../../console/index.html")),
     ("api.js", include_bytes!("../../console/api.js")),
@@ -162,7 +162,7 @@ pub(super) fn routes() -> Router<Shared> {
 }
 
 async fn index(headers: HeaderMap) -> Result<Response, ApiError> {
-    answer(INDEX, &headers)
+    serve_file(INDEX, &headers)
 }
 
 async fn file(Path(name): Path<String>, headers: HeaderMap) -> Result<Response, ApiError> {
@@ -170,10 +170,10 @@ async fn file(Path(name): Path<String>, headers: HeaderMap) -> Result<Response, 
         // Its relative URLs work only from the root.
         return Ok(Redirect::temporary("../").into_response());
     }
-    answer(&name, &headers)
+    serve_file(&name, &headers)
 }
 
-fn answer(name: &str, headers: &HeaderMap) -> Result<Response, ApiError> {
+fn serve_file(name: &str, headers: &HeaderMap) -> Result<Response, ApiError> {
     let found = FILES.iter().find(|(known, _)| *known == name);
     let (_, content) = found.ok_or_else(|| {
         let hint = "the console is at /";
@@ -188,7 +188,7 @@ fn answer(name: &str, headers: &HeaderMap) -> Result<Response, ApiError> {
     let fixed = HeaderValue::from_static;
     let headers = [
         (header::ETAG, tag),
-        // Asked again each time, so that a new version of the program is never mixed with an old console.
+        // Revalidated on every load, so that a new server is never used with an old console.
         (header::CACHE_CONTROL, fixed("no-cache")),
         (header::CONTENT_SECURITY_POLICY, fixed(POLICY)),
         (header::X_CONTENT_TYPE_OPTIONS, fixed("nosniff")),
@@ -216,9 +216,9 @@ mod tests {
     use super::*;
     use std::path::{Path, PathBuf};
 
-    fn files(folder: &Path) -> Vec<PathBuf> {
-        let entries = std::fs::read_dir(folder).expect("a folder of this crate");
-        let paths = entries.map(|entry| entry.expect("a folder of this crate").path());
+    fn files(directory: &Path) -> Vec<PathBuf> {
+        let entries = std::fs::read_dir(directory).expect("a directory of this crate");
+        let paths = entries.map(|entry| entry.expect("a directory of this crate").path());
         paths
             .flat_map(|path| match path.is_dir() {
                 true => files(&path),
@@ -234,7 +234,7 @@ mod tests {
         for path in &found {
             let name = path.strip_prefix(&root).expect("found below it");
             let name = name.to_str().expect("names of this crate");
-            let response = answer(name, &HeaderMap::new()).expect(name);
+            let response = serve_file(name, &HeaderMap::new()).expect(name);
             let kind = &response.headers()[header::CONTENT_TYPE];
             assert_ne!(kind, "application/octet-stream", "{name}");
         }
@@ -253,14 +253,14 @@ mod tests {
     }
 
     #[test]
-    fn a_browser_gets_a_file_once() {
-        let first = answer(INDEX, &HeaderMap::new()).expect("the page");
+    fn matching_etag_returns_not_modified() {
+        let first = serve_file(INDEX, &HeaderMap::new()).expect("the page");
         let tag = first.headers()[header::ETAG].clone();
         let mut headers = HeaderMap::new();
         headers.insert(header::IF_NONE_MATCH, tag);
-        let again = answer(INDEX, &headers).expect("the page");
+        let again = serve_file(INDEX, &headers).expect("the page");
         assert_eq!(again.status(), StatusCode::NOT_MODIFIED);
-        let other = answer("main.js", &headers).expect("another file");
+        let other = serve_file("main.js", &headers).expect("another file");
         assert_eq!(other.status(), StatusCode::OK);
     }
 }

@@ -1,7 +1,7 @@
-//! Parses what arrives in a URL: percent-encoded keys of any bytes, and queries whose every name is known.
+//! Parses URLs: percent-encoded binary keys and query parameters.
 //!
-//! An unknown or repeated name is refused rather than ignored: a misspelt `?revison=` would otherwise
-//! answer, silently, a different question.
+//! An unknown or repeated parameter is rejected, so that a misspelt `?revison=` does not silently return the wrong
+//! data.
 
 use super::error::ApiError;
 use super::reference::{Parameter, Values};
@@ -9,38 +9,38 @@ use http::Uri;
 use percent_encoding::percent_decode;
 use std::collections::BTreeMap;
 
-/// Entries of a page when the client does not say, and at most.
+/// Default page size.
 const LIMIT_DEFAULT: u64 = 1000;
 const LIMIT_MAX: u64 = 10_000;
 
-/// Entries of a page.
+/// The page size.
 pub const LIMIT: Parameter = Parameter::new(
     "limit",
     Values::Number(1, LIMIT_MAX),
-    "Most entries of the page; 1000 unless it is given.",
+    "Maximum number of entries per page. Default: 1000.",
 );
 
-/// Where a page begins.
+/// The pagination cursor.
 pub const AFTER: Parameter = Parameter::new(
     "after",
     Values::Text,
-    "The page begins behind this entry. `next` of an answer has it for the next page.",
+    "Start after this entry. The `next` URL of a response sets it for the next page.",
 );
 
-/// How new the answer has to be.
+/// The read consistency.
 pub const CONSISTENCY: Parameter = Parameter::new(
     "consistency",
     Values::Word(&["linearizable", "serializable"]),
-    "Whether the answer holds everything acknowledged before (the default), or what this member knows at once.",
+    "`linearizable` (the default) sees every acknowledged write; `serializable` reads this member's possibly stale state.",
 );
 
-/// The key behind `route_prefix` in the path, percent-decoded. Slashes may be written plainly.
+/// The percent-decoded key after `route_prefix` in the path. Slashes need no escaping.
 pub fn key_of(uri: &Uri, route_prefix: &str) -> Result<Vec<u8>, ApiError> {
     let encoded = uri.path().strip_prefix(route_prefix).unwrap_or_default();
     if encoded.is_empty() {
         return Err(ApiError::bad_request(
             "the key is empty",
-            "write the key behind /v1/kv/, percent-encoded; list keys with /v1/kv?prefix=",
+            "write the key after /v1/kv/, percent-encoded; list keys with /v1/kv?prefix=",
         ));
     }
     decode(encoded)
@@ -107,7 +107,7 @@ impl Query {
         self.values.get(parameter.name).map(Vec::as_slice)
     }
 
-    /// A parameter for people's eyes; what is no text in it is replaced.
+    /// A parameter as text, with invalid UTF-8 replaced.
     pub fn text(&self, parameter: Parameter) -> Option<String> {
         let bytes = self.bytes(parameter)?;
         Some(String::from_utf8_lossy(bytes).into_owned())
@@ -118,23 +118,23 @@ impl Query {
         let Some(value) = self.bytes(parameter) else {
             return Ok(None);
         };
-        let Values::Number(least, most) = parameter.values else {
+        let Values::Number(min, max) = parameter.values else {
             unreachable!("{} is read as a number", parameter.name);
         };
         let digits = std::str::from_utf8(value)
             .ok()
             .filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
         match digits.and_then(|text| text.parse::<u64>().ok()) {
-            Some(number) if (least..=most).contains(&number) => Ok(Some(number)),
-            _ => Err(wrong(
+            Some(number) if (min..=max).contains(&number) => Ok(Some(number)),
+            _ => Err(invalid_value(
                 parameter,
                 value,
-                format!("a whole number from {least} to {most}"),
+                format!("a whole number from {min} to {max}"),
             )),
         }
     }
 
-    /// How many entries the page may have.
+    /// The page size.
     pub fn limit(&self) -> Result<usize, ApiError> {
         let limit = self.number(LIMIT)?.unwrap_or(LIMIT_DEFAULT);
         Ok(usize::try_from(limit).expect("bounded by LIMIT_MAX above"))
@@ -145,7 +145,7 @@ impl Query {
         match self.bytes(parameter) {
             None | Some(b"false" | b"0") => Ok(false),
             Some(b"" | b"true" | b"1") => Ok(true),
-            Some(other) => Err(wrong(parameter, other, "true or false".to_owned())),
+            Some(other) => Err(invalid_value(parameter, other, "true or false".to_owned())),
         }
     }
 
@@ -155,23 +155,23 @@ impl Query {
             None | Some(b"linearizable") => Ok(false),
             Some(b"serializable") => Ok(true),
             Some(other) => {
-                let right = "linearizable (the default) or serializable".to_owned();
-                Err(wrong(CONSISTENCY, other, right))
+                let allowed = "linearizable (the default) or serializable".to_owned();
+                Err(invalid_value(CONSISTENCY, other, allowed))
             }
         }
     }
 }
 
-fn wrong(parameter: Parameter, value: &[u8], right: String) -> ApiError {
+fn invalid_value(parameter: Parameter, value: &[u8], allowed: String) -> ApiError {
     let (name, value) = (parameter.name, String::from_utf8_lossy(value));
     ApiError::bad_request(
         format!("parameter {name} is {value:?}"),
-        format!("{name} is {right}"),
+        format!("{name} is {allowed}"),
     )
 }
 
-/// Every value of `name` in a query of a health route. These routes follow etcd, where unknown names
-/// are ignored and names may repeat, because probes of other people's tools add their own.
+/// Every value of `name` in the query of a health route. As in etcd, unknown parameters are ignored and may repeat,
+/// because third-party probes add their own.
 pub fn lenient_values<'a>(uri: &'a Uri, name: &'a str) -> impl Iterator<Item = &'a str> {
     uri.query()
         .unwrap_or_default()
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_keys_are_refused() {
+    fn malformed_keys_are_rejected() {
         for path in [
             "/v1/kv/",
             "/v1/kv/%",
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_queries_are_refused() {
+    fn invalid_queries_are_rejected() {
         let known = [COUNT, RAW, CONSISTENCY];
         for text in [
             "/x?cuont=3",
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn health_queries_may_repeat_and_carry_strangers() {
+    fn health_queries_allow_repeated_and_unknown_parameters() {
         let uri = uri("/health?x=1&exclude=NOSPACE&exclude=CORRUPT&verbose");
         assert_eq!(
             lenient_values(&uri, "exclude").collect::<Vec<_>>(),

@@ -1,7 +1,6 @@
-//! The one shape of every HTTP failure: `{code, message, hint}` with a status.
+//! The format of every HTTP error: a status and `{code, message, hint}`.
 //!
-//! Owns how a failure looks on the wire, and which failure an administrator's refused request becomes. For
-//! key-value requests the table in `service::errors` decides that; this file only prints it.
+//! Also maps admin errors to statuses. The mapping for key-value requests is in `service::errors`.
 
 use super::condition;
 use crate::admin::AdminError;
@@ -26,11 +25,11 @@ pub struct ApiError {
     leader: Option<u64>,
 }
 
-/// How every failure is told.
+/// The body of every error response.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Failure)]
 pub(super) struct Body<'a> {
-    /// A stable word for programs.
+    /// A stable, machine-readable identifier.
     code: &'a str,
     /// What happened.
     message: &'a str,
@@ -39,7 +38,7 @@ pub(super) struct Body<'a> {
 }
 
 impl ApiError {
-    /// `code` is a stable word for programs, `message` says what happened, `hint` what to do about it.
+    /// `code` is a stable identifier, `message` says what happened, and `hint` what to do about it.
     pub fn new(
         status: StatusCode,
         code: &'static str,
@@ -56,7 +55,7 @@ impl ApiError {
         }
     }
 
-    /// 400 with code `bad_request`: the request itself is wrong and will stay wrong.
+    /// 400 with code `bad_request`: the request is invalid, and retrying will not help.
     pub fn bad_request(
         message: impl Into<Cow<'static, str>>,
         hint: impl Into<Cow<'static, str>>,
@@ -74,23 +73,23 @@ impl ApiError {
         )
     }
 
-    /// 503: the node is going down; another attempt should go elsewhere or wait.
+    /// 503: the member is shutting down; retry elsewhere or later.
     pub fn stopping() -> ApiError {
         ApiError::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "stopping",
             "the node is stopping",
-            "retry once the node is back; see the placement-outcome header for what became of a write",
+            "retry once the node is back; see the placement-outcome header for the outcome of a write",
         )
     }
 
-    /// Adds what became of the write.
+    /// Sets the outcome of the write.
     pub fn with_outcome(mut self, outcome: Outcome) -> ApiError {
         self.outcome = Some(outcome);
         self
     }
 
-    /// The failure of a change that had a condition: 412 if that is what failed.
+    /// For a conditional request: turns a stale epoch into 412.
     pub(super) fn of_conditional(self) -> ApiError {
         match self.code {
             "stale_epoch" => condition::changed(),
@@ -98,12 +97,12 @@ impl ApiError {
         }
     }
 
-    /// The status this failure answers with.
+    /// The HTTP status.
     pub fn status(&self) -> StatusCode {
         self.status
     }
 
-    /// What happened, for people.
+    /// The human-readable message.
     pub fn message(&self) -> &str {
         &self.message
     }
@@ -113,7 +112,7 @@ impl ApiError {
         &self.hint
     }
 
-    /// The stable word of this failure.
+    /// The stable error code.
     pub fn code(&self) -> &'static str {
         self.code
     }
@@ -163,13 +162,13 @@ impl From<AdminError> for ApiError {
             | AdminError::CannotLead(_) => (
                 StatusCode::CONFLICT,
                 "refused",
-                "see the message; repeating the request as it is will not help",
+                "see the message; retrying the same request will not help",
                 Outcome::NotApplied,
             ),
             AdminError::Busy => (
                 StatusCode::CONFLICT,
                 "change_pending",
-                "retry when the change under way is complete: GET /v1/members shows it",
+                "retry when the pending change is complete: GET /v1/members shows it",
                 Outcome::NotApplied,
             ),
             AdminError::NoLeader => (
@@ -181,7 +180,7 @@ impl From<AdminError> for ApiError {
             AdminError::Unknown(_) => (
                 StatusCode::GATEWAY_TIMEOUT,
                 "outcome_unknown",
-                "look at GET /v1/members before retrying: the change may have been made",
+                "check GET /v1/members before retrying: the change may have been made",
                 Outcome::Unknown,
             ),
         };

@@ -1,7 +1,7 @@
-//! `GET /v1/events`: what happens, as it happens, as server-sent events. For people who look on; programs that need every
-//! change have the watches.
+//! `GET /v1/events`: live cluster events as server-sent events. Meant for display; clients that need every change use
+//! watches.
 //!
-//! Nothing is kept for a reader but the revision that it has seen. One that reads too slowly is told so and sent away.
+//! The only state per reader is its last revision. A reader that is too slow is notified and disconnected.
 
 use super::Shared;
 use super::decode::Query;
@@ -24,34 +24,34 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio_util::sync::CancellationToken;
 
-/// Readers at the same time. They are people with a browser; each costs a connection and a look every second.
+/// Maximum concurrent readers. Each costs a connection and one poll per second.
 pub(super) const READERS_MAX: usize = 256;
 
-/// Events that are taken out of the journal at once.
+/// Events read from the journal per batch.
 const EVENTS_MAX: usize = 100;
 
-/// How often the members are looked at, and whether the reader is still a user.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often the membership and the reader's credentials are checked.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often a quiet stream says that it is alive: proxies end connections that are silent for a minute.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
+/// Keep-alive interval of an idle stream; proxies close connections that are idle for a minute.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
-/// What a browser sends when it comes back.
+/// The header that a browser sends when it reconnects.
 pub(super) const LAST: &str = "last-event-id";
 
-const HINT: &str = "send the id of the last event that was seen, or 0 for all that are known";
+const HINT: &str = "send the id of the last event received, or 0 for all retained events";
 
 const AFTER: Parameter = Parameter::new(
     LAST,
     Values::Number(0, u64::MAX),
-    "The id of the last event that was seen; 0 for all that are known. Without it, the stream begins now.",
+    "The id of the last event received; 0 for all retained events. Without it, the stream starts now.",
 );
 
 /// The route.
 pub(super) fn routes() -> Api<Shared> {
-    let text = "Tells what happens as it happens, as server-sent events. The stream does not end by itself.";
+    let text = "Streams cluster events as server-sent events. The stream stays open.";
     let about = about("follow_events", text).headers(&[AFTER]);
-    let about = about.answers_any(200, "text/event-stream");
+    let about = about.returns_any(200, "text/event-stream");
     Api::section("clusters").get("/v1/events", events, about)
 }
 
@@ -70,7 +70,7 @@ async fn events(
             let wrong = || ApiError::bad_request(format!("{LAST} is {last:?}"), HINT);
             let after = number.ok_or_else(wrong)?;
             if after > newest {
-                // Seen at a member that was ahead of this one. Without a leader, what is known here has to do.
+                // The id came from a member that is ahead of this one. Without a leader, use the local state.
                 let _ = context.read_barrier(shared.deadline()).await;
             }
             after
@@ -79,7 +79,7 @@ async fn events(
     let slot = Arc::clone(&shared.readers).try_acquire_owned();
     let slot = slot.map_err(|_| {
         let message = format!("{READERS_MAX} readers follow the events already");
-        let hint = "close a console, or ask another member";
+        let hint = "close a console, or use another member";
         ApiError::new(StatusCode::TOO_MANY_REQUESTS, "overloaded", message, hint)
     })?;
     let reader = Reader {
@@ -100,7 +100,7 @@ async fn events(
 pub(super) fn event_stream(
     events: impl Stream<Item = Result<Event, Infallible>> + Send + 'static,
 ) -> impl IntoResponse {
-    let alive = KeepAlive::new().interval(SIGN_OF_LIFE);
+    let alive = KeepAlive::new().interval(KEEP_ALIVE_INTERVAL);
     // Otherwise nginx holds events back until its buffer is full.
     let unbuffered = [("x-accel-buffering", "no")];
     (unbuffered, Sse::new(events).keep_alive(alive))
@@ -134,7 +134,7 @@ fn observe(shared: &Shared) -> (Center, u64) {
 /// Records when the leader changes, for readers that connect later.
 ///
 /// # Errors
-/// Never: the type is what a task of the node returns.
+/// Never; the `Result` matches the signature of the server's tasks.
 pub(crate) async fn record_leader_changes(
     shared: Shared,
     stop: CancellationToken,
@@ -143,7 +143,7 @@ pub(crate) async fn record_leader_changes(
     while !stop.is_cancelled() {
         observe(&shared);
         // A new term with the same leader wakes nothing, hence the timeout.
-        let changed = tokio::time::timeout(LOOK, handle.leader_changed());
+        let changed = tokio::time::timeout(POLL_INTERVAL, handle.leader_changed());
         stop.run_until_cancelled(changed).await;
     }
     Ok(())
@@ -151,22 +151,22 @@ pub(crate) async fn record_leader_changes(
 
 struct Reader {
     shared: Shared,
-    /// On whose behalf.
+    /// The authenticated reader.
     caller: Option<Arc<Caller>>,
     revisions: watch::Receiver<u64>,
     /// Everything up to this revision was sent, or is about to be.
     after: u64,
     has_begun: bool,
-    /// What was last said of the center.
+    /// The membership last reported to the reader.
     center: Option<Center>,
-    /// Events on their way.
+    /// Events waiting to be sent.
     ready: VecDeque<Event>,
-    /// The stream ends behind them.
+    /// The stream ends once `ready` is empty.
     is_over: bool,
     _slot: OwnedSemaphorePermit,
 }
 
-/// Who makes up the center.
+/// The center's membership and leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Center {
     leader: Option<u64>,
@@ -185,7 +185,7 @@ impl Center {
         }
     }
 
-    /// What has become of it, each with the kind of event.
+    /// The events, as kind and text, that describe the changes since `before`.
     fn changes(&self, before: Option<&Center>) -> Vec<(&'static str, String)> {
         let mut changes = Vec::new();
         if before.map(|before| (before.leader, before.term)) != Some((self.leader, self.term)) {
@@ -226,7 +226,7 @@ impl Reader {
             if let Some(event) = self.ready.pop_front() {
                 return Some(event);
             }
-            if self.is_over || !self.may_go_on() {
+            if self.is_over || !self.may_continue() {
                 return None;
             }
             self.revisions.mark_unchanged();
@@ -238,13 +238,13 @@ impl Reader {
             tokio::select! {
                 () = draining.cancelled() => return None,
                 changed = self.revisions.changed() => changed.ok()?,
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
         }
     }
 
-    /// Whether the node goes on and the reader is still a user.
-    fn may_go_on(&self) -> bool {
+    /// Whether the server is still running and the reader still authorized.
+    fn may_continue(&self) -> bool {
         let context = &self.shared.parts.context;
         !context.draining().is_cancelled() && context.still_admits(self.caller.as_deref())
     }
@@ -259,26 +259,23 @@ impl Reader {
             } else {
                 time_ms
             };
-            let told = json!({ "time_ms": time_ms, "kind": kind, "text": text });
-            self.ready.push_back(event(None, &told));
+            let data = json!({ "time_ms": time_ms, "kind": kind, "text": text });
+            self.ready.push_back(event(None, &data));
         }
         self.center = Some(center);
         let page = parts.context.placement().journal(self.after, EVENTS_MAX);
         if page.is_torn {
-            // Who comes back is told what is known by then, and that some is missing.
+            // On reconnecting, the reader gets the retained events and a `missed` notice.
             self.is_over = self.has_begun;
             let (kind, text) = match self.has_begun {
                 true => (
                     "dropped",
-                    "this reader was too slow and is sent away; it may come back",
+                    "this reader was too slow and is disconnected; it may reconnect",
                 ),
-                false => (
-                    "missed",
-                    "some of what happened before is not known any more",
-                ),
+                false => ("missed", "some earlier events are no longer retained"),
             };
-            let told = json!({ "time_ms": time_ms, "kind": kind, "text": text });
-            self.ready.push_back(event(None, &told));
+            let data = json!({ "time_ms": time_ms, "kind": kind, "text": text });
+            self.ready.push_back(event(None, &data));
         }
         if self.is_over {
             return;
@@ -286,12 +283,12 @@ impl Reader {
         self.has_begun = true;
         self.after = page.revision;
         let entries = page.entries.iter();
-        let events = entries.map(|entry| event(Some(entry.revision), &shape(entry)));
+        let events = entries.map(|entry| event(Some(entry.revision), &to_json(entry)));
         self.ready.extend(events);
     }
 }
 
-fn shape(entry: &Entry) -> Value {
+fn to_json(entry: &Entry) -> Value {
     json!({
         "time_ms": entry.time_ms,
         "kind": entry.kind,
@@ -301,12 +298,12 @@ fn shape(entry: &Entry) -> Value {
     })
 }
 
-/// With a number, a reader that comes back goes on behind it.
-pub(super) fn event(number: Option<u64>, told: &Value) -> Event {
+/// An event. `number` becomes its id, after which a reconnecting reader resumes.
+pub(super) fn event(number: Option<u64>, data: &Value) -> Event {
     let event = Event::default();
     let event = match number {
         Some(number) => event.id(number.to_string()),
         None => event,
     };
-    event.data(told.to_string())
+    event.data(data.to_string())
 }

@@ -1,14 +1,14 @@
-//! Requests of the HTTP API that a fuzzer makes.
+//! Fuzz target for the request parsers of the HTTP API.
 
 use super::decode::{AFTER, CONSISTENCY, LIMIT, Query, key_of, lenient_values};
 use super::reference::Parameter;
 use super::{kv, leader, log_level, members};
 use http::Uri;
 
-/// Parameters of routes, those that are read in some way of their own.
+/// The parameters that have their own parsers.
 const KNOWN: [Parameter; 5] = [kv::REVISION, kv::RAW, LIMIT, AFTER, CONSISTENCY];
 
-/// A path with its query, or the body of a route that reads it with rules of its own.
+/// Parses the input as a URI, and as the body of each route with its own validation.
 pub(crate) fn fuzz_request(bytes: &[u8]) {
     drop(members::addition(bytes));
     drop(leader::target(bytes));

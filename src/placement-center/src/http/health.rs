@@ -1,6 +1,7 @@
-//! `/health`, `/livez` and `/readyz`: the questions probes ask, in the shapes etcd gives them.
+//! `/health`, `/livez` and `/readyz`, in etcd's formats.
 //!
-//! Alive means this process can read its own state; ready means the cluster behind it agrees.
+//! Live means that this member can read its own state. Ready also requires a linearizable read, a vote and no
+//! corruption.
 
 use super::Shared;
 use super::decode::lenient_values;
@@ -16,19 +17,19 @@ use serde::Serialize;
 use std::fmt::Write;
 use utoipa::ToSchema;
 
-const SERIALIZABLE: Parameter =
-    Parameter::new("serializable", Values::Flag, "Asks this member alone.");
-const OVERLOOK: Parameter = Parameter::new(
+const SERIALIZABLE: Parameter = Parameter::new(
+    "serializable",
+    Values::Flag,
+    "Checks only this member, without the leader.",
+);
+const EXCLUDE_ALARM: Parameter = Parameter::new(
     "exclude",
     Values::Text,
     "An alarm to ignore: `NOSPACE` or `CORRUPT`.",
 );
-const VERBOSE: Parameter = Parameter::new("verbose", Values::Flag, "Answers with a line a check.");
-const EXCLUDE: Parameter = Parameter::new(
-    "exclude",
-    Values::Text,
-    "Checks that are left out, with commas between.",
-);
+const VERBOSE: Parameter = Parameter::new("verbose", Values::Flag, "Returns one line per check.");
+const EXCLUDE: Parameter =
+    Parameter::new("exclude", Values::Text, "Comma-separated checks to skip.");
 const CHECK_LIVE: Parameter = Parameter::new(
     "check",
     Values::Word(&["serializable_read"]),
@@ -48,36 +49,36 @@ const CHECK_READY: Parameter = Parameter::new(
 /// The routes. Their parameters are read as leniently as etcd reads them.
 pub(super) fn routes() -> Api<Shared> {
     let text = "text/plain";
-    let plain = |id, about_it| {
-        about(id, about_it)
-            .answers_any(200, text)
-            .answers_any(503, text)
+    let plain = |id, summary| {
+        about(id, summary)
+            .returns_any(200, text)
+            .returns_any(503, text)
     };
-    let checks = |id, about_it| plain(id, about_it).query(&[VERBOSE, EXCLUDE]);
+    let checks = |id, summary| plain(id, summary).query(&[VERBOSE, EXCLUDE]);
     Api::section("node")
         .get(
             "/health",
             health,
             about(
                 "get_health",
-                "Tells in one line whether this member is healthy, as etcd does.",
+                "Reports whether this member is healthy, in etcd's format.",
             )
-            .query(&[SERIALIZABLE, OVERLOOK])
-            .answers::<Health>(200)
-            .answers::<Health>(503),
+            .query(&[SERIALIZABLE, EXCLUDE_ALARM])
+            .returns::<Health>(200)
+            .returns::<Health>(503),
         )
         .get(
             "/livez",
             livez,
             checks(
                 "get_liveness",
-                "Tells whether this member can read its own state. If not, restart it.",
+                "Reports whether this member can read its own state. If not, restart it.",
             ),
         )
         .get(
             "/livez/{check}",
             livez_one,
-            plain("get_liveness_check", "Does one check of `/livez`.")
+            plain("get_liveness_check", "Runs one check of `/livez`.")
                 .path(CHECK_LIVE, "serializable_read"),
         )
         .get(
@@ -85,36 +86,36 @@ pub(super) fn routes() -> Api<Shared> {
             readyz,
             checks(
                 "get_readiness",
-                "Tells whether this member can serve. If not, send requests elsewhere.",
+                "Reports whether this member can serve. If not, send requests elsewhere.",
             ),
         )
         .get(
             "/readyz/{check}",
             readyz_one,
-            plain("get_readiness_check", "Does one check of `/readyz`.")
+            plain("get_readiness_check", "Runs one check of `/readyz`.")
                 .path(CHECK_READY, "linearizable_read"),
         )
 }
 
-/// How etcd tells it.
+/// etcd's health response.
 #[derive(Debug, Serialize, ToSchema)]
 struct Health {
     /// `true` or `false`, as text.
     health: &'static str,
-    /// What is wrong; empty if nothing is.
+    /// Why the member is unhealthy; empty if it is healthy.
     reason: String,
 }
 
-/// One thing that can be wrong with a node.
+/// One health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
     /// No read or scan has met corruption here, and no CORRUPT alarm names this member.
     DataCorruption,
     /// The local state can be read.
     SerializableRead,
-    /// The cluster agrees on what is newest.
+    /// A read barrier succeeds.
     LinearizableRead,
-    /// This node has a vote.
+    /// This member is a voter.
     NonLearner,
 }
 
@@ -158,11 +159,11 @@ async fn linearizable_read(shared: &Shared) -> Result<(), String> {
     let timeout = shared.limits.timeout;
     match tokio::time::timeout(timeout, shared.parts.context.handle().read_barrier()).await {
         Ok(passed) => passed.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no answer within {timeout:?}")),
+        Err(_) => Err(format!("no response within {timeout:?}")),
     }
 }
 
-/// Reads one key, the cheapest question that goes all the way to the state.
+/// Reads one key, the cheapest request that reaches the state store.
 async fn local_read(shared: &Shared) -> Result<(), String> {
     let read = shared.disk_read(|context| {
         let request = RangeRequest {
@@ -180,7 +181,7 @@ async fn local_read(shared: &Shared) -> Result<(), String> {
     }
 }
 
-/// etcd's one-line health: `?serializable=true` asks this node alone, `?exclude=NOSPACE` ignores that alarm.
+/// etcd's `/health`. `?serializable=true` checks only this member; `?exclude=NOSPACE` ignores that alarm.
 async fn health(State(shared): State<Shared>, uri: Uri) -> Response {
     let reason = unhealthy(&shared, &uri).await;
     let status = if reason.is_empty() {
@@ -218,7 +219,7 @@ async fn unhealthy(shared: &Shared, uri: &Uri) -> String {
 }
 
 async fn livez(State(shared): State<Shared>, uri: Uri) -> Response {
-    answer(&shared, "livez", LIVE, &uri).await
+    run_checks(&shared, "livez", LIVE, &uri).await
 }
 
 async fn livez_one(shared: State<Shared>, name: Path<String>) -> Result<Response, ApiError> {
@@ -226,15 +227,15 @@ async fn livez_one(shared: State<Shared>, name: Path<String>) -> Result<Response
 }
 
 async fn readyz(State(shared): State<Shared>, uri: Uri) -> Response {
-    answer(&shared, "readyz", READY, &uri).await
+    run_checks(&shared, "readyz", READY, &uri).await
 }
 
 async fn readyz_one(shared: State<Shared>, name: Path<String>) -> Result<Response, ApiError> {
     one(shared, READY, name).await
 }
 
-/// `ok`, or with `?verbose` and on failure one line a check.
-async fn answer(shared: &Shared, route: &str, checks: &[Check], uri: &Uri) -> Response {
+/// Returns `ok`, or one line per check with `?verbose` or on failure.
+async fn run_checks(shared: &Shared, route: &str, checks: &[Check], uri: &Uri) -> Response {
     let excluded: Vec<&str> = lenient_values(uri, "exclude")
         .flat_map(|names| names.split(','))
         .collect();
@@ -254,13 +255,13 @@ async fn answer(shared: &Shared, route: &str, checks: &[Check], uri: &Uri) -> Re
         };
         line.expect("writing to a String cannot fail");
     }
-    let verdict = if status == StatusCode::OK {
+    let result = if status == StatusCode::OK {
         "passed"
     } else {
         "failed"
     };
     text = if verbose {
-        format!("{text}{route} check {verdict}\n")
+        format!("{text}{route} check {result}\n")
     } else {
         "ok\n".to_owned()
     };

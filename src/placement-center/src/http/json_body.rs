@@ -1,6 +1,6 @@
 //! Reads a request body that must be JSON.
 
-use super::access::Door;
+use super::access::Reauthorizer;
 use super::error::ApiError;
 use super::layers::{self, Limits};
 use axum::body::Bytes;
@@ -11,7 +11,7 @@ use serde::de::{Deserialize, DeserializeOwned, Deserializer, MapAccess, Visitor}
 use std::fmt;
 use std::marker::PhantomData;
 
-/// The body of a request that says it is JSON.
+/// Reads the body of a request whose content type must be JSON.
 pub async fn read(request: Request, limits: &Limits) -> Result<Bytes, ApiError> {
     let declared = media_type(&request).unwrap_or_default();
     if !declared.eq_ignore_ascii_case("application/json") {
@@ -23,23 +23,23 @@ pub async fn read(request: Request, limits: &Limits) -> Result<Bytes, ApiError> 
             "send content-type: application/json",
         ));
     }
-    whole(request, limits).await
+    read_authorized(request, limits).await
 }
 
-/// All of a body, if its sender may still have done what it asks for.
-async fn whole(request: Request, limits: &Limits) -> Result<Bytes, ApiError> {
-    let door = request.extensions().get::<Door>().cloned();
+/// Reads the whole body, then checks that the sender is still authorized.
+async fn read_authorized(request: Request, limits: &Limits) -> Result<Bytes, ApiError> {
+    let reauthorizer = request.extensions().get::<Reauthorizer>().cloned();
     let body = layers::read_body(request.into_body(), limits).await?;
-    door.map_or(Ok(()), |door| door.judge_again())?;
+    reauthorizer.map_or(Ok(()), |reauthorizer| reauthorizer.reauthorize())?;
     Ok(body)
 }
 
-/// The body of a request that need not have one; then it says nothing about its type either.
+/// Reads an optional body. A request without a body needs no content type.
 pub async fn read_optional(request: Request, limits: &Limits) -> Result<Option<Bytes>, ApiError> {
     if media_type(&request).is_some() {
         return read(request, limits).await.map(Some);
     }
-    let body = whole(request, limits).await?;
+    let body = read_authorized(request, limits).await?;
     if body.is_empty() {
         return Ok(None);
     }
@@ -51,14 +51,14 @@ pub async fn read_optional(request: Request, limits: &Limits) -> Result<Option<B
     ))
 }
 
-/// Parses a body; `hint` shows a right one.
+/// Parses a body; `hint` shows a valid one.
 pub fn parse<T: DeserializeOwned>(body: &[u8], hint: &'static str) -> Result<T, ApiError> {
     serde_json::from_slice(body).map_err(|error| {
         ApiError::bad_request(format!("the body is not the expected JSON: {error}"), hint)
     })
 }
 
-/// Reads a field that is an object, or null. By itself, serde also takes a list of the values of its fields.
+/// Deserializes an object or null. By default, serde would also accept an array of field values.
 pub fn object<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,
 ) -> Result<Option<T>, D::Error> {

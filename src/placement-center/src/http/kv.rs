@@ -1,5 +1,4 @@
-//! `/v1/kv`: keys and values for people and scripts. The same store and the same rules as over gRPC;
-//! these handlers only translate.
+//! `/v1/kv`: the REST API of the key-value store. The handlers translate to the same service that gRPC uses.
 
 use super::condition::{self, IF_MATCH, IF_NONE_MATCH, condition, condition_failed};
 use super::decode::{AFTER, CONSISTENCY, LIMIT, Query, key_of};
@@ -21,51 +20,48 @@ use serde::Serialize;
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// Where keys begin in a path.
+/// The path prefix before a key.
 const PATH: &str = "/v1/kv/";
 
-pub(super) const RAW: Parameter = Parameter::new(
-    "raw",
-    Values::Flag,
-    "Answers with the value alone, as it was written.",
-);
+pub(super) const RAW: Parameter =
+    Parameter::new("raw", Values::Flag, "Returns only the raw value.");
 pub(super) const REVISION: Parameter = Parameter::new(
     "revision",
     Values::Number(0, i64::MAX as u64),
-    "Reads as of this revision; 0: the newest.",
+    "Reads at this revision; 0 reads the latest.",
 );
 pub(super) const PREFIX: Parameter = Parameter::new(
     "prefix",
     Values::Text,
-    "Only keys that begin so, percent-encoded.",
+    "Only keys with this prefix, percent-encoded.",
 );
 pub(super) const KEYS_ONLY: Parameter =
-    Parameter::new("keys_only", Values::Flag, "Leaves the values out.");
+    Parameter::new("keys_only", Values::Flag, "Omits the values.");
 const MIN_REVISION: Parameter = Parameter::new(
     "min-revision",
     Values::Number(0, i64::MAX as u64),
-    "Waits until this member has this revision.",
+    "Waits until this member has applied this revision.",
 );
 const SESSION: Parameter = Parameter::new(
     fence::SESSION_METADATA,
     Values::Pattern("^[^/]+/.+/[0-9]{1,9}/[0-9]{1,18}$"),
-    "Writes only while the broker of this registration serves: `kind/cluster/node/epoch`.",
+    "Fences the write: it applies only while this broker registration is serving. Format: `kind/cluster/node/epoch`.",
 );
 
 const TTL: Parameter = Parameter::new(
     "ttl",
     Values::Number(1, crate::lease::TTL_MAX.cast_unsigned()),
-    "Attaches the key to a new lease of this many seconds. Instead of `lease`.",
+    "Attaches the key to a new lease of this many seconds. Excludes `lease`.",
 );
 const LEASE: Parameter = Parameter::new(
     "lease",
     Values::Pattern("^[0-9a-f]{1,16}$"),
-    "Attaches the key to this lease, in hexadecimal. Instead of `ttl`.",
+    "Attaches the key to this lease, in hexadecimal. Excludes `ttl`.",
 );
 const ALL: Parameter = Parameter::new(
     "all",
     Values::Flag,
-    "Deletes every key in the store. Instead of `prefix`.",
+    "Deletes every key in the store. Excludes `prefix`.",
 );
 
 const GET: &[Parameter] = &[RAW, REVISION, CONSISTENCY];
@@ -78,10 +74,10 @@ pub(super) fn routes() -> Api<Shared> {
         .get(
             "/v1/kv",
             list,
-            about("list_keys", "Lists keys with their values, in the order of their bytes.")
+            about("list_keys", "Lists keys with their values, in byte order.")
                 .query(LIST)
                 .headers(&[MIN_REVISION])
-                .answers::<Keys>(200)
+                .returns::<Keys>(200)
                 .fails(&[410]),
         )
         .delete(
@@ -90,16 +86,16 @@ pub(super) fn routes() -> Api<Shared> {
             about("delete_keys", "Deletes all keys with a prefix, atomically. An empty prefix is refused; `all` deletes every key.")
                 .needs_one_of(&[PREFIX, ALL])
                 .headers(&[SESSION])
-                .answers::<DeletedKeys>(200),
+                .returns::<DeletedKeys>(200),
         )
         .get(
             path,
             get,
-            about("get_key", "Reads a key. The header `etag` has what `if-match` takes.")
+            about("get_key", "Reads a key. The `etag` header can be sent back in `if-match`.")
                 .query(GET)
                 .headers(&[MIN_REVISION])
-                .answers::<KeyValue>(200)
-                .answers_any(200, "application/octet-stream")
+                .returns::<KeyValue>(200)
+                .returns_any(200, "application/octet-stream")
                 .fails(&[410]),
         )
         .put(
@@ -108,22 +104,22 @@ pub(super) fn routes() -> Api<Shared> {
             about("put_key", "Writes a key. The body is the value. Without `ttl` or `lease`, the key no longer expires.")
                 .query(&[TTL, LEASE])
                 .headers(&[IF_MATCH, IF_NONE_MATCH, SESSION])
-                .takes_bytes("The value, as it is.")
-                .answers::<WrittenKey>(200)
+                .takes_bytes("The raw value.")
+                .returns::<WrittenKey>(200)
                 .fails(&[507]),
         )
         .delete(
             path,
             delete,
-            about("delete_key", "Deletes a key. If it does not exist, the answer is 404: who repeats a delete takes that for done.")
+            about("delete_key", "Deletes a key. Returns 404 if it does not exist; a client that retries a delete should treat that as success.")
                 .headers(&[IF_MATCH, SESSION])
-                .answers::<Changed>(200),
+                .returns::<Changed>(200),
         )
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 struct WrittenKey {
-    /// Revision that holds the change.
+    /// Revision of the change.
     revision: u64,
     /// The lease that the key is attached to, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -139,7 +135,7 @@ struct DeletedKeys {
 }
 
 impl Shared {
-    /// The native service: what it does over gRPC happens here too.
+    /// The native KV service, shared with gRPC.
     fn store(&self) -> KvService {
         KvService::new(Arc::clone(&self.parts.context))
     }
@@ -148,7 +144,7 @@ impl Shared {
         Deadline::after(self.limits.timeout)
     }
 
-    /// Waits until this node has the revision that the client says it has seen, if it says one.
+    /// Waits until this member has applied the client's `min-revision`, if any.
     async fn reached(&self, headers: &HeaderMap, deadline: Deadline) -> Result<(), ApiError> {
         if let Some(revision) = session::min_revision(headers)? {
             self.parts.context.reached(revision, deadline).await?;
@@ -233,7 +229,7 @@ fn expiry(query: &Query) -> Result<(Option<u64>, Option<i64>), ApiError> {
     let hint = "give ?ttl=SECONDS for a new lease, or ?lease=ID of POST /v1/leases";
     match (query.number(TTL)?, lease) {
         (Some(_), Some(_)) => Err(ApiError::bad_request("both ttl and lease are given", hint)),
-        // The store would take it for no lease, and the key would never expire.
+        // The store would treat 0 as no lease, and the key would never expire.
         (_, Some(0)) => Err(ApiError::bad_request("the lease is 0", hint)),
         expiry => Ok(expiry),
     }
@@ -265,8 +261,7 @@ async fn delete_prefix(
     }))
 }
 
-/// Answers 404 for a key that does not exist: the caller learns whether this request deleted it. A
-/// script that repeats a delete takes 404 for done.
+/// Returns 404 for a missing key, so that the caller learns whether this request deleted it.
 async fn delete(
     State(shared): State<Shared>,
     headers: HeaderMap,
@@ -318,7 +313,7 @@ async fn list(
     Ok(Json(Keys::page(&page, &request)))
 }
 
-/// `/v1/kv/` names no key, whatever the method.
+/// Rejects `/v1/kv/`, which names no key, for every method.
 pub(super) async fn no_key(uri: Uri) -> ApiError {
     key_of(&uri, PATH).map_or_else(|error| error, |_| kv_json::key_not_found())
 }

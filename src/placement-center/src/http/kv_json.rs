@@ -1,4 +1,4 @@
-//! Keys and values in HTTP: conditions in headers, items as JSON or raw bytes, links between pages.
+//! HTTP representations of keys and values: JSON, raw bytes and pagination links.
 
 use super::decode::Query;
 use super::error::ApiError;
@@ -12,7 +12,7 @@ use protocol::placement::v1::{Consistency, Item, ListPrefixRequest, ListPrefixRe
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// What needs no escape in a query; everything else does.
+/// The bytes that are percent-encoded in a query.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
@@ -30,38 +30,38 @@ pub(super) fn key_not_found() -> ApiError {
     )
 }
 
-/// Parameter `revision`: 0 and absence read the newest.
+/// The `revision` parameter; 0 or absent reads the latest.
 pub(super) fn revision(query: &Query) -> Result<i64, ApiError> {
     let revision = query.number(REVISION)?.unwrap_or(0);
     Ok(i64::try_from(revision).expect("bounded by i64::MAX above"))
 }
 
-/// A key. Text is given as text where it is text, and always in base64.
+/// A key, always in base64, and also as text if it is valid UTF-8.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Key {
-    /// The key, if it is text.
+    /// The key, if it is valid UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<String>,
     /// The key in base64.
     key_base64: String,
 }
 
-/// A key with its value and its history in short.
+/// A key with its value and revisions.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct KeyValue {
     #[serde(flatten)]
     key: Key,
-    /// The value, if it is text.
+    /// The value, if it is valid UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
-    /// The value in base64; left out where keys alone were asked for.
+    /// The value in base64; omitted with `keys_only`.
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
-    /// Revision at which the key was made.
+    /// Revision at which the key was created.
     create_revision: i64,
-    /// Revision at which it was written last.
+    /// Revision of its last write.
     mod_revision: i64,
-    /// How often it was written since it was made.
+    /// Number of writes since it was created.
     version: i64,
 }
 
@@ -92,14 +92,14 @@ fn text(bytes: &[u8]) -> Option<String> {
     std::str::from_utf8(bytes).ok().map(str::to_owned)
 }
 
-/// The value alone; what else is known of the key travels in headers.
+/// The raw value, with the key's metadata in headers.
 pub(super) fn raw(item: Item) -> Response {
     let headers = [
         (
             header::CONTENT_TYPE,
             HeaderValue::from_static("application/octet-stream"),
         ),
-        // Values are other people's bytes: no browser may take them for a page of this server.
+        // Values are untrusted, so a browser must not render them as a page of this server.
         (
             header::X_CONTENT_TYPE_OPTIONS,
             HeaderValue::from_static("nosniff"),
@@ -120,33 +120,33 @@ pub(super) fn raw(item: Item) -> Response {
     (headers, item.value).into_response()
 }
 
-/// Keys in their order.
+/// A page of keys, in byte order.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Keys {
-    /// Revision that the page shows.
+    /// Revision at which the page was read.
     revision: i64,
     items: Vec<KeyValue>,
-    /// Whether there are more behind them.
+    /// Whether more keys follow.
     more: bool,
-    /// Where the next page is, of the same revision.
+    /// URL of the next page, at the same revision.
     next: Option<String>,
 }
 
 impl Keys {
     /// One page, with the link to the next one.
-    pub(super) fn page(response: &ListPrefixResponse, asked: &ListPrefixRequest) -> Keys {
+    pub(super) fn page(response: &ListPrefixResponse, request: &ListPrefixRequest) -> Keys {
         let ListPrefixResponse {
             revision,
             items,
             more,
         } = response;
         let last = items.last().filter(|_| *more);
-        let next = last.map(|last| next_page(asked, &last.key, *revision));
+        let next = last.map(|last| next_page(request, &last.key, *revision));
         Keys {
             revision: *revision,
             items: items
                 .iter()
-                .map(|item| KeyValue::of(item, asked.keys_only))
+                .map(|item| KeyValue::of(item, request.keys_only))
                 .collect(),
             more: *more,
             next,
@@ -154,12 +154,12 @@ impl Keys {
     }
 }
 
-/// The same question about what comes behind a key, and about the same revision.
-fn next_page(asked: &ListPrefixRequest, after: &[u8], revision: i64) -> String {
+/// The URL that continues the request after a key, at the same revision.
+fn next_page(request: &ListPrefixRequest, after: &[u8], revision: i64) -> String {
     let escape = |bytes| percent_encode(bytes, ESCAPED);
-    let (prefix, after) = (escape(&asked.prefix), escape(after));
-    let (limit, keys_only) = (asked.limit, asked.keys_only);
-    let consistency = match asked.consistency() {
+    let (prefix, after) = (escape(&request.prefix), escape(after));
+    let (limit, keys_only) = (request.limit, request.keys_only);
+    let consistency = match request.consistency() {
         Consistency::Serializable => "&consistency=serializable",
         Consistency::Linearizable => "",
     };
@@ -175,7 +175,7 @@ mod tests {
     use crate::http::kv::{KEYS_ONLY, LIST, PREFIX};
     use serde_json::{Value, json};
 
-    fn told(item: &Item, keys_only: bool) -> Value {
+    fn to_json(item: &Item, keys_only: bool) -> Value {
         json!(KeyValue::of(item, keys_only))
     }
 
@@ -190,8 +190,8 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_given_in_base64_alone() {
-        let json = told(&sample(b"k", b"\xff\0"), false);
+    fn non_utf8_is_returned_only_as_base64() {
+        let json = to_json(&sample(b"k", b"\xff\0"), false);
         assert_eq!(json["key"], "k");
         assert!(json.get("value").is_none());
         assert_eq!(json["value_base64"], "/wA=");
@@ -204,28 +204,28 @@ mod tests {
             (&json!(2), &json!(5), &json!(3))
         );
         assert!(
-            told(&sample(b"k", b"v"), true)
+            to_json(&sample(b"k", b"v"), true)
                 .get("value_base64")
                 .is_none()
         );
     }
 
     #[test]
-    fn the_next_link_carries_any_key() {
+    fn next_link_encodes_any_key() {
         let items = vec![sample(b"a", b""), sample(b"a&b=\xff+", b"")];
         let response = ListPrefixResponse {
             revision: 9,
             items,
             more: true,
         };
-        let asked = ListPrefixRequest {
+        let request = ListPrefixRequest {
             prefix: "a".into(),
             limit: 2,
             keys_only: true,
             consistency: Consistency::Serializable.into(),
             ..ListPrefixRequest::default()
         };
-        let next = Keys::page(&response, &asked).next.expect("a link");
+        let next = Keys::page(&response, &request).next.expect("a link");
         let query = Query::parse(&next.parse().expect("a URI"), LIST);
         let query = query.expect("our own link");
         assert_eq!(query.bytes(AFTER), Some(&b"a&b=\xff+"[..]));
@@ -237,6 +237,6 @@ mod tests {
             more: false,
             ..response
         };
-        assert_eq!(Keys::page(&last, &asked).next, None);
+        assert_eq!(Keys::page(&last, &request).next, None);
     }
 }

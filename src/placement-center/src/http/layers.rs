@@ -1,8 +1,8 @@
-//! What every request passes on its way in and out: the panic net, counting, the body limit, the time
-//! limit, and the cut at shutdown. Also reads bodies, because only here are both limits known.
+//! Middleware for every request: panic recovery, counters, the body limit, the timeout and cancellation at shutdown.
+//! Also reads bodies within these limits.
 
 use super::error::ApiError;
-use super::overtime::Overtime;
+use super::overtime::TimeoutExtension;
 use crate::service::Outcome;
 use crate::service::errors::OUTCOME_METADATA;
 use axum::body::Body;
@@ -21,28 +21,27 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// A request may take this many times `limits.request_timeout` in all: once for its body to arrive and
-/// once for the work, which the services bound themselves; the rest is the net below both.
+/// Overall timeout as a multiple of `limits.request_timeout`: one for the body, one for the work, which the services
+/// limit themselves, and one as a margin.
 const WHOLE_REQUEST_FACTOR: u32 = 3;
 
-/// The limits every request meets.
+/// The limits of every request.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// Longest body.
     pub body_bytes_max: usize,
     /// How long a body may take to arrive.
     pub timeout: Duration,
-    /// Cancelled when the drain of a shutdown is over: what is still in flight is answered at once.
+    /// Cancelled when the shutdown grace period ends; requests still in flight then fail immediately.
     pub cut: CancellationToken,
-    /// Answers by route and status, and panics.
+    /// Counts of responses and panics.
     pub counters: Arc<Counters>,
 }
 
-/// Requests answered so far.
+/// Counts of responses and panics.
 #[derive(Debug, Default)]
 pub struct Counters {
-    /// By route pattern (so bounded by the number of routes), then status. Taken once a request, for
-    /// the time of an increment.
+    /// By route pattern, which bounds the size, and status. Locked once per request for one increment.
     handled: Mutex<BTreeMap<(String, u16), u64>>,
     panics: AtomicU64,
 }
@@ -56,7 +55,7 @@ impl Counters {
             .or_insert(0) += 1;
     }
 
-    /// A copy of the answers by (route, status).
+    /// A copy of the response counts by route and status.
     pub fn handled(&self) -> BTreeMap<(String, u16), u64> {
         self.handled.lock().clone()
     }
@@ -75,15 +74,15 @@ pub async fn guard(State(limits): State<Limits>, mut request: Request, next: Nex
         .map_or("none", MatchedPath::as_str)
         .to_owned();
     let writes = ![Method::GET, Method::HEAD].contains(request.method());
-    let overtime = Overtime::default();
+    let overtime = TimeoutExtension::default();
     request.extensions_mut().insert(overtime.clone());
-    let over = overtime.over(limits.timeout * WHOLE_REQUEST_FACTOR);
+    let timeout = overtime.over(limits.timeout * WHOLE_REQUEST_FACTOR);
     let mut response = match declared_too_large(&request, limits.body_bytes_max) {
         true => ApiError::body_too_large(limits.body_bytes_max).into_response(),
-        false => bounded(&limits, (writes, &route), next.run(request), over).await,
+        false => bounded(&limits, (writes, &route), next.run(request), timeout).await,
     };
     if writes && response.status().is_client_error() {
-        // Whatever had begun says itself what became of it.
+        // A handler that started a write has already set the outcome.
         let outcome = HeaderValue::from_static(Outcome::NotApplied.as_str());
         let headers = response.headers_mut();
         headers.entry(OUTCOME_METADATA).or_insert(outcome);
@@ -95,10 +94,10 @@ pub async fn guard(State(limits): State<Limits>, mut request: Request, next: Nex
 async fn bounded(
     limits: &Limits,
     (writes, route): (bool, &str),
-    answer: impl Future<Output = Response>,
-    over: impl Future<Output = ()>,
+    handler: impl Future<Output = Response>,
+    timeout: impl Future<Output = ()>,
 ) -> Response {
-    // A write that is given up here may already be in the log.
+    // A write that is abandoned here may already be in the log.
     let unknown = |error: ApiError| {
         if writes {
             error.with_outcome(Outcome::Unknown)
@@ -106,10 +105,10 @@ async fn bounded(
             error
         }
     };
-    let answer = AssertUnwindSafe(answer).catch_unwind();
+    let handler = AssertUnwindSafe(handler).catch_unwind();
     tokio::select! {
         biased;
-        answered = answer => answered.unwrap_or_else(|panic| {
+        result = handler => result.unwrap_or_else(|panic| {
             limits.counters.panics.fetch_add(1, Ordering::Relaxed);
             log::error!("the handler of {route} panicked: {}", panic_text(panic.as_ref()));
             unknown(ApiError::new(
@@ -121,11 +120,11 @@ async fn bounded(
             .into_response()
         }),
         () = limits.cut.cancelled() => unknown(ApiError::stopping()).into_response(),
-        () = over => unknown(ApiError::new(
+        () = timeout => unknown(ApiError::new(
             StatusCode::GATEWAY_TIMEOUT,
             "timeout",
             "the request took too long",
-            "retry; if it persists, look at /readyz?verbose and at the disk",
+            "retry; if it persists, check /readyz?verbose and the disk",
         ))
         .into_response(),
     }
@@ -159,7 +158,7 @@ pub async fn read_body(body: Body, limits: &Limits) -> Result<Bytes, ApiError> {
             Err(ApiError::body_too_large(limits.body_bytes_max))
         }
         Ok(Err(error)) => Err(ApiError::bad_request(
-            format!("the request body broke off: {error}"),
+            format!("the request body is incomplete: {error}"),
             "send as many bytes as content-length says",
         )),
         Err(_) => Err(ApiError::new(

@@ -1,4 +1,4 @@
-//! `/v1/leader`: who leads, and who should.
+//! `/v1/leader`: shows the center's leader and transfers leadership.
 
 use super::decode::Query;
 use super::error::ApiError;
@@ -20,22 +20,22 @@ pub(super) fn routes() -> Api<Administration> {
         .get(
             "/v1/leader",
             leader,
-            about("get_leader", "Tells who leads the center.").answers::<Leader>(200),
+            about("get_leader", "Shows the center's leader.").returns::<Leader>(200),
         )
         .post(
             "/v1/leader/transfer",
             transfer,
             about(
                 "transfer_leadership",
-                "Has another member lead: the one that is named, or the one that is furthest.",
+                "Transfers leadership to the given member, or to the most up-to-date voter.",
             )
             .may_take::<Transfer>(HINT)
-            .answers::<Transferred>(200)
+            .returns::<Transferred>(200)
             .fails(&[404]),
         )
 }
 
-/// Who leads.
+/// The center's leader.
 #[derive(Debug, Serialize, ToSchema)]
 struct Leader {
     leader: u64,
@@ -61,7 +61,7 @@ async fn leader(State(shared): State<Administration>, uri: Uri) -> Result<Json<L
     }))
 }
 
-/// The body of a transfer; without one, the most caught-up voter takes over.
+/// A leadership transfer. Without `to`, the most up-to-date voter takes over.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(as = LeaderTransfer)]
 #[serde(deny_unknown_fields)]
@@ -70,7 +70,7 @@ struct Transfer {
     to: Option<Target>,
 }
 
-/// A member as JSON may name it.
+/// A member id or alias.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(as = MemberName)]
 #[serde(untagged)]

@@ -1,5 +1,4 @@
-//! `/v1/leases`: who holds what for how long, for people and scripts. An id is written as etcdctl prints it,
-//! in hexadecimal.
+//! `/v1/leases`: the REST API of leases. Ids are hexadecimal, as in etcdctl.
 
 use super::decode::{AFTER, LIMIT, Query};
 use super::error::ApiError;
@@ -27,7 +26,7 @@ const HINT_GRANT: &str = "send {\"ttl\": 60}: whole seconds, at least 1";
 const KEYS: Parameter = Parameter::new(
     "keys",
     Values::Flag,
-    "Names the keys that go with the lease.",
+    "Includes the keys attached to the lease.",
 );
 
 /// The routes.
@@ -39,10 +38,10 @@ pub(super) fn routes() -> Api<Shared> {
             list,
             about(
                 "list_leases",
-                "Lists the leases that this member knows of, in the order of their ids.",
+                "Lists the leases known to this member, ordered by id.",
             )
             .query(&[LIMIT, AFTER])
-            .answers::<LeasePage>(200),
+            .returns::<LeasePage>(200),
         )
         .post(
             "/v1/leases",
@@ -52,7 +51,7 @@ pub(super) fn routes() -> Api<Shared> {
                 "Creates a lease. A TTL too short to outlast a leader election is raised.",
             )
             .takes::<NewLease>(HINT_GRANT)
-            .answers::<GrantedLease>(201)
+            .returns::<GrantedLease>(201)
             .fails(&[507]),
         )
         .post(
@@ -60,53 +59,54 @@ pub(super) fn routes() -> Api<Shared> {
             renew,
             about(
                 "renew_lease",
-                "Restarts the TTL of a lease. An expired one is not found.",
+                "Restarts the TTL of a lease. Returns 404 if it has expired.",
             )
-            .answers::<GrantedLease>(200),
+            .returns::<GrantedLease>(200),
         )
         .get(
             path,
             one,
             about(
                 "get_lease",
-                "Shows a lease: how long it lasts, and what goes with it.",
+                "Shows a lease with its remaining time and attached keys.",
             )
             .query(&[KEYS])
-            .answers::<LeaseTold>(200),
+            .returns::<LeaseView>(200),
         )
         .delete(
             path,
             revoke,
-            about("revoke_lease", "Ends a lease and deletes its keys.").answers::<Changed>(200),
+            about("revoke_lease", "Revokes a lease and deletes its keys.").returns::<Changed>(200),
         )
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 struct LeasePage {
     leases: Vec<LeaseLine>,
-    /// How many there are in all.
+    /// Total number of leases.
     count: usize,
-    /// Where the next page is.
+    /// URL of the next page.
     next: Option<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 struct LeaseLine {
     id: String,
-    /// Seconds it was granted for.
+    /// Granted TTL in seconds.
     ttl: i64,
-    /// Keys that go with it.
+    /// Number of attached keys.
     keys: u64,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-struct LeaseTold {
+#[schema(as = LeaseTold)]
+struct LeaseView {
     id: String,
-    /// Seconds it was granted for.
+    /// Granted TTL in seconds.
     ttl: i64,
-    /// Milliseconds that are left of them.
+    /// Remaining time in milliseconds.
     remaining_ms: u64,
-    /// Its keys, if they were asked for.
+    /// The attached keys, if requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     keys: Option<Vec<Key>>,
 }
@@ -209,14 +209,14 @@ async fn one(
     State(shared): State<Shared>,
     name: Named,
     uri: Uri,
-) -> Result<Json<LeaseTold>, ApiError> {
+) -> Result<Json<LeaseView>, ApiError> {
     let query = Query::parse(&uri, &[KEYS])?;
     let id = named(name)?;
     let with_keys = query.flag(KEYS)?;
     let context = &shared.parts.context;
     let view = context.lease_view(id, with_keys, shared.deadline()).await?;
     let view = view.ok_or(Failure::Refused(Refusal::LeaseNotFound))?;
-    Ok(Json(LeaseTold {
+    Ok(Json(LeaseView {
         id: shown(id),
         ttl: view.ttl,
         remaining_ms: view.remaining_ms,
@@ -224,7 +224,6 @@ async fn one(
     }))
 }
 
-/// Ends a lease and deletes its keys.
 async fn revoke(
     State(shared): State<Shared>,
     name: Named,
@@ -241,16 +240,13 @@ async fn revoke(
 
 fn named(name: Named) -> Result<i64, ApiError> {
     let Path(name) = name.map_err(|error| {
-        ApiError::bad_request(
-            format!("the lease in the path cannot be read: {error}"),
-            HINT_ID,
-        )
+        ApiError::bad_request(format!("invalid lease in the path: {error}"), HINT_ID)
     })?;
     parsed(&name)
 }
 
 pub(super) fn parsed(text: &str) -> Result<i64, ApiError> {
-    // A sign would be taken by the parser.
+    // `from_str_radix` would accept a plus sign.
     let digits = Some(text).filter(|text| !text.starts_with('+'));
     let id = digits.and_then(|text| u64::from_str_radix(text, 16).ok());
     id.map(u64::cast_signed)
@@ -266,7 +262,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_read_as_it_is_written() {
+    fn lease_id_round_trips() {
         for id in [1, -1, i64::MAX, i64::MIN, 0x694d_81a2_f9e4_6b05] {
             assert_eq!(parsed(&shown(id)).ok(), Some(id));
         }

@@ -1,6 +1,6 @@
-//! `/v1/log-level`: reads and changes the log level while the node runs.
+//! `/v1/log-level`: reads and changes the log level at run time.
 //!
-//! The logging system belongs to the program that embeds the node; it hands in a [`LogLevel`].
+//! The embedding binary owns the logging system and provides a [`LogLevel`].
 
 use super::error::ApiError;
 use super::path::NoQuery;
@@ -17,22 +17,21 @@ use utoipa::ToSchema;
 
 const HINT: &str = "send {\"level\": \"debug\"}; levels: off, error, warn, info, debug, trace";
 
-/// The switch of the embedding program's logging system, which also keeps the audit log.
+/// Controls the embedding binary's logging system, which also keeps the audit log.
 pub trait LogLevel: AuditLog {
-    /// The level in force.
+    /// The current level.
     fn level(&self) -> LevelFilter;
-    /// Changes it at once, for this process only; a restart goes back to the configured level.
-    /// An error is a sentence for the operator.
+    /// Changes the level of this process until it restarts. An error is a message for the operator.
     fn set_level(&self, level: LevelFilter) -> Result<(), String>;
 }
 
-/// The level of the `log` facade: enough for a program without a logging system of its own.
+/// Controls the level of the `log` facade, for a binary without its own logging system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FacadeLevel;
 
 impl AuditLog for FacadeLevel {
     fn newest(&self, _count: usize) -> Result<Vec<String>, String> {
-        Err("this program keeps no audit log that can be read".to_owned())
+        Err("this server has no readable audit log".to_owned())
     }
 }
 
@@ -50,28 +49,28 @@ impl LogLevel for FacadeLevel {
 /// The routes.
 pub(super) fn routes() -> Api<Shared> {
     let path = "/v1/log-level";
-    let change = "Changes how much this member logs. A restart goes back to the configured level.";
+    let change = "Changes this member's log level. A restart restores the configured level.";
     Api::section("node")
         .get(
             path,
             get,
-            about("get_log_level", "Tells how much this member logs.").answers::<Level>(200),
+            about("get_log_level", "Shows this member's log level.").returns::<Level>(200),
         )
         .put(
             path,
             put,
             about("set_log_level", change)
                 .takes::<Level>(HINT)
-                .answers::<Level>(200),
+                .returns::<Level>(200),
         )
 }
 
-/// The body in both directions.
+/// A log level.
 #[derive(Debug, Deserialize, Serialize, ToSchema)]
 #[schema(as = LogLevel)]
 #[serde(deny_unknown_fields)]
 struct Level {
-    /// From quiet to loud.
+    /// One of `off`, `error`, `warn`, `info`, `debug` and `trace`.
     #[schema(pattern = "^(off|error|warn|info|debug|trace)$")]
     level: String,
 }
@@ -100,7 +99,7 @@ async fn put(
             StatusCode::INTERNAL_SERVER_ERROR,
             "internal",
             format!("the log level could not be changed: {reason}"),
-            "the level is as before; see the server log",
+            "the level is unchanged; see the server log",
         )
         .with_outcome(Outcome::NotApplied)
     })?;

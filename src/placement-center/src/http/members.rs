@@ -1,7 +1,6 @@
-//! `/v1/members`: lists, adds, removes, promotes and demotes members, and says whether one may be restarted.
+//! `/v1/members`: lists, adds, removes, promotes and demotes members, and checks whether one may be restarted.
 //!
-//! Owns the shape of requests and answers, and the audit line of each change. What a change means belongs to
-//! `admin`, behind whose trait these handlers see no cluster.
+//! The handlers parse requests and audit changes; the [`Admin`] trait does the rest.
 
 use super::decode::Query;
 use super::error::ApiError;
@@ -23,7 +22,7 @@ use utoipa::ToSchema;
 
 const HINT_ADD: &str = "send {\"id\": 4, \"alias\": \"node-4\", \"peer_address\": \"host:8872\"}; alias may be left out";
 
-/// What the handlers of administration share.
+/// State of the administration handlers.
 #[derive(Clone)]
 pub struct Administration {
     pub(super) admin: Arc<dyn Admin>,
@@ -37,51 +36,54 @@ pub(super) fn routes() -> Api<Administration> {
         .get(
             "/v1/members",
             list,
-            about("list_members", "Lists the members of the center.").answers::<MembersView>(200),
+            about("list_members", "Lists the members of the center.").returns::<MembersView>(200),
         )
         .post(
             "/v1/members",
             add,
             about(
                 "add_member",
-                "Adds a member. It becomes a voter by itself once it has caught up.",
+                "Adds a member. It becomes a voter automatically once it has caught up.",
             )
             .takes::<Addition>(HINT_ADD)
-            .answers::<MemberView>(201),
+            .returns::<MemberView>(201),
         )
         .get(
             member,
             one,
-            about("get_member", "Shows a member.").answers::<MemberView>(200),
+            about("get_member", "Shows a member.").returns::<MemberView>(200),
         )
         .delete(
             member,
             remove,
             about(
                 "remove_member",
-                "Removes a member for good. Its id is never used again.",
+                "Removes a member permanently. Its id is never reused.",
             )
-            .answers::<Removed>(200),
+            .returns::<Removed>(200),
         )
         .post(
             "/v1/members/{member}/promote",
             promote,
-            about("promote_member", "Makes a learner a voter.").answers::<MemberView>(200),
+            about("promote_member", "Makes a learner a voter.").returns::<MemberView>(200),
         )
         .post(
             "/v1/members/{member}/demote",
             demote,
-            about("demote_member", "Makes a voter a learner, which stays one.")
-                .answers::<MemberView>(200),
+            about(
+                "demote_member",
+                "Makes a voter a learner, without automatic promotion.",
+            )
+            .returns::<MemberView>(200),
         )
         .get(
             "/v1/members/{member}/check",
             check,
             about(
                 "check_member",
-                "Tells whether a member may be restarted without an interruption.",
+                "Checks whether a member can be restarted without losing the quorum.",
             )
-            .answers::<RestartCheck>(200),
+            .returns::<RestartCheck>(200),
         )
         .merge(leader::routes())
 }
@@ -112,15 +114,15 @@ async fn one(
     Ok(Json(found.ok_or(AdminError::NotFound(wanted))?))
 }
 
-/// A member to be.
+/// A member to add.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(as = NewMember)]
 #[serde(deny_unknown_fields)]
 struct Addition {
-    /// A number that no member ever had.
+    /// An id that was never used.
     #[schema(minimum = 1, maximum = 9_223_372_036_854_775_807_u64)]
     id: u64,
-    /// A name for people.
+    /// A human-readable name.
     #[serde(default)]
     alias: String,
     /// `host:port` at which other members will reach it.
@@ -173,7 +175,7 @@ pub(super) fn addition(body: &[u8]) -> Result<AddMember, ApiError> {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = RemovedMember)]
 struct Removed {
-    /// The member, as it was named.
+    /// The id or alias given in the request.
     removed: String,
 }
 
@@ -224,7 +226,7 @@ async fn check(
 fn named(name: Named) -> Result<MemberRef, ApiError> {
     let Path(name) = name.map_err(|error| {
         ApiError::bad_request(
-            format!("the member in the path cannot be read: {error}"),
+            format!("invalid member in the path: {error}"),
             "name a member by its id or its alias, percent-encoded",
         )
     })?;

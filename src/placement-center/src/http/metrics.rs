@@ -1,4 +1,4 @@
-//! `/metrics`: gathers every figure into one page.
+//! `/metrics`: collects all metrics into one Prometheus page.
 
 use super::Shared;
 use super::reference::{Api, about};
@@ -15,13 +15,13 @@ use http::header;
 
 /// The route.
 pub(super) fn routes() -> Api<Shared> {
-    let text = "Figures of this member, for Prometheus.";
-    let about = about("get_metrics", text).answers_any(200, "text/plain");
+    let text = "Returns this member's metrics in the Prometheus text format.";
+    let about = about("get_metrics", text).returns_any(200, "text/plain");
     Api::section("node").get("/metrics", metrics, about)
 }
 
 async fn metrics(State(shared): State<Shared>) -> impl IntoResponse {
-    // A scrape must not fail because one figure cannot be had.
+    // A scrape must not fail because one metric is unavailable.
     let disk_bytes = match shared
         .disk_read(|context| context.state().disk_bytes())
         .await
@@ -85,7 +85,7 @@ fn requests(page: &mut Page, shared: &Shared) {
     page.family(
         Kind::Counter,
         name,
-        "HTTP requests answered, by route and status.",
+        "HTTP requests handled, by route and status.",
     );
     for ((route, status), count) in counters.handled() {
         page.sample(
@@ -103,14 +103,14 @@ fn requests(page: &mut Page, shared: &Shared) {
     page.family(
         Kind::Gauge,
         "placement_build_info",
-        "Always 1; the label tells the version.",
+        "Always 1; the label holds the version.",
     );
     page.sample("placement_build_info", &[("version", VERSION)], 1);
     let uptime = shared.started.elapsed().as_secs_f64();
     page.value(
         Kind::Gauge,
         "placement_uptime_seconds",
-        "Seconds since the node started.",
+        "Seconds since the member started.",
         uptime,
     );
 }

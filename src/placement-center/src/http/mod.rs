@@ -1,8 +1,8 @@
-//! The operators' HTTP API: health, version, metrics, status, members, users, configuration, log level, keys and
-//! values, cluster control; and the console, which is made of it.
+//! The HTTP API (health, version, metrics, status, members, users, configuration, log level, keys and placement) and
+//! the web console.
 //!
-//! Owns routes, query and header syntax, and the shape of answers. What a key-value request means
-//! belongs to `service`, which the gRPC API shares; the listener's order of shutdown belongs to `node`.
+//! This module defines routes, request syntax and response types. The semantics are in `service`, shared with gRPC, and
+//! the shutdown order is in `node`.
 
 mod access;
 mod audit;
@@ -70,9 +70,9 @@ pub fn router(shared: Shared) -> Router {
         .into_router()
         .merge(pages().with_state(shared))
         .layer(from_fn_with_state(Arc::clone(&context), access::admit))
-        // Inside of the next layer, or it would not see what browsers ask by OPTIONS, which no route has.
+        // Must be inside the next layer, which handles CORS preflights: no route has an OPTIONS method.
         .method_not_allowed_fallback(layers::method_not_allowed)
-        .layer(from_fn_with_state(context, origin::own_pages_only));
+        .layer(from_fn_with_state(context, origin::check_origin));
     proxy::decoding_paths(guarded(routes, limits))
 }
 
@@ -83,7 +83,7 @@ pub(crate) fn probe_router(shared: Shared) -> Router {
     guarded(routes.with_state(shared).into_bare_router(), limits)
 }
 
-/// The API, but for the administration of members.
+/// The API without member administration.
 fn api() -> Api<Shared> {
     health::routes()
         .merge(status::routes())
@@ -100,12 +100,12 @@ fn api() -> Api<Shared> {
         .merge(clusters::routes())
 }
 
-/// What is no part of the API, and not in its reference: files for people, and a word for who forgets the key.
+/// Routes outside the OpenAPI document: the console, and the error for a missing key.
 fn pages() -> Router<Shared> {
     console::routes().route("/v1/kv/", any(kv::no_key))
 }
 
-/// Adds what holds for every path, known or not.
+/// Adds the fallbacks and the middleware for every path.
 fn guarded(routes: Router, limits: Limits) -> Router {
     routes
         .fallback(layers::not_found)

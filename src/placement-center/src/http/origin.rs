@@ -1,4 +1,4 @@
-//! Refuses what a page of another site has a browser ask of the HTTP API; see [`crate::origin`].
+//! Rejects cross-origin browser requests to the HTTP API; see [`crate::origin`].
 
 use super::error::ApiError;
 use crate::service::{Context, Outcome};
@@ -8,8 +8,8 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use std::sync::Arc;
 
-/// The middleware.
-pub(super) async fn own_pages_only(
+/// Middleware that checks the origin and answers CORS preflights.
+pub(super) async fn check_origin(
     State(context): State<Arc<Context>>,
     request: Request,
     next: Next,

@@ -1,4 +1,4 @@
-//! What a handler takes from its URL: the names in the path, and that nothing else is asked for.
+//! Extractors for names in the path and for routes without a query.
 
 use super::decode::Query;
 use super::error::ApiError;
@@ -20,7 +20,7 @@ where
         let names = Path::from_request_parts(parts, state).await;
         let Path(names) = names.map_err(|error| {
             ApiError::bad_request(
-                format!("the name in the path cannot be read: {error}"),
+                format!("invalid name in the path: {error}"),
                 "write users and roles by their names, percent-encoded",
             )
         })?;

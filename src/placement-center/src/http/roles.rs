@@ -1,5 +1,5 @@
-//! `/v1/roles`: what users may do with which keys. The keys of a permission are in the query, percent-encoded, so that
-//! they can be any bytes.
+//! `/v1/roles`: roles and their key permissions. A permission's keys are percent-encoded in the query, so they can be
+//! any bytes.
 
 use super::decode::Query;
 use super::error::ApiError;
@@ -26,7 +26,7 @@ const HINT_KEYS: &str = "name the keys by one of ?prefix=, ?key= and ?key=&range
 const HINT_ROLE: &str = "send {\"name\": \"readers\"}";
 const HINT_ACCESS: &str = "access is read, write or readwrite";
 
-/// What a permission allows, by the names it has here and in etcdctl.
+/// The permission types, with the names that etcdctl also uses.
 const ACCESS: [(&str, Type); 3] = [
     (WORDS[0], Type::Read),
     (WORDS[1], Type::Write),
@@ -34,17 +34,17 @@ const ACCESS: [(&str, Type); 3] = [
 ];
 const WORDS: &[&str] = &["read", "write", "readwrite"];
 
-const MODE: Parameter = Parameter::new("access", Values::Word(WORDS), "What is allowed.");
+const MODE: Parameter = Parameter::new("access", Values::Word(WORDS), "The permission type.");
 const PREFIX: Parameter = Parameter::new(
     "prefix",
     Values::Text,
-    "The keys that begin so; empty: all. Instead of `key`.",
+    "A key prefix; empty means all keys. Excludes `key`.",
 );
 const KEY: Parameter = Parameter::new("key", Values::Text, "One key, or the first of a range.");
 const RANGE_END: Parameter = Parameter::new(
     "range_end",
     Values::Text,
-    "The first key behind a range that begins at `key`.",
+    "The exclusive end of the range that starts at `key`.",
 );
 
 /// The routes.
@@ -54,38 +54,51 @@ pub(super) fn routes() -> Api<Shared> {
         .get(
             "/v1/roles",
             list,
-            about("list_roles", "Lists the roles with their permissions.").answers::<Roles>(200),
+            about("list_roles", "Lists the roles with their permissions.").returns::<Roles>(200),
         )
         .post(
             "/v1/roles",
             add,
-            about("add_role", "Adds a role, which allows nothing yet.")
+            about("add_role", "Adds a role without permissions.")
                 .takes::<Name>(HINT_ROLE)
-                .answers::<Named>(201),
+                .returns::<Named>(201),
         )
-        .get(role, one, about("get_role", "Shows a role.").answers::<RoleTold>(200))
+        .get(
+            role,
+            one,
+            about("get_role", "Shows a role.").returns::<RoleView>(200),
+        )
         .delete(
             role,
             delete,
-            about("delete_role", "Deletes a role and takes it from everybody who has it.")
-                .answers::<Deleted>(200),
+            about(
+                "delete_role",
+                "Deletes a role and revokes it from all users.",
+            )
+            .returns::<Deleted>(200),
         )
         .put(
             permissions,
             grant,
-            about("grant_permission", "Allows a role to read or write keys. They are named by `prefix` or by `key`.")
-                .needs(&[MODE])
-                .needs_one_of(&[PREFIX, KEY])
-                .query(&[RANGE_END])
-                .answers::<Named>(200),
+            about(
+                "grant_permission",
+                "Grants a role access to keys. Specify them with `prefix` or `key`.",
+            )
+            .needs(&[MODE])
+            .needs_one_of(&[PREFIX, KEY])
+            .query(&[RANGE_END])
+            .returns::<Named>(200),
         )
         .delete(
             permissions,
             revoke,
-            about("revoke_permission", "Takes a permission from a role. It is named by the same keys as it was granted for.")
-                .needs_one_of(&[PREFIX, KEY])
-                .query(&[RANGE_END])
-                .answers::<Named>(200),
+            about(
+                "revoke_permission",
+                "Revokes a permission from a role. Specify the same keys as in the grant.",
+            )
+            .needs_one_of(&[PREFIX, KEY])
+            .query(&[RANGE_END])
+            .returns::<Named>(200),
         )
 }
 
@@ -98,23 +111,25 @@ struct Name {
 
 #[derive(Serialize, ToSchema)]
 struct Roles {
-    roles: Vec<RoleTold>,
+    roles: Vec<RoleView>,
 }
 
 #[derive(Serialize, ToSchema)]
-struct RoleTold {
+#[schema(as = RoleTold)]
+struct RoleView {
     name: String,
-    permissions: Vec<PermissionTold>,
+    permissions: Vec<PermissionView>,
 }
 
 #[derive(Serialize, ToSchema)]
-struct PermissionTold {
+#[schema(as = PermissionTold)]
+struct PermissionView {
     /// The key, or the first of a range.
     #[serde(flatten)]
     key: Key,
     /// `read`, `write` or `readwrite`.
     access: Option<&'static str>,
-    /// The first key behind the range; empty: there is none.
+    /// The exclusive end of the range; empty for a single key.
     range_end: Key,
     /// Whether the range is all keys that begin with `key`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -126,7 +141,7 @@ async fn list(State(shared): State<Shared>, _: NoQuery) -> Result<Json<Roles>, A
     let users = shared.users().await?;
     let roles = users
         .roles()
-        .filter_map(|role| Some(told(role, &users.permissions(role)?)));
+        .filter_map(|role| Some(role_view(role, &users.permissions(role)?)));
     let roles = roles.collect();
     Ok(Json(Roles { roles }))
 }
@@ -135,27 +150,27 @@ async fn one(
     State(shared): State<Shared>,
     _: NoQuery,
     Names(role): Names<String>,
-) -> Result<Json<RoleTold>, ApiError> {
+) -> Result<Json<RoleView>, ApiError> {
     let users = shared.users().await?;
     let permissions = users.permissions(&role);
     let permissions = permissions.ok_or(Failure::Auth(Refusal::RoleNotFound))?;
-    Ok(Json(told(&role, &permissions)))
+    Ok(Json(role_view(&role, &permissions)))
 }
 
-fn told(role: &str, permissions: &[Permission]) -> RoleTold {
+fn role_view(role: &str, permissions: &[Permission]) -> RoleView {
     let permissions = permissions.iter().map(|permission| {
         let Permission { key, range_end, .. } = permission;
         let known = ACCESS
             .iter()
             .find(|(_, access)| *access == permission.perm_type());
-        PermissionTold {
+        PermissionView {
             key: Key::of(key),
             access: known.map(|(name, _)| *name),
             range_end: Key::of(range_end),
             prefix: !key.is_empty() && prefix_end(key) == *range_end,
         }
     });
-    RoleTold {
+    RoleView {
         name: role.to_owned(),
         permissions: permissions.collect(),
     }
@@ -193,11 +208,11 @@ async fn grant(
     uri: Uri,
 ) -> Result<Json<Named>, ApiError> {
     let query = Query::parse(&uri, &[MODE, PREFIX, KEY, RANGE_END])?;
-    let asked = query.bytes(MODE).unwrap_or_default();
-    let known = ACCESS.iter().find(|(name, _)| name.as_bytes() == asked);
+    let given = query.bytes(MODE).unwrap_or_default();
+    let known = ACCESS.iter().find(|(name, _)| name.as_bytes() == given);
     let (_, access) = known.ok_or_else(|| {
-        let asked = String::from_utf8_lossy(asked);
-        ApiError::bad_request(format!("parameter access is {asked:?}"), HINT_ACCESS)
+        let given = String::from_utf8_lossy(given);
+        ApiError::bad_request(format!("parameter access is {given:?}"), HINT_ACCESS)
     })?;
     let permission = permission(&query, *access)?;
     let what = format!(
@@ -234,7 +249,7 @@ async fn revoke(
 fn permission(query: &Query, access: Type) -> Result<Permission, ApiError> {
     let named = |parameter| query.bytes(parameter).map(Bytes::copy_from_slice);
     let (key, range_end) = match (named(PREFIX), named(KEY), named(RANGE_END)) {
-        // As etcdctl has it: all keys begin at the lowest there can be.
+        // As in etcdctl, "all keys" is the open range from the lowest key.
         (Some(prefix), None, None) if prefix.is_empty() => {
             (Bytes::from_static(b"\0"), Bytes::from_static(b"\0"))
         }
@@ -243,7 +258,12 @@ fn permission(query: &Query, access: Type) -> Result<Permission, ApiError> {
             (prefix, end)
         }
         (None, Some(key), range_end) if !key.is_empty() => (key, range_end.unwrap_or_default()),
-        _ => return Err(ApiError::bad_request("the keys are not named", HINT_KEYS)),
+        _ => {
+            return Err(ApiError::bad_request(
+                "the keys are not specified",
+                HINT_KEYS,
+            ));
+        }
     };
     Ok(Permission {
         perm_type: access.into(),

@@ -1,8 +1,8 @@
-//! The HTTP/1.1 listener: accepts, bounds every connection, and ends them in order.
+//! The HTTP/1.1 listener: accepts connections, limits them, and shuts them down gracefully.
 //!
-//! What it bounds: connections, the head of a request in bytes and time (which is also how long an idle
-//! connection is kept), and how long an answer may find no reader. Bodies and handlers are bounded by
-//! `layers`. hyper is driven directly, because `axum::serve` offers none of these.
+//! It limits the number of connections, the size and duration of a request head (also the idle timeout), and how long a
+//! response may stall. Bodies and handlers are limited by `layers`. hyper is driven directly, because `axum::serve`
+//! offers none of these limits.
 
 use super::error::ApiError;
 use super::write_deadline::WriteDeadline;
@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 /// Longest request head, which also bounds a percent-encoded key in the path.
 const HEAD_BYTES_MAX: usize = 32 * 1024;
 
-/// Memory for what was read of a connection but not yet passed on; bodies stream through it.
+/// Read buffer of a connection; bodies stream through it.
 const BUFFER_BYTES_MAX: usize = 2 * HEAD_BYTES_MAX;
 
 /// Header lines of one request; ordinary clients send about ten.
@@ -40,18 +40,18 @@ const HEADERS_MAX: usize = 64;
 /// How long an unfinished request head, or an idle connection, is kept.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long an answer may make no progress because the client does not read.
+/// How long a response may stall because the client does not read.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// At shutdown, how long a connection that has not finished its first request head is waited for.
 const UNUSED_CONNECTION_GRACE: Duration = Duration::from_millis(100);
 
-/// Bounds that come with the configuration or differ in tests.
+/// Connection limits and timeouts, which are configured or overridden in tests.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// Connections served at once; one more is answered 503 and closed.
+    /// Maximum concurrent connections; further ones get 503 and are closed.
     pub connections_max: usize,
-    /// The same for those of one address.
+    /// Maximum concurrent connections from one address.
     pub connections_per_address_max: usize,
     /// See [`HEAD_TIMEOUT`].
     pub head_timeout: Duration,
@@ -71,12 +71,12 @@ impl Bounds {
     }
 }
 
-/// Serves `router` until `shutdown`, then returns once every connection has finished its request. The
-/// caller sets the deadline for that by dropping the future, which closes what is left.
+/// Serves `router` until `shutdown`, then returns once every connection has finished its request. The caller enforces a
+/// deadline by dropping the future, which closes the remaining connections.
 ///
 /// # Panics
-/// Passes on a panic of a connection's task: handlers catch theirs, so such a panic is a bug here and
-/// must stop the node rather than pass unseen.
+/// Propagates a panic of a connection task. Handlers catch their own, so such a panic is a bug here and must stop the
+/// server.
 pub async fn serve(
     listener: TcpListener,
     door: Door,
@@ -91,7 +91,7 @@ pub async fn serve(
             biased;
             () = shutdown.cancelled() => break,
             Some(finished) = connections.join_next() => {
-                pass_on_panic(finished);
+                propagate_panic(finished);
                 continue;
             }
             accepted = listener.accept() => accepted,
@@ -106,7 +106,7 @@ pub async fn serve(
                     };
                     connections.spawn(connection((stream, address), guest, door.clone(), serving));
                 }
-                // Behind TLS there is no word before the handshake, and no place for one.
+                // With TLS, a 503 would need a handshake, for which there is no capacity.
                 Err(_) if !door.is_open() => drop(stream),
                 Err(full) => refuse(stream, full).await,
             },
@@ -115,11 +115,11 @@ pub async fn serve(
     }
     drop(listener);
     while let Some(finished) = connections.join_next().await {
-        pass_on_panic(finished);
+        propagate_panic(finished);
     }
 }
 
-fn pass_on_panic(finished: Result<(), tokio::task::JoinError>) {
+fn propagate_panic(finished: Result<(), tokio::task::JoinError>) {
     if let Err(error) = finished
         && let Ok(panic) = error.try_into_panic()
     {
@@ -127,7 +127,7 @@ fn pass_on_panic(finished: Result<(), tokio::task::JoinError>) {
     }
 }
 
-/// What every connection is served with.
+/// State shared by all connections.
 struct Serving {
     router: Router,
     bounds: Bounds,
@@ -151,9 +151,9 @@ async fn connection(
     door: Door,
     serving: Serving,
 ) {
-    // A stream of events has no other way to learn that its reader is gone. Fails when the connection has ended.
+    // Otherwise an event stream cannot detect that its reader is gone. Fails if the connection is already closed.
     if let Err(error) = prepare(&stream, WRITE_TIMEOUT) {
-        return log::debug!("an HTTP connection ended at once: {error}");
+        return log::debug!("HTTP connection closed before it was set up: {error}");
     }
     let entered = tokio::select! {
         entered = door.enter(stream) => entered,
@@ -165,7 +165,7 @@ async fn connection(
         mut standing,
     } = match entered {
         Ok(entered) => entered,
-        Err(refused) => return log::debug!("an HTTP client was not let in: {refused}"),
+        Err(refused) => return log::debug!("rejected an HTTP client: {refused}"),
     };
     let Serving {
         router,
@@ -193,14 +193,14 @@ async fn connection(
     tokio::pin!(serving);
     let ended = tokio::select! {
         ended = serving.as_mut() => Some(ended),
-        () = standing.revoked() => return log::info!("{address} is cut off: its certificate was taken back"),
+        () = standing.revoked() => return log::info!("disconnected {address}: its certificate was revoked"),
         () = shutdown.cancelled() => None,
     };
     let ended = match ended {
         Some(ended) => ended,
         None => {
-            // hyper closes an idle connection at once and one in a request after the answer, but would
-            // wait out the head timeout of one whose first request has begun to arrive.
+            // hyper closes an idle connection immediately and a busy one after its response, but would wait out the
+            // head timeout if the first request has only begun to arrive.
             serving.as_mut().graceful_shutdown();
             if used.load(Ordering::Relaxed) {
                 serving.as_mut().await
@@ -210,13 +210,13 @@ async fn connection(
         }
     };
     if let Err(error) = ended {
-        // The client's doing (reset, bad syntax, too slow): of interest only when someone looks for it.
+        // Caused by the client (reset, bad syntax, too slow), so only of interest when debugging.
         log::debug!("HTTP connection: {error}");
     }
     drop(guest);
 }
 
-/// Gives a connection without a request a moment to turn out to have one in flight.
+/// Gives an unused connection a short grace period, in case its first request is in flight.
 async fn finish_unused<F>(mut serving: F, used: &AtomicBool) -> hyper::Result<()>
 where
     F: Future<Output = hyper::Result<()>> + Unpin,
@@ -228,8 +228,8 @@ where
     }
 }
 
-/// Tells a client beyond the connection limit why it is not served. Best effort: one write into an
-/// empty socket buffer, no task, no waiting.
+/// Sends 503 to a client over the connection limit. Best effort: one write into an empty socket buffer, without a task
+/// or a wait.
 async fn refuse(stream: TcpStream, full: Full) {
     let hint = match full {
         Full::Port => "close idle connections, or raise limits.connections_max",

@@ -1,4 +1,4 @@
-//! What handlers share, and the two kinds of read they do.
+//! State and helpers shared by the handlers.
 
 use super::LogLevel;
 use super::error::ApiError;
@@ -21,14 +21,14 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use utoipa::ToSchema;
 
-/// Reads of the disk that health and status pages may have running. They are short; when the disk
-/// hangs, probes come back every few seconds and must not use up the threads others need.
+/// Maximum concurrent disk reads of the health and status routes. If the disk hangs, repeated probes must not use up
+/// the blocking threads.
 const DISK_READS_MAX: usize = 4;
 
-/// The answer to a change that has no other result.
+/// The response to a change that has no other result.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Changed {
-    /// Revision that holds the change.
+    /// Revision of the change.
     revision: u64,
 }
 
@@ -38,7 +38,7 @@ impl Changed {
     }
 }
 
-/// What the API is made of.
+/// The dependencies of the HTTP API.
 pub struct Parts {
     /// The effective configuration.
     pub config: Arc<Config>,
@@ -48,11 +48,11 @@ pub struct Parts {
     pub context: Arc<Context>,
     /// The administration of the cluster.
     pub admin: Arc<dyn Admin>,
-    /// The switch of the logging system.
+    /// Controls the log level.
     pub log_level: Arc<dyn LogLevel>,
-    /// What is encrypted.
+    /// The TLS settings of the ports.
     pub tls: Tls,
-    /// Cancelled when requests still in flight at shutdown must be answered at once.
+    /// Cancelled when requests still in flight at shutdown must fail immediately.
     pub cut: CancellationToken,
 }
 
@@ -63,14 +63,14 @@ pub struct Shared {
     pub(super) limits: Limits,
     pub(super) started: Instant,
     disk_reads: Arc<Semaphore>,
-    /// Places for those who follow the events.
+    /// Permits for event stream readers.
     pub(super) readers: Arc<Semaphore>,
     /// The leader as last observed.
     pub(super) leadership: Arc<Mutex<Option<Leadership>>>,
 }
 
 impl Shared {
-    /// Puts the parts together; uptime counts from here.
+    /// Creates the shared state; uptime counts from here.
     pub fn new(parts: Parts) -> Shared {
         let limits = Limits {
             body_bytes_max: parts.config.limits.request_bytes_max,
@@ -88,7 +88,7 @@ impl Shared {
         }
     }
 
-    /// Users and roles as of all changes that were acknowledged.
+    /// Reads users and roles linearizably.
     pub(super) async fn users(&self) -> Result<Arc<State>, ApiError> {
         Ok(self.parts.context.users_now(self.deadline()).await?)
     }
@@ -99,26 +99,25 @@ impl Shared {
         Ok(context.change_users(what, change, self.deadline()).await?)
     }
 
-    /// Runs a short read of the disk on a thread that may block, and waits for it no longer than a
-    /// request may take.
+    /// Runs a short disk read on a blocking thread, within the request timeout.
     pub(super) async fn disk_read<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Context) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let context = Arc::clone(&self.parts.context);
-        let reading = self.aside(&self.disk_reads, move || read(&context));
+        let reading = self.run_blocking(&self.disk_reads, move || read(&context));
         reading.await.ok_or_else(|| {
             ApiError::new(
                 StatusCode::GATEWAY_TIMEOUT,
                 "timeout",
-                "the disk did not answer in time",
-                "look at the disk of this node",
+                "the disk read timed out",
+                "check this member's disk",
             )
         })
     }
 
-    /// Runs `work` on a thread that may block, once there is a slot. None: it took too long.
-    async fn aside<T: Send + 'static>(
+    /// Runs `work` on a blocking thread once a permit is free. Returns `None` on timeout.
+    async fn run_blocking<T: Send + 'static>(
         &self,
         slots: &Arc<Semaphore>,
         work: impl FnOnce() -> T + Send + 'static,
@@ -126,7 +125,7 @@ impl Shared {
         let working = async {
             let permit = Arc::clone(slots).acquire_owned().await;
             tokio::task::spawn_blocking(move || {
-                // Held until the work is over, also when nobody waits for it any more.
+                // Held until the work ends, even after a timeout.
                 let _permit = permit;
                 work()
             })

@@ -1,4 +1,4 @@
-//! `/version` and `/v1/status`: what this node is, and where it stands.
+//! `/version` and `/v1/status`: this member's version and status.
 
 use super::Shared;
 use super::decode::Query;
@@ -20,7 +20,7 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 const ALL: Parameter = Parameter::new(
     "all",
     Values::Flag,
-    "Asks every member for a few figures. That takes as long as the slowest.",
+    "Returns a short status of every member. Takes as long as the slowest member.",
 );
 
 /// The routes.
@@ -31,19 +31,19 @@ pub(super) fn routes() -> Api<Shared> {
             version,
             about(
                 "get_version",
-                "Tells the version of this member and of the etcd API that it speaks.",
+                "Shows the version of this member and of its etcd API.",
             )
-            .answers::<Version>(200),
+            .returns::<Version>(200),
         )
         .get(
             "/v1/status",
             status,
             about(
                 "get_status",
-                "Tells where this member stands, or with `all` every one.",
+                "Shows the status of this member, or of every member with `all`.",
             )
             .query(&[ALL])
-            .answers::<Answer>(200),
+            .returns::<StatusResponse>(200),
         )
 }
 
@@ -65,14 +65,14 @@ async fn version() -> Json<Version> {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = StatusAnswer)]
 #[serde(untagged)]
-enum Answer {
+enum StatusResponse {
     /// With `all`.
     All { members: Vec<MemberStatus> },
-    /// Of the member that answers.
+    /// The status of the responding member.
     One(Box<Status>),
 }
 
-/// A member with where it stands, or why it does not say.
+/// A member with its status, or the reason why that is unavailable.
 #[derive(Debug, Serialize, ToSchema)]
 struct MemberStatus {
     member: MemberView,
@@ -83,7 +83,7 @@ struct MemberStatus {
 #[derive(Debug, Serialize, ToSchema)]
 struct Status {
     cluster_name: String,
-    /// As text: a 64-bit number does not survive JavaScript.
+    /// In hexadecimal, because JavaScript cannot represent every 64-bit integer.
     cluster_id: String,
     node_id: u64,
     node_alias: String,
@@ -93,19 +93,19 @@ struct Status {
     term: u64,
     voters: Vec<u64>,
     learners: Vec<u64>,
-    /// Voters that go with the change of members under way.
+    /// The outgoing voters of a membership change in progress.
     outgoing_voters: Vec<u64>,
-    /// How far the others are; empty unless this member leads.
+    /// Replication progress of the other members; empty unless this member is the leader.
     peers: Vec<Peer>,
-    /// The links of this member to the others.
+    /// This member's peer connections.
     links: Vec<Link>,
     index: Indexes,
     /// Age of the oldest entry of the log.
     oldest_entry_age_ms: Option<u64>,
-    /// Changes that wait for the majority.
+    /// Proposals that wait for a quorum.
     proposals_pending: usize,
     kv: Store,
-    /// What the state takes on the disk, if that can be measured.
+    /// Disk usage of the state, if it could be measured.
     disk_bytes: Option<u64>,
     addresses: Addresses,
     versions: Versions,
@@ -127,21 +127,21 @@ struct Link {
     state: &'static str,
     /// Why it failed.
     reason: Option<String>,
-    /// Messages lost since the start for want of a connection or of room.
+    /// Messages dropped since the start because there was no connection or the queue was full.
     messages_dropped: u64,
     snapshot: Option<Transfer>,
 }
 
-/// A snapshot on its way.
+/// A snapshot transfer in progress.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = SnapshotTransfer)]
 struct Transfer {
     sent_bytes: u64,
-    /// About.
+    /// Estimated total size.
     total_bytes: u64,
 }
 
-/// Places in the log.
+/// Raft log indexes.
 #[derive(Debug, Serialize, ToSchema)]
 struct Indexes {
     first: u64,
@@ -175,7 +175,7 @@ struct Versions {
     etcd_api: &'static str,
 }
 
-async fn status(State(shared): State<Shared>, uri: Uri) -> Result<Json<Answer>, ApiError> {
+async fn status(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusResponse>, ApiError> {
     let query = Query::parse(&uri, &[ALL])?;
     if query.flag(ALL)? {
         return status_of_all(&shared).await;
@@ -193,7 +193,7 @@ async fn status(State(shared): State<Shared>, uri: Uri) -> Result<Json<Answer>, 
     let logical_bytes = published.logical_bytes();
     let quota_bytes = config.storage.quota_bytes;
     let peers = progress(&status, config.raft.heartbeat).into_iter();
-    Ok(Json(Answer::One(Box::new(Status {
+    Ok(Json(StatusResponse::One(Box::new(Status {
         cluster_name: config.cluster_name.clone(),
         cluster_id: format!("{:016x}", parts.context.identity().cluster_id),
         node_id: config.node_id,
@@ -256,10 +256,10 @@ fn link(link: LinkStatus) -> Link {
     }
 }
 
-async fn status_of_all(shared: &Shared) -> Result<Json<Answer>, ApiError> {
+async fn status_of_all(shared: &Shared) -> Result<Json<StatusResponse>, ApiError> {
     let all = shared.parts.admin.status_all().await?.into_iter();
-    let members = all.map(|(member, told)| {
-        let (status, error) = match told {
+    let members = all.map(|(member, result)| {
+        let (status, error) = match result {
             Ok(status) => (Some(status), None),
             Err(reason) => (None, Some(reason)),
         };
@@ -270,7 +270,7 @@ async fn status_of_all(shared: &Shared) -> Result<Json<Answer>, ApiError> {
         }
     });
     let members = members.collect();
-    Ok(Json(Answer::All { members }))
+    Ok(Json(StatusResponse::All { members }))
 }
 
 fn role_name(role: Role) -> &'static str {

@@ -1,4 +1,4 @@
-//! `/v1/users`, `/v1/login` and `/v1/access`: who may come in. Owns shapes; what changes mean belongs to `auth`.
+//! `/v1/users`, `/v1/login` and `/v1/access`: users and authentication. The semantics are in `auth`.
 
 use super::error::ApiError;
 use super::path::{Names, NoQuery};
@@ -16,7 +16,7 @@ use utoipa::ToSchema;
 
 const HINT_USER: &str =
     "send {\"name\": \"ann\", \"password\": \"...\"}; without a password the user cannot log in";
-const HINT_PASSWORD: &str = "send {\"password\": \"...\"}; an empty one keeps the user out";
+const HINT_PASSWORD: &str = "send {\"password\": \"...\"}; an empty one disables password login";
 const HINT_ACCESS: &str = "send {\"restricted\": true}";
 
 /// The routes.
@@ -26,62 +26,62 @@ pub(super) fn routes() -> Api<Shared> {
         .post(
             "/v1/login",
             login,
-            about("log_in", "Gives a token for a password. It stands for the user until it is not used for some minutes.")
+            about("log_in", "Exchanges a name and password for a token. The token expires according to `auth.token_ttl_ms`.")
                 .takes::<NameAndPassword>(HINT_USER)
-                .answers::<Token>(200)
+                .returns::<Token>(200)
                 .fails(&[401]),
         )
         .get(
             "/v1/access",
             access,
-            about("get_access", "Tells whether access is restricted to users.").answers::<AccessTold>(200),
+            about("get_access", "Shows whether authentication is enabled.").returns::<AccessView>(200),
         )
         .put(
             "/v1/access",
             restrict,
-            about("set_access", "Restricts access to users, or lets everybody in. A user `root` with the role `root` has to exist.")
+            about("set_access", "Enables or disables authentication. Enabling it needs a user `root` with the role `root`.")
                 .takes::<Access>(HINT_ACCESS)
-                .answers::<Access>(200),
+                .returns::<Access>(200),
         )
         .get(
             "/v1/users",
             list,
-            about("list_users", "Lists the users.").answers::<Users>(200),
+            about("list_users", "Lists the users.").returns::<Users>(200),
         )
         .post(
             "/v1/users",
             add,
             about("add_user", "Adds a user.")
                 .takes::<NameAndPassword>(HINT_USER)
-                .answers::<Named>(201),
+                .returns::<Named>(201),
         )
-        .get(user, one, about("get_user", "Shows a user.").answers::<UserTold>(200))
+        .get(user, one, about("get_user", "Shows a user.").returns::<UserView>(200))
         .delete(
             user,
             delete,
-            about("delete_user", "Deletes a user, whose tokens are worth nothing from then on.")
-                .answers::<Deleted>(200),
+            about("delete_user", "Deletes a user and invalidates the user's tokens.")
+                .returns::<Deleted>(200),
         )
         .put(
             "/v1/users/{user}/password",
             set_password,
-            about("set_password", "Gives a user another password.")
+            about("set_password", "Changes a user's password.")
                 .takes::<NewPassword>(HINT_PASSWORD)
-                .answers::<Named>(200),
+                .returns::<Named>(200),
         )
         .put(
             role,
             grant,
-            about("grant_role", "Grants a role to a user.").answers::<Granted>(200),
+            about("grant_role", "Grants a role to a user.").returns::<Granted>(200),
         )
         .delete(
             role,
             revoke,
-            about("revoke_role", "Takes a role from a user.").answers::<Revoked>(200),
+            about("revoke_role", "Revokes a role from a user.").returns::<Revoked>(200),
         )
 }
 
-/// Name and password, as text in a body. Does not print.
+/// A user name and password.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct NameAndPassword {
@@ -96,7 +96,7 @@ struct NewPassword {
     password: String,
 }
 
-/// Whether access is restricted to users.
+/// Whether authentication is enabled.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct Access {
@@ -104,8 +104,9 @@ struct Access {
 }
 
 #[derive(Serialize, ToSchema)]
-struct AccessTold {
-    /// Whether access is restricted to users.
+#[schema(as = AccessTold)]
+struct AccessView {
+    /// Whether authentication is enabled.
     restricted: bool,
     /// Revision of the last change of users and roles.
     revision: u64,
@@ -113,30 +114,31 @@ struct AccessTold {
 
 #[derive(Serialize, ToSchema)]
 struct Token {
-    /// Stands for the user: `authorization: Bearer TOKEN`.
+    /// Send it as `authorization: Bearer TOKEN`.
     token: String,
 }
 
 #[derive(Serialize, ToSchema)]
 struct Users {
-    users: Vec<UserTold>,
+    users: Vec<UserView>,
 }
 
 #[derive(Serialize, ToSchema)]
-struct UserTold {
+#[schema(as = UserTold)]
+struct UserView {
     name: String,
     roles: Vec<String>,
-    /// Without one, only a certificate or a JWT can stand for the user.
+    /// Without a password, the user can authenticate only with a certificate or a JWT.
     has_password: bool,
 }
 
-/// Who or what was changed.
+/// The user or role that was changed.
 #[derive(Serialize, ToSchema)]
 pub(super) struct Named {
     pub(super) name: String,
 }
 
-/// Who or what is gone.
+/// The user or role that was deleted.
 #[derive(Serialize, ToSchema)]
 pub(super) struct Deleted {
     pub(super) deleted: String,
@@ -169,9 +171,9 @@ async fn login(
     Ok(Json(Token { token }))
 }
 
-async fn access(State(shared): State<Shared>, _: NoQuery) -> Result<Json<AccessTold>, ApiError> {
+async fn access(State(shared): State<Shared>, _: NoQuery) -> Result<Json<AccessView>, ApiError> {
     let users = shared.users().await?;
-    Ok(Json(AccessTold {
+    Ok(Json(AccessView {
         restricted: users.is_enabled(),
         revision: users.revision(),
     }))
@@ -198,7 +200,7 @@ async fn list(State(shared): State<Shared>, _: NoQuery) -> Result<Json<Users>, A
     let users = shared.users().await?;
     let shown = users
         .users()
-        .filter_map(|name| Some(told(name, users.user(name)?)));
+        .filter_map(|name| Some(user_view(name, users.user(name)?)));
     let users = shown.collect();
     Ok(Json(Users { users }))
 }
@@ -207,15 +209,15 @@ async fn one(
     State(shared): State<Shared>,
     _: NoQuery,
     Names(name): Names<String>,
-) -> Result<Json<UserTold>, ApiError> {
+) -> Result<Json<UserView>, ApiError> {
     let users = shared.users().await?;
     let user = users.user(&name);
     let user = user.ok_or(Failure::Auth(Refusal::UserNotFound))?;
-    Ok(Json(told(&name, user)))
+    Ok(Json(user_view(&name, user)))
 }
 
-fn told(name: &str, user: &User) -> UserTold {
-    UserTold {
+fn user_view(name: &str, user: &User) -> UserView {
+    UserView {
         name: name.to_owned(),
         roles: user.roles().to_vec(),
         has_password: user.password_hash().is_some(),

@@ -25,7 +25,7 @@ use std::sync::Arc;
 const KEY: Parameter = Parameter::new(
     "key",
     Values::Text,
-    "Only this key, percent-encoded. Instead of `prefix`.",
+    "Only this key, percent-encoded. Excludes `prefix`.",
 );
 const FROM: Parameter = Parameter::new(
     "from",
@@ -44,7 +44,7 @@ pub(super) fn routes() -> Api<Shared> {
     let text = "Streams the changes of a key, a prefix or all keys as server-sent events. Each is JSON whose field \
                 `event` is `created` (first), `put`, `delete` or `error` (last).";
     let about = about("watch_keys", text).query(QUERY).headers(&[RESUME]);
-    let about = about.answers_any(200, "text/event-stream").fails(&[410]);
+    let about = about.returns_any(200, "text/event-stream").fails(&[410]);
     Api::section("keys").get("/v1/watch", watch, about)
 }
 

@@ -1,8 +1,7 @@
-//! A stream that gives up on a peer that has stopped reading.
+//! A stream whose writes time out when the peer stops reading.
 //!
-//! hyper bounds how long a request head may take to arrive, the layers bound the body and the handler;
-//! this bounds the last part, the answer: without it a client that never reads holds a connection slot
-//! for ever.
+//! hyper limits the time for a request head, and `layers` the body and the handler. This limits the response; otherwise
+//! a client that never reads would hold a connection slot forever.
 
 use std::future::Future;
 use std::io;
@@ -17,9 +16,9 @@ pub struct WriteDeadline<S> {
     stream: S,
     timeout: Duration,
     timer: Pin<Box<Sleep>>,
-    /// A write or a flush waits and the timer runs.
+    /// A write or flush is pending and the timer is running.
     waiting: bool,
-    /// It is a flush that waits.
+    /// The pending operation is a flush.
     flushing: bool,
 }
 
@@ -35,7 +34,7 @@ impl<S> WriteDeadline<S> {
         }
     }
 
-    /// Passes a finished write on; arms or checks the timer of one that cannot go on.
+    /// Returns a finished write, or arms or checks the timer for a pending one.
     fn bound(
         &mut self,
         context: &mut Context<'_>,
@@ -48,8 +47,8 @@ impl<S> WriteDeadline<S> {
         self.expire(context).map(Err)
     }
 
-    /// The same for a flush or the end. On a plain socket neither waits, and counting them as progress would restart
-    /// the clock of a write that makes none; behind TLS they may, and count once they have.
+    /// The same for a flush or shutdown. On a plain socket these never block, and counting them as progress would reset
+    /// the timer of a stalled write. With TLS they may block, and count as progress only if they did.
     fn settle(
         &mut self,
         context: &mut Context<'_>,
@@ -65,7 +64,7 @@ impl<S> WriteDeadline<S> {
         settled
     }
 
-    /// Waits for the end of the time in which nothing moved.
+    /// Starts the timer if needed, and resolves to the error when it expires.
     fn expire(&mut self, context: &mut Context<'_>) -> Poll<io::Error> {
         if !self.waiting {
             self.waiting = true;
@@ -133,7 +132,7 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_millis(200);
 
     #[tokio::test]
-    async fn a_peer_that_never_reads_is_given_up() {
+    async fn write_times_out_when_peer_never_reads() {
         let (near, _far) = tokio::io::duplex(16);
         let mut stream = WriteDeadline::new(near, TIMEOUT);
         let written = tokio::time::timeout(TIMEOUT * 50, stream.write_all(&[7; 64])).await;

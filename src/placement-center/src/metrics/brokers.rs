@@ -1,4 +1,4 @@
-//! The figures of cluster control.
+//! Placement metrics.
 
 use super::count;
 use super::text::{Kind, Page};
@@ -14,7 +14,7 @@ const STATES: [(NodeState, &str); 5] = [
     (NodeState::Removed, "removed"),
 ];
 
-/// How the brokers of each cluster stand, and what the leader of the center did about it.
+/// Writes the broker counts of each cluster, shard availability and the controller's counters.
 pub fn brokers(page: &mut Page, published: &Published, brokers: &Brokers) {
     let clusters = published.read(|state| {
         let clusters = state.clusters().map(|cluster| {
@@ -38,8 +38,7 @@ pub fn brokers(page: &mut Page, published: &Published, brokers: &Brokers) {
         }
     }
     let name = "placement_brokers_frozen";
-    let help =
-        "Silent brokers that are not fenced because too many were lately; known to the leader.";
+    let help = "Unresponsive brokers that are not fenced because too many were fenced recently; reported by the leader.";
     page.family(Kind::Gauge, name, help);
     for (cluster, _) in &clusters {
         let count = frozen.get(&cluster.id).copied().unwrap_or_default();
@@ -53,7 +52,8 @@ pub fn brokers(page: &mut Page, published: &Published, brokers: &Brokers) {
 /// Only the leader counts leases that have expired and are not fenced.
 fn availability(page: &mut Page, published: &Published, brokers: &Brokers, clusters: &[Cluster]) {
     let name = "placement_brokers_unresponsive";
-    let help = "Brokers whose lease has expired and that are not fenced yet; known to the leader.";
+    let help =
+        "Brokers whose lease has expired and that are not fenced yet; reported by the leader.";
     page.family(Kind::Gauge, name, help);
     let (mut unavailable, mut under_min_isr, mut stalled, mut under_replicated) = (0, 0, 0, 0);
     for cluster in clusters {
@@ -83,29 +83,29 @@ fn counters(page: &mut Page, published: &Published, brokers: &Brokers) {
     page.value(
         Kind::Gauge,
         "placement_revision",
-        "Newest revision of cluster control.",
+        "Latest revision of the placement state.",
         published.revision(),
     );
     let counters = &brokers.counters;
     let counted = [
         (
             "placement_heartbeats_total",
-            "Heartbeats of brokers answered; the leader counts them.",
+            "Broker heartbeats handled; counted on the leader.",
             &counters.heartbeats,
         ),
         (
             "placement_fenced_total",
-            "Brokers fenced for their silence; the leader counts them.",
+            "Brokers fenced for missed heartbeats; counted on the leader.",
             &counters.fenced,
         ),
         (
             "placement_steps_total",
-            "Commands that the state of the clusters asked for; the leader counts them.",
+            "Commands issued by the placement controller; counted on the leader.",
             &counters.steps,
         ),
         (
             "placement_looks_total",
-            "Times that the leader looked for such commands.",
+            "Reconcile passes of the placement controller.",
             &counters.looks,
         ),
     ];
@@ -115,7 +115,7 @@ fn counters(page: &mut Page, published: &Published, brokers: &Brokers) {
     page.value(
         Kind::Counter,
         "placement_look_seconds_total",
-        "Time that this took, while no command of cluster control could be applied.",
+        "Time spent in reconcile passes, during which no placement command can be applied.",
         count(&counters.look_micros) as f64 / 1e6,
     );
 }

@@ -1,10 +1,10 @@
-//! The figures of what processes coordinate by.
+//! Metrics of the coordination registry.
 
 use super::text::{Kind, Page};
 use crate::coordination::Published;
 use crate::service::upkeep;
 
-/// How much there is in the registries, and whether something is wrong with it.
+/// Writes the number of registry entries, and of services with too few healthy instances.
 pub fn coordination(page: &mut Page, published: &Published) {
     let (entries, protecting) =
         published.read(|state| (state.entries().len(), upkeep::protecting(state).len()));
@@ -17,7 +17,7 @@ pub fn coordination(page: &mut Page, published: &Published) {
     page.value(
         Kind::Gauge,
         "placement_services_protecting",
-        "Services of which so few instances are healthy that all are to be used.",
+        "Services with so few healthy instances that all instances count as usable.",
         protecting,
     );
 }

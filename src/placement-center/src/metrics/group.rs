@@ -1,17 +1,16 @@
-//! The figures of the consensus group.
+//! Raft metrics.
 
 use super::count;
 use super::text::{Kind, Observed, Page};
 use consensus::{Counters, Role, Status, SyncHistogramSnapshot};
 
-/// Who leads, how far the log is, what became of the commands.
+/// Writes the metrics of leadership, proposals and log indexes.
 pub fn group(page: &mut Page, status: &Status, counters: &Counters) {
     leadership(page, status, counters);
     commands(page, status, counters);
-    positions(page, status);
+    log_indexes(page, status);
 }
 
-/// Who leads.
 fn leadership(page: &mut Page, status: &Status, counters: &Counters) {
     use Kind::{Counter, Gauge};
     let leads = u8::from(status.role == Role::Leader);
@@ -25,26 +24,26 @@ fn leadership(page: &mut Page, status: &Status, counters: &Counters) {
     page.value(
         Gauge,
         "etcd_server_is_leader",
-        "Whether this node leads.",
+        "Whether this member is the leader.",
         leads,
     );
     page.value(
         Gauge,
         "etcd_server_is_learner",
-        "Whether this node is a learner.",
+        "Whether this member is a learner.",
         learner,
     );
     page.value(
         Counter,
         "etcd_server_leader_changes_seen_total",
-        "Leader changes this node saw.",
+        "Leader changes seen by this member.",
         count(&counters.leader_changes),
     );
     page.value(Gauge, "placement_raft_term", "Current term.", status.term);
     page.value(
         Gauge,
         "placement_log_first_index",
-        "First log entry kept.",
+        "Index of the first retained log entry.",
         status.first_index,
     );
     page.value(
@@ -55,7 +54,6 @@ fn leadership(page: &mut Page, status: &Status, counters: &Counters) {
     );
 }
 
-/// What became of commands.
 fn commands(page: &mut Page, status: &Status, counters: &Counters) {
     use Kind::{Counter, Gauge};
     page.value(
@@ -73,13 +71,13 @@ fn commands(page: &mut Page, status: &Status, counters: &Counters) {
     page.value(
         Gauge,
         "etcd_server_proposals_pending",
-        "Commands admitted and not yet answered.",
+        "Proposals admitted and not yet completed.",
         status.proposals_pending,
     );
     page.value(
         Counter,
         "etcd_server_proposals_failed_total",
-        "Commands answered with an error after admission.",
+        "Proposals that failed after admission.",
         count(&counters.proposals_failed),
     );
     page.value(
@@ -102,30 +100,29 @@ fn commands(page: &mut Page, status: &Status, counters: &Counters) {
     );
 }
 
-/// How far the log is.
-fn positions(page: &mut Page, status: &Status) {
+fn log_indexes(page: &mut Page, status: &Status) {
     use Kind::Gauge;
     page.value(
         Gauge,
         "placement_log_last_index",
-        "Last log entry written.",
+        "Index of the last log entry written.",
         status.last_index,
     );
     page.value(
         Gauge,
         "placement_log_persisted_index",
-        "Last log entry durable on this node.",
+        "Index of the last log entry that is durable on this member.",
         status.persisted_index,
     );
     page.value(
         Gauge,
         "placement_state_flushed_index",
-        "Last log entry whose effect a crash now would keep without replay.",
+        "Index up to which the state is flushed; a restart replays the log from there.",
         status.flushed_index,
     );
 }
 
-/// How long the log takes to become durable, and the state to be written.
+/// Writes the latency histograms of log syncs and state writes.
 pub fn syncs(page: &mut Page, counters: &Counters) {
     let name = "etcd_disk_wal_fsync_duration_seconds";
     page.histogram_family(name, "Time to sync the log.");

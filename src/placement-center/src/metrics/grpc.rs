@@ -1,4 +1,4 @@
-//! The figures of the gRPC services and of their listener.
+//! Metrics of the gRPC services and their listener.
 
 use super::count;
 use super::text::{Kind, Observed, Page};
@@ -28,15 +28,15 @@ const CODES: &[(Code, &str)] = &[
     (Code::Unauthenticated, "Unauthenticated"),
 ];
 
-/// The figures of the gRPC services.
+/// Writes the per-RPC counters and latencies.
 pub fn rpcs(page: &mut Page, metrics: &Metrics) {
     let labels = Rpc::ALL.map(|rpc| (rpc, rpc.service(), rpc.method(), rpc.kind()));
     let name = "grpc_server_handled_total";
-    page.family(Kind::Counter, name, "RPCs answered, by code.");
+    page.family(Kind::Counter, name, "RPCs completed, by code.");
     for (rpc, service, method, kind) in &labels {
         for (code, code_name) in CODES {
             let count = metrics.rpc(*rpc).handled(*code);
-            // OK is always there, so that a rate can be taken from the first scrape on.
+            // OK is always present, so that a rate can be computed from the first scrape.
             if count > 0 || *code == Code::Ok {
                 let labels = [
                     ("grpc_code", *code_name),
@@ -49,7 +49,7 @@ pub fn rpcs(page: &mut Page, metrics: &Metrics) {
         }
     }
     let name = "grpc_server_started_total";
-    page.family(Kind::Counter, name, "RPCs begun.");
+    page.family(Kind::Counter, name, "RPCs started.");
     for (rpc, service, method, kind) in &labels {
         let labels = [
             ("grpc_method", method.as_str()),
@@ -59,10 +59,10 @@ pub fn rpcs(page: &mut Page, metrics: &Metrics) {
         page.sample(name, &labels, metrics.rpc(*rpc).started());
     }
     let name = "grpc_server_handling_seconds";
-    page.histogram_family(name, "Time from the request to its answer.");
+    page.histogram_family(name, "Time from request to response.");
     for (rpc, service, method, kind) in &labels {
-        let figures = metrics.rpc(*rpc);
-        if figures.started() == 0 {
+        let rpc_metrics = metrics.rpc(*rpc);
+        if rpc_metrics.started() == 0 {
             continue;
         }
         let labels = [
@@ -70,43 +70,43 @@ pub fn rpcs(page: &mut Page, metrics: &Metrics) {
             ("grpc_service", service),
             ("grpc_type", kind),
         ];
-        page.histogram(name, &labels, &latency(figures));
+        page.histogram(name, &labels, &latency(rpc_metrics));
     }
 }
 
-/// How long calls took.
-pub(super) fn latency(figures: &RpcMetrics) -> Observed {
+/// The latency histogram of an RPC.
+pub(super) fn latency(rpc_metrics: &RpcMetrics) -> Observed {
     Observed {
-        cumulative: cumulative(figures.latency()),
-        sum: figures.micros_total() as f64 / MICROS_PER_SECOND,
-        count: figures.handled_total(),
+        cumulative: cumulative(rpc_metrics.latency()),
+        sum: rpc_metrics.micros_total() as f64 / MICROS_PER_SECOND,
+        count: rpc_metrics.handled_total(),
     }
 }
 
-fn cumulative<const N: usize>(alone: [u64; N]) -> Vec<(f64, u64)> {
+fn cumulative<const N: usize>(buckets: [u64; N]) -> Vec<(f64, u64)> {
     let bounds = LATENCY_BOUNDS_MICROS
         .iter()
         .map(|micros| *micros as f64 / MICROS_PER_SECOND);
-    let below = alone.iter().scan(0, |sum, count| {
+    let below = buckets.iter().scan(0, |sum, count| {
         *sum += count;
         Some(*sum)
     });
     bounds.zip(below).collect()
 }
 
-/// What else the gRPC listener counts.
+/// Writes the metrics of pipelines, connections and the JSON gateway.
 pub fn grpc_listener(page: &mut Page, metrics: &Metrics) {
     use Kind::{Counter, Gauge};
     page.value(
         Counter,
         "placement_pipeline_operations_total",
-        "Operations of Pipeline streams answered with a result.",
+        "Operations of Pipeline streams that succeeded.",
         count(&metrics.pipeline_operations),
     );
     page.value(
         Counter,
         "placement_pipeline_errors_total",
-        "Operations of Pipeline streams answered with an error.",
+        "Operations of Pipeline streams that failed.",
         count(&metrics.pipeline_errors),
     );
     page.value(
@@ -124,13 +124,13 @@ pub fn grpc_listener(page: &mut Page, metrics: &Metrics) {
     page.value(
         Counter,
         "placement_grpc_connections_refused_total",
-        "Connections closed at once because their address had too many.",
+        "Connections rejected by the per-address limit.",
         count(&metrics.connections_refused),
     );
     page.value(
         Counter,
         "placement_grpc_handshakes_timed_out_total",
-        "Connections closed because they did not speak HTTP/2 in time.",
+        "Connections closed because the HTTP/2 handshake timed out.",
         count(&metrics.handshakes_timed_out),
     );
     page.value(
@@ -140,7 +140,7 @@ pub fn grpc_listener(page: &mut Page, metrics: &Metrics) {
         count(&metrics.panics),
     );
     let name = "placement_gateway_refused_total";
-    let help = "Requests that the JSON gateway refused itself, by status.";
+    let help = "Requests that the JSON gateway rejected itself, by status.";
     page.family(Counter, name, help);
     for (status, refused) in metrics.refused_by_gateway() {
         page.sample(name, &[("code", &status.to_string())], refused);
@@ -164,10 +164,10 @@ mod tests {
     }
 
     #[test]
-    fn latencies_add_up() {
-        let mut alone = [0; LATENCY_BOUNDS_MICROS.len()];
-        (alone[0], alone[2]) = (3, 4);
-        let sums = cumulative(alone);
+    fn latency_buckets_are_cumulative() {
+        let mut buckets = [0; LATENCY_BOUNDS_MICROS.len()];
+        (buckets[0], buckets[2]) = (3, 4);
+        let sums = cumulative(buckets);
         assert_eq!(sums[..3], [(0.0001, 3), (0.00025, 3), (0.0005, 7)]);
         assert_eq!(sums.last().map(|(_, count)| *count), Some(7));
     }

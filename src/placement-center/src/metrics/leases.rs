@@ -1,14 +1,14 @@
-//! The figures of the leases. etcd's names where etcd has one.
+//! Lease metrics, with etcd's names where they exist.
 
 use super::count;
 use super::text::{Kind, Page};
 use crate::lease::Published;
 
-/// How many leases there are, and what became of others.
+/// Writes the number of leases, their lifecycle counters and the expiry delay.
 pub fn leases(page: &mut Page, published: &Published) {
     use Kind::{Counter, Gauge};
     let held = published.deadlines().len();
-    page.value(Gauge, "placement_leases", "Leases that live.", held);
+    page.value(Gauge, "placement_leases", "Active leases.", held);
     let counters = &published.counters;
     let counted = [
         (
@@ -23,17 +23,17 @@ pub fn leases(page: &mut Page, published: &Published) {
         ),
         (
             "etcd_debugging_server_lease_expired_total",
-            "Leases that ended because nobody renewed them.",
+            "Leases that expired.",
             &counters.expired,
         ),
         (
             "etcd_debugging_lease_renewed_total",
-            "Renewals answered; the leader counts them.",
+            "Lease renewals; counted on the leader.",
             &counters.renewed,
         ),
         (
             "placement_lease_checkpoints_total",
-            "Leases whose remaining time was written down, or whose record of it was cleared; the leader counts them.",
+            "Checkpoints of a lease's remaining TTL that were written or cleared; counted on the leader.",
             &counters.checkpointed,
         ),
     ];
@@ -44,19 +44,19 @@ pub fn leases(page: &mut Page, published: &Published) {
     page.value(
         Counter,
         "placement_lease_expiry_delay_seconds_total",
-        "Time between the deadlines of leases and their ends, all together; the leader counts it.",
+        "Total delay between the deadlines of leases and their revocation; counted on the leader.",
         seconds(count(&counters.delay_ms_total)),
     );
     page.value(
         Counter,
         "placement_lease_expiry_delays_total",
-        "Leases that this time is of.",
+        "Lease expiries whose delay was measured.",
         count(&counters.delays),
     );
     page.value(
         Gauge,
         "placement_lease_expiry_delay_seconds_max",
-        "The longest such time since the node started.",
+        "Longest lease expiry delay since the member started.",
         seconds(count(&counters.delay_ms_max)),
     );
 }

@@ -1,33 +1,33 @@
-//! The figures of the members: how many there are, and on the leader, how far each of the others is.
+//! Metrics of membership, replication progress and peer connections.
 
 use super::text::{Kind, Page};
 use crate::admin::{ProgressView, ReplicationState};
 use crate::peer::{LinkState, LinkStatus};
 use std::collections::BTreeMap;
 
-/// Every way to replicate to a member, with its name as a label.
+/// Each replication state with its label.
 const STATES: [(ReplicationState, &str); 3] = [
     (ReplicationState::Probe, "probe"),
     (ReplicationState::Replicate, "replicate"),
     (ReplicationState::Snapshot, "snapshot"),
 ];
 
-/// How many members there are.
+/// Writes the member counts.
 pub fn members(page: &mut Page, voters: usize, learners: usize, change_pending: bool) {
     use Kind::Gauge;
     let name = "placement_members";
-    page.family(Gauge, name, "Members by what they are in the group.");
+    page.family(Gauge, name, "Members by Raft role.");
     page.sample(name, &[("role", "voter")], voters);
     page.sample(name, &[("role", "learner")], learners);
     page.value(
         Gauge,
         "placement_membership_change_pending",
-        "Whether a membership change waits for its second half.",
+        "Whether a joint membership change is in progress.",
         u8::from(change_pending),
     );
 }
 
-/// How far the other members are; nothing to show unless this node leads.
+/// Writes the replication progress of the other members; only the leader has samples.
 pub fn peers(page: &mut Page, peers: &BTreeMap<u64, ProgressView>) {
     use Kind::Gauge;
     let peers: Vec<(String, &ProgressView)> = peers
@@ -38,7 +38,7 @@ pub fn peers(page: &mut Page, peers: &BTreeMap<u64, ProgressView>) {
     page.family(
         Gauge,
         name,
-        "Log entries that a member lacks; the leader shows it.",
+        "Log entries by which a member lags; reported by the leader.",
     );
     for (id, progress) in &peers {
         page.sample(name, &[("peer", id)], progress.lag_entries);
@@ -47,7 +47,7 @@ pub fn peers(page: &mut Page, peers: &BTreeMap<u64, ProgressView>) {
     page.family(
         Gauge,
         name,
-        "Seconds since a member's last message; the leader shows it.",
+        "Seconds since a member's last message; reported by the leader.",
     );
     for (id, progress) in &peers {
         if let Some(ms) = progress.last_contact_ms {
@@ -58,7 +58,7 @@ pub fn peers(page: &mut Page, peers: &BTreeMap<u64, ProgressView>) {
     page.family(
         Gauge,
         name,
-        "1 for the way in which the leader replicates to a member.",
+        "1 for a member's current replication state; reported by the leader.",
     );
     for (id, progress) in &peers {
         for (state, label) in STATES {
@@ -68,13 +68,13 @@ pub fn peers(page: &mut Page, peers: &BTreeMap<u64, ProgressView>) {
     }
 }
 
-/// The links of this node to the others.
+/// Writes the state of the peer connections.
 pub fn links(page: &mut Page, links: &[LinkStatus]) {
     let name = "placement_peer_link_up";
     page.family(
         Kind::Gauge,
         name,
-        "Whether this node is connected to a member.",
+        "Whether this member is connected to a peer.",
     );
     for link in links {
         let up = u8::from(link.state == LinkState::Connected);
@@ -127,12 +127,12 @@ mod tests {
         ] {
             assert!(text.lines().any(|found| found == line), "{line} in\n{text}");
         }
-        let never_heard_of = "placement_peer_silent_seconds{peer=\"3\"}";
-        assert!(!text.contains(never_heard_of), "{text}");
+        let no_contact = "placement_peer_silent_seconds{peer=\"3\"}";
+        assert!(!text.contains(no_contact), "{text}");
     }
 
     #[test]
-    fn a_link_is_up_or_not_and_counts_what_it_dropped() {
+    fn links_report_state_and_dropped_messages() {
         let link = |node_id, state, dropped| LinkStatus {
             node_id,
             address: "h:1".to_owned(),
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_lead_shows_no_other_member() {
+    fn follower_reports_no_peers() {
         let mut page = Page::default();
         peers(&mut page, &BTreeMap::new());
         let text = page.finish();

@@ -1,8 +1,7 @@
-//! The metrics page: names, help texts and where each figure comes from. Counting itself happens where
-//! the counted thing happens.
+//! The metrics page: names, help texts and sources. The counters live in the modules that update them.
 //!
-//! A figure that means the same as in etcd has etcd's name, so that dashboards and alerts made for etcd
-//! work unchanged; every other name starts with `placement_`.
+//! A metric with the same meaning as in etcd has etcd's name, so that etcd's dashboards and alerts work unchanged. All
+//! other names start with `placement_`.
 
 mod alarms;
 mod brokers;
@@ -36,18 +35,18 @@ fn count(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)
 }
 
-/// The figures of the key-value store. `disk_bytes` is absent when it could not be measured.
+/// Writes the metrics of the key-value store. `disk_bytes` is `None` if it could not be measured.
 pub fn store(page: &mut Page, published: &Published, quota_bytes: u64, disk_bytes: Option<u64>) {
     use Kind::Gauge;
     if let Some(bytes) = disk_bytes {
         page.value(
             Gauge,
             "placement_disk_bytes",
-            "Bytes of the state on disk, where it is compressed.",
+            "Compressed size of the state on disk, in bytes.",
             bytes,
         );
     }
-    // Alerts made for etcd hold the total against the quota, so it must be what that counts.
+    // etcd's alerts compare this total with the quota, so it must be what the quota counts.
     page.value(
         Gauge,
         "etcd_mvcc_db_total_size_in_bytes",
@@ -57,7 +56,7 @@ pub fn store(page: &mut Page, published: &Published, quota_bytes: u64, disk_byte
     page.value(
         Gauge,
         "etcd_mvcc_db_total_size_in_use_in_bytes",
-        "The same: nothing of it is free space.",
+        "Equal to etcd_mvcc_db_total_size_in_bytes, which includes no free space.",
         published.logical_bytes(),
     );
     page.value(
@@ -69,13 +68,13 @@ pub fn store(page: &mut Page, published: &Published, quota_bytes: u64, disk_byte
     page.value(
         Gauge,
         "etcd_debugging_mvcc_keys_total",
-        "Living keys.",
+        "Live keys.",
         published.keys(),
     );
     page.value(
         Gauge,
         "etcd_debugging_mvcc_current_revision",
-        "Newest revision.",
+        "Current revision.",
         published.revision(),
     );
     page.value(
@@ -87,18 +86,18 @@ pub fn store(page: &mut Page, published: &Published, quota_bytes: u64, disk_byte
     page.value(
         Kind::Counter,
         "placement_auto_compactions_total",
-        "Compactions that the center made by itself; the leader counts them.",
+        "Automatic compactions; counted on the leader.",
         count(&published.auto_compactions),
     );
     page.value(
         Kind::Counter,
         "placement_auto_compaction_failures_total",
-        "Such compactions that failed and are tried again.",
+        "Automatic compactions that failed and will be retried.",
         count(&published.auto_compaction_failures),
     );
 }
 
-/// The figures of the process.
+/// Writes the process metrics.
 pub fn process(page: &mut Page) {
     use Kind::{Counter, Gauge};
     let usage = process::usage();
@@ -114,7 +113,7 @@ pub fn process(page: &mut Page) {
         page.value(
             Counter,
             "process_cpu_seconds_total",
-            "User and system processor time.",
+            "User and system CPU time.",
             seconds,
         );
     }

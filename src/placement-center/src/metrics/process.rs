@@ -1,12 +1,12 @@
-//! What the kernel knows of this process: memory, processor time, open files. Linux only, read from
-//! `/proc/self` when the page is asked for; a figure that cannot be read is left out.
+//! Memory, CPU time and open files of this process, read from `/proc/self` on each scrape. Linux only; values that
+//! cannot be read are omitted.
 
 use std::fs;
 
-/// Clock ticks of `/proc/self/stat` a second; fixed at 100 in the Linux ABI.
+/// Clock ticks per second in `/proc/self/stat`; fixed at 100 in the Linux ABI.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// A reading; absent figures could not be read.
+/// One sample; values that could not be read are `None`.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Usage {
     /// Resident memory.
@@ -21,7 +21,7 @@ pub struct Usage {
     pub open_files_max: Option<u64>,
 }
 
-/// Reads the figures now.
+/// Samples the current usage.
 pub fn usage() -> Usage {
     let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
     let stat = read("/proc/self/stat");

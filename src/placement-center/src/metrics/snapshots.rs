@@ -1,23 +1,23 @@
-//! The figures of snapshots: those sent to members that fell behind the log, and those installed here.
+//! Metrics of snapshots sent to lagging members and installed on this one.
 
 use super::count;
 use super::text::{Kind, Page};
 use crate::peer::LinkStatus;
 use consensus::{Counters, SnapshotCounters, Status};
 
-/// What became of snapshots, and those under way.
+/// Writes the outcomes of snapshots and the progress of current transfers.
 pub fn snapshots(page: &mut Page, status: &Status, counters: &Counters, links: &[LinkStatus]) {
     use Kind::{Counter, Gauge};
-    type Figure = fn(&SnapshotCounters) -> f64;
-    let families: [(&str, &str, Figure); 4] = [
+    type Getter = fn(&SnapshotCounters) -> f64;
+    let families: [(&str, &str, Getter); 4] = [
         (
             "placement_snapshots_installed_total",
-            "Snapshots that took the place of their receiver's log and state.",
+            "Snapshots that replaced the receiver's log and state.",
             |counters| count(&counters.installed) as f64,
         ),
         (
             "placement_snapshots_failed_total",
-            "Snapshots that did not: lost on the way, refused, or not needed any more.",
+            "Snapshots that were not installed: lost in transit, rejected or no longer needed.",
             |counters| count(&counters.failed) as f64,
         ),
         (
@@ -27,17 +27,17 @@ pub fn snapshots(page: &mut Page, status: &Status, counters: &Counters, links: &
         ),
         (
             "placement_snapshot_seconds_total",
-            "Time they took: from the first byte on for the sender, the installation for the receiver.",
+            "Time spent on installed snapshots: from the first byte for the sender, the installation only for the receiver.",
             |counters| count(&counters.micros) as f64 / 1e6,
         ),
     ];
-    for (name, help, figure) in families {
+    for (name, help, value) in families {
         page.family(Counter, name, help);
         for (direction, counters) in [
             ("sent", &counters.snapshots_sent),
             ("received", &counters.snapshots_received),
         ] {
-            page.sample(name, &[("direction", direction)], figure(counters));
+            page.sample(name, &[("direction", direction)], value(counters));
         }
     }
     let name = "placement_snapshots_in_progress";
@@ -50,28 +50,28 @@ pub fn snapshots(page: &mut Page, status: &Status, counters: &Counters, links: &
     let installing = u8::from(status.installing_snapshot);
     page.sample(name, &[("direction", "received")], installing);
     let name = "placement_snapshot_failures";
-    let help = "Snapshots to a member that failed in a row; each is followed by a longer pause, up to 32 election timeouts.";
+    let help = "Consecutive failed snapshots to a member; each increases the backoff, up to 32 election timeouts.";
     page.family(Gauge, name, help);
     for (peer, failures) in &status.snapshots_failing {
         page.sample(name, &[("peer", &peer.to_string())], *failures);
     }
-    under_way(page, links);
+    transfers(page, links);
 }
 
-/// How far those are that are being sent.
-fn under_way(page: &mut Page, links: &[LinkStatus]) {
+/// Writes the progress of the snapshots being sent.
+fn transfers(page: &mut Page, links: &[LinkStatus]) {
     let sending = || {
         let links = links.iter();
         links.filter_map(|link| Some((link.node_id.to_string(), link.snapshot?)))
     };
     let name = "placement_snapshot_sent_bytes";
-    let help = "Bytes sent so far of the snapshot under way to a member.";
+    let help = "Bytes sent so far of the snapshot in transit to a member.";
     page.family(Kind::Gauge, name, help);
     for (peer, (sent, _)) in sending() {
         page.sample(name, &[("peer", &peer)], sent);
     }
     let name = "placement_snapshot_size_bytes";
-    let help = "About how many bytes the snapshot under way to a member has.";
+    let help = "Estimated size of the snapshot in transit to a member, in bytes.";
     page.family(Kind::Gauge, name, help);
     for (peer, (_, bytes)) in sending() {
         page.sample(name, &[("peer", &peer)], bytes);

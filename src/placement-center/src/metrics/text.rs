@@ -8,7 +8,7 @@ use std::fmt::{Display, Write};
 /// Content type of the page.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// What a number means to Prometheus.
+/// The Prometheus metric type.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     /// Only grows, from zero at start.
@@ -17,11 +17,10 @@ pub enum Kind {
     Gauge,
 }
 
-/// What one series of a histogram has seen.
+/// The observations of one histogram series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Observed {
-    /// (upper bound, observations at or below it), for the finite bounds. What was beyond the last one
-    /// is in `count` alone.
+    /// (upper bound, observations at or below it) for the finite bounds. Larger observations are only in `count`.
     pub cumulative: Vec<(f64, u64)>,
     /// Sum of all observations.
     pub sum: f64,
@@ -42,7 +41,7 @@ impl Page {
         self.sample(name, &[], value);
     }
 
-    /// Announces a metric whose samples follow.
+    /// Declares a metric whose samples follow.
     pub fn family(&mut self, kind: Kind, name: &str, help: &str) {
         let kind = match kind {
             Kind::Counter => "counter",
@@ -51,19 +50,19 @@ impl Page {
         self.head(kind, name, help);
     }
 
-    /// One sample of the family announced last.
+    /// One sample of the last declared family.
     pub fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
         self.text.push_str(name);
         self.labels(labels);
         self.line(value);
     }
 
-    /// Announces a histogram whose series follow.
+    /// Declares a histogram whose series follow.
     pub fn histogram_family(&mut self, name: &str, help: &str) {
         self.head("histogram", name, help);
     }
 
-    /// One series of the histogram announced last.
+    /// One series of the last declared histogram.
     pub fn histogram(&mut self, name: &str, labels: &[(&str, &str)], observed: &Observed) {
         let bucket = format!("{name}_bucket");
         for (bound, count) in &observed.cumulative {
@@ -74,7 +73,7 @@ impl Page {
                 count,
             );
         }
-        // Buckets and count are read one after the other while others write; a page must stay monotonic.
+        // Buckets and count are not read atomically, but the series must stay monotonic.
         let below = observed.cumulative.last().map_or(0, |(_, count)| *count);
         let count = observed.count.max(below);
         self.sample(&bucket, &[labels, &[("le", "+Inf")]].concat(), count);
@@ -130,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_reads_as_prometheus_expects() {
+    fn page_uses_prometheus_text_format() {
         let mut page = Page::default();
         page.value(Kind::Gauge, "a", "What\n\"a\" is.", 1.5);
         page.family(Kind::Counter, "b_total", "Counts.");

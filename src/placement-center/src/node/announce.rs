@@ -1,4 +1,4 @@
-//! Telling the cluster, at each start, where this node is reached and on which data directory it runs.
+//! Announces this member's addresses and data directory id to the cluster at each start.
 
 use super::error::NotAMember;
 use crate::machine::{self, Reply};
@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Pause before an announcement that was not answered is made again.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Delay before retrying a failed announcement.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Announces this node until the cluster has taken note, then waits for the stop. `listener` is the bound peer
-/// address, unless `advertise_peer` says what to announce.
+/// Announces this member until the cluster accepts it, then waits for `stop`. `listener` is the bound peer address, or
+/// `None` if `advertise_peer` is set.
 pub(super) async fn announce(
     (context, members): (Arc<Context>, Arc<members::Published>),
     (record, listener): (MemberRecord, Option<SocketAddr>),
@@ -23,13 +23,13 @@ pub(super) async fn announce(
     loop {
         let announced = tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            announced = say(&context, &members, record.clone(), listener) => announced,
+            announced = announce_once(&context, &members, record.clone(), listener) => announced,
         };
         match announced {
             Ok(Reply::Announce(Announced::Accepted)) => break,
             Ok(Reply::Announce(Announced::AliasTaken)) => {
                 log::warn!(
-                    "another member has the same node_alias; this one is known by its node_id {id} alone"
+                    "another member has the same node_alias; this one is known only by its node_id {id}"
                 );
                 break;
             }
@@ -41,21 +41,21 @@ pub(super) async fn announce(
                 return Err(NotAMember::OlderIncarnation(id));
             }
             Ok(Reply::Announce(Announced::Malformed)) => return Err(NotAMember::Malformed(id)),
-            Ok(_) => log::warn!("the announcement of this node got the answer of another command"),
-            // No leader yet, or an outcome that is unknown: saying it twice does no harm.
+            Ok(_) => log::warn!("unexpected response to this member's announcement"),
+            // No leader yet, or the outcome is unknown. Announcements are idempotent.
             Err(failure) => log::debug!("announce this node: {failure}"),
         }
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            () = tokio::time::sleep(RETRY_PAUSE) => {}
+            () = tokio::time::sleep(RETRY_DELAY) => {}
         }
     }
-    stop.run_until_cancelled(trust_access(&context)).await;
+    stop.run_until_cancelled(trust_auth_state(&context)).await;
     stop.cancelled().await;
     Ok(())
 }
 
-async fn say(
+async fn announce_once(
     context: &Context,
     members: &members::Published,
     mut record: MemberRecord,
@@ -65,12 +65,12 @@ async fn say(
     let mut caught_up = Ok(());
     // This node's entry in `nodes` may be older than a `member update`, which it must not undo.
     if let Some(listener) = listener
-        && !leads_to(&record.peer_address, listener).await
+        && !reaches(&record.peer_address, listener).await
     {
         caught_up = context.read_barrier(Deadline::after(time)).await;
         if let Some(recorded) = members.members().get(record.id)
             && recorded.peer_address != record.peer_address
-            && leads_to(&recorded.peer_address, listener).await
+            && reaches(&recorded.peer_address, listener).await
         {
             let (listed, kept) = (&record.peer_address, &recorded.peer_address);
             log::info!(
@@ -80,19 +80,19 @@ async fn say(
         }
     }
     let command = &machine::encode_announce(record);
-    let said = match caught_up {
+    let result = match caught_up {
         Ok(()) => context.write(command.clone(), Deadline::after(time)).await,
         Err(failure) => Err(failure),
     };
-    // Perhaps the leader still calls where this node was before, and will until it hears of the new address.
-    if said.is_err() && context.handle().status().leader.is_none() {
+    // The leader may still be dialling this member's old address, until it learns the new one.
+    if result.is_err() && context.handle().status().leader.is_none() {
         return context.write_by_any(command, time).await;
     }
-    said
+    result
 }
 
-/// Whether an address leads directly to the listener.
-async fn leads_to(address: &str, listener: SocketAddr) -> bool {
+/// Whether the address reaches the listener directly.
+async fn reaches(address: &str, listener: SocketAddr) -> bool {
     let is_own = |socket: &SocketAddr| match listener.ip().is_unspecified() {
         true => socket.port() == listener.port() && UdpSocket::bind((socket.ip(), 0)).is_ok(),
         false => *socket == listener,
@@ -101,14 +101,14 @@ async fn leads_to(address: &str, listener: SocketAddr) -> bool {
     sockets.is_ok_and(|sockets| sockets.iter().any(is_own))
 }
 
-/// Ends the doubt whether access is restricted, once this node has caught up with the others.
-async fn trust_access(context: &Context) {
+/// Marks the local authentication state as trusted once this member has caught up.
+async fn trust_auth_state(context: &Context) {
     loop {
         let deadline = Deadline::after(context.limits().request_timeout);
         match context.read_barrier(deadline).await {
             Ok(()) => return context.auth().trust(),
-            Err(failure) => log::debug!("learn whether access is restricted: {failure}"),
+            Err(failure) => log::debug!("check whether authentication is enabled: {failure}"),
         }
-        tokio::time::sleep(RETRY_PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Why a node did not start, is not ready, or stopped.
+//! Errors of starting, awaiting and running a server.
 
 use crate::config::Invalid;
 use crate::peer::Dismissal;
@@ -10,34 +10,34 @@ use std::time::Duration;
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The configuration cannot work.
+    /// The configuration is invalid.
     #[error("check the configuration")]
     Config(#[from] Invalid),
-    /// The files of TLS cannot serve.
+    /// The TLS files are unusable.
     #[error("set up TLS")]
     Tls(#[from] crate::tls::Error),
-    /// The keys of signed tokens cannot serve.
+    /// The JWT keys are unusable.
     #[error("read the keys of [auth]")]
     Keys(#[from] crate::auth::KeyError),
-    /// No member took this node in.
+    /// No member accepted the join request.
     #[error("join the cluster")]
     Join(#[from] crate::peer::JoinError),
-    /// The other founders know another node under its number.
-    #[error("found the cluster")]
+    /// Another initial member knows a different server under this id.
+    #[error("bootstrap the cluster")]
     NotAMember(#[from] NotAMember),
-    /// The system has no random numbers to give.
-    #[error("draw a random number")]
+    /// The system's random number generator failed.
+    #[error("generate a random number")]
     Random(#[source] std::io::Error),
-    /// A listener could not be handed to the runtime.
+    /// A listener could not be registered with the runtime.
     #[error("take over the {listener} listener")]
     Listener {
-        /// Which one.
+        /// The listener's name.
         listener: &'static str,
-        /// What the system said.
+        /// The OS error.
         #[source]
         source: std::io::Error,
     },
-    /// The data directory is locked, damaged, of another version or unreadable.
+    /// The data directory is locked, corrupt, unreadable or of another version.
     #[error("open the data directory {}", path.display())]
     Open {
         /// The directory.
@@ -72,7 +72,8 @@ impl StartError {
         )
     }
 
-    /// Whether no later start on this data directory can do better: it has lost what it had promised to keep.
+    /// Whether restarting on this data directory cannot help: it has lost durable Raft state, or the cluster rejects
+    /// it.
     pub fn is_final(&self) -> bool {
         use consensus::StartError::{LogBehindWatermark, TermBehindWatermark, VoteChanged};
         match self {
@@ -85,7 +86,7 @@ impl StartError {
     }
 }
 
-/// The cluster does not take this node for the member it says it is.
+/// The cluster rejects this server as the member that it claims to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotAMember {
     /// The member was removed.
@@ -93,7 +94,7 @@ pub enum NotAMember {
         "node {0} was removed from the cluster; join with a new node_id on an empty data directory"
     )]
     Removed(u64),
-    /// The number belongs, or belonged, to a member with another data directory.
+    /// The id belongs, or belonged, to a member with another data directory.
     #[error(
         "member {0} has, or had, another data directory: if the disk of this node was wiped, remove the member and \
          join with a new node_id on an empty data directory"
@@ -101,23 +102,23 @@ pub enum NotAMember {
     OtherInstance(u64),
     /// The member was started again since this data directory was copied, or runs elsewhere too.
     #[error(
-        "the data directory is an older copy of that of member {0}, or the member runs twice: it could break promises \
-         made since; remove the member and join with a new node_id on an empty data directory"
+        "the data directory is an older copy of member {0}'s, or the member runs twice: it may lack votes and \
+         acknowledged entries; remove the member and join with a new node_id on an empty data directory"
     )]
     OlderIncarnation(u64),
-    /// A node of another version, perhaps.
-    #[error("the cluster cannot read what node {0} says of itself")]
+    /// The announcement could not be decoded, possibly because the versions differ.
+    #[error("the cluster cannot read the announcement of node {0}")]
     Malformed(u64),
 }
 
 impl NotAMember {
-    /// Whether the cluster will always say so; another version may read what this one cannot.
+    /// Whether the rejection is permanent. A malformed announcement may be accepted after an upgrade.
     pub(super) fn is_final(&self) -> bool {
         !matches!(self, NotAMember::Malformed(_))
     }
 
-    /// What it means to node `id` that a member told it to end.
-    pub(super) fn told(id: u64, dismissal: Dismissal) -> NotAMember {
+    /// Converts a rejection that member `id` received from a peer.
+    pub(super) fn from_peer(id: u64, dismissal: Dismissal) -> NotAMember {
         match dismissal {
             Dismissal::Removed => NotAMember::Removed(id),
             Dismissal::OtherInstance => NotAMember::OtherInstance(id),
@@ -126,13 +127,13 @@ impl NotAMember {
     }
 }
 
-/// Why a node does not answer requests yet.
+/// Why a node does not serve requests yet.
 #[derive(Debug, thiserror::Error)]
 pub enum NotReady {
     /// No leader was elected in time.
     #[error("no leader after {0:?}")]
     NoLeader(Duration),
-    /// The first read did not come back in time.
+    /// The first read timed out.
     #[error("the first read did not finish within {0:?}")]
     NoRead(Duration),
     /// The first read failed.
@@ -140,40 +141,40 @@ pub enum NotReady {
     Read(#[source] consensus::ReadError),
 }
 
-/// Why a node stopped without being asked to, or did not stop cleanly.
+/// Why a node stopped unexpectedly, or did not stop cleanly.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// The consensus group died or could not stop.
     #[error("the consensus group failed")]
     Group(#[source] consensus::FatalError),
-    /// A listener gave up.
+    /// A task returned an error.
     #[error("the {task} task failed")]
     Task {
-        /// Which one.
+        /// The task's name.
         task: &'static str,
-        /// Why.
+        /// The task's error.
         #[source]
         source: Box<dyn Error + Send + Sync>,
     },
-    /// A task ended although nobody had asked it to.
+    /// A task ended before shutdown.
     #[error("the {task} task ended unexpectedly")]
     TaskEnded {
-        /// Which one.
+        /// The task's name.
         task: &'static str,
     },
     /// A task panicked: a bug.
     #[error("the {task} task panicked: {message}")]
     TaskPanicked {
-        /// Which one.
+        /// The task's name.
         task: &'static str,
-        /// The text of the panic.
+        /// The panic message.
         message: String,
     },
 }
 
 impl RunError {
-    /// Whether no later start on this data directory can do better: the cluster has removed its member, or does not
-    /// take it for that of a member.
+    /// Whether restarting on this data directory cannot help: the cluster has removed the member or rejects the
+    /// directory.
     pub fn is_final(&self) -> bool {
         let RunError::Task { source, .. } = self else {
             return false;

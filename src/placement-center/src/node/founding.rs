@@ -1,5 +1,5 @@
-//! Which cluster a node belongs to: what its data directory says, or, for a new one, what the configuration says,
-//! or what the member says that it joins by.
+//! Determines a server's cluster: from its data directory or, if that is new, from the configuration or by joining a
+//! member.
 
 use super::error::{NotAMember, StartError};
 
@@ -12,37 +12,37 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use storage::Identity;
 
-/// The cluster of a node.
+/// The cluster that a server belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Founding {
+pub(super) struct ClusterOrigin {
     /// The cluster's id.
     pub(super) cluster_id: u64,
-    /// The members that founded it.
+    /// Its initial members.
     pub(super) founders: Vec<u64>,
-    /// Whether this node comes to a cluster that exists.
+    /// Whether this server joins an existing cluster.
     pub(super) joining: bool,
-    /// Where members are reached until the replicated state says so.
+    /// Peer addresses to use until the replicated state has them.
     pub(super) addresses: BTreeMap<u64, String>,
 }
 
-/// Finds the cluster. Asks a member only when the configuration names one and the directory is new, or blank: nothing
-/// has come since this node was taken in, so it does not even know where the others are.
+/// Determines the cluster. Joins only if `join` is set and the directory is new or blank. A blank directory has
+/// received nothing since it joined, so it lacks the other members' addresses.
 pub(super) async fn find(
     config: &Config,
     (identity, is_blank): (Option<&Identity>, bool),
     peer_address: &str,
     tls: Option<Arc<dyn Encryption>>,
-) -> Result<Founding, StartError> {
+) -> Result<ClusterOrigin, StartError> {
     let configured = cluster_id(&config.cluster_name, &config.nodes);
-    let asks_again = is_blank && !config.join.is_empty();
-    if let Some(identity) = identity.filter(|_| !asks_again) {
+    let rejoins = is_blank && !config.join.is_empty();
+    if let Some(identity) = identity.filter(|_| !rejoins) {
         if identity.cluster_id != configured && config.join.is_empty() {
             log::info!(
-                "the data directory belongs to cluster {:016x}; cluster_name and nodes would found {configured:016x} today",
+                "the data directory belongs to cluster {:016x}; cluster_name and nodes would now bootstrap {configured:016x}",
                 identity.cluster_id
             );
         }
-        return Ok(Founding {
+        return Ok(ClusterOrigin {
             cluster_id: identity.cluster_id,
             founders: config.nodes.keys().copied().collect(),
             joining: false,
@@ -50,7 +50,7 @@ pub(super) async fn find(
         });
     }
     if config.join.is_empty() {
-        return Ok(Founding {
+        return Ok(ClusterOrigin {
             cluster_id: configured,
             founders: config.nodes.keys().copied().collect(),
             joining: false,
@@ -60,30 +60,30 @@ pub(super) async fn find(
     join(config, identity, peer_address, tls).await
 }
 
-/// Asks the other founders whether they know another node under this one's number. Then its disk was wiped, and it must
-/// not found the cluster a second time.
+/// Asks the other initial members whether they know a different server under this id. If so, this server's disk was
+/// wiped, and it must not bootstrap the cluster again.
 ///
 /// # Errors
-/// When one of them does, or the listener cannot be used. Who cannot be reached holds nobody up.
+/// If one of them does, or the listener is unusable. Unreachable members are ignored.
 pub(super) async fn introduce(
     config: &Config,
-    founding: &Founding,
+    founding: &ClusterOrigin,
     tls: Option<Arc<dyn Encryption>>,
     listener: &TcpListener,
 ) -> Result<(), StartError> {
     let settings = settings(config, founding.cluster_id, tls);
-    let told = peer::introduce(&settings, &founding.addresses, listener).await;
-    let told = told.map_err(|source| StartError::Listener {
+    let rejection = peer::introduce(&settings, &founding.addresses, listener).await;
+    let rejection = rejection.map_err(|source| StartError::Listener {
         listener: "peer",
         source,
     })?;
-    match told {
-        Some(dismissal) => Err(NotAMember::told(config.node_id, dismissal).into()),
+    match rejection {
+        Some(dismissal) => Err(NotAMember::from_peer(config.node_id, dismissal).into()),
         None => Ok(()),
     }
 }
 
-/// Who this node is before it has a data directory.
+/// Transport settings for a server that has no data directory yet.
 fn settings(config: &Config, cluster_id: u64, tls: Option<Arc<dyn Encryption>>) -> Settings {
     Settings {
         node_id: config.node_id,
@@ -104,24 +104,24 @@ async fn join(
     identity: Option<&Identity>,
     peer_address: &str,
     tls: Option<Arc<dyn Encryption>>,
-) -> Result<Founding, StartError> {
+) -> Result<ClusterOrigin, StartError> {
     let settings = settings(config, 0, tls);
     let request = JoinRequest {
         member: Some(MemberRecord {
             id: config.node_id,
             alias: config.node_alias.clone(),
             peer_address: peer_address.to_owned(),
-            // Proves that it was taken in before, if it was reached elsewhere then.
+            // Proves an earlier join, in case that used another address.
             instance: identity
                 .map(|identity| identity.instance.to_be_bytes().to_vec().into())
                 .unwrap_or_default(),
             ..MemberRecord::default()
         }),
     };
-    log::info!("joining by {}", config.join.join(", "));
+    log::info!("joining through {}", config.join.join(", "));
     let reply = peer::join(&settings, &config.join, &request).await?;
     log::info!(
-        "cluster {:016x} ({}) has taken node {} in as a learner",
+        "cluster {:016x} ({}) has added node {} as a learner",
         reply.cluster_id,
         reply.cluster_name,
         config.node_id
@@ -130,7 +130,7 @@ async fn join(
         .members
         .into_iter()
         .map(|member| (member.id, member.peer_address));
-    Ok(Founding {
+    Ok(ClusterOrigin {
         cluster_id: reply.cluster_id,
         founders: reply.founders,
         joining: true,

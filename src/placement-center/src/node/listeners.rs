@@ -1,5 +1,4 @@
-//! The sockets a node serves on, bound before anything else exists, so that a port in use is found
-//! before a directory is touched.
+//! A server's sockets. They are bound first, so that a port in use is detected before the data directory is touched.
 
 use super::error::StartError;
 use crate::config::Config;
@@ -13,7 +12,7 @@ pub struct Listeners {
     pub grpc: TcpListener,
     /// The HTTP API.
     pub http: TcpListener,
-    /// The other members.
+    /// The peer port.
     pub peer: TcpListener,
     /// Health and metrics without TLS, if `metrics_port` is set.
     pub metrics: Option<TcpListener>,
@@ -26,7 +25,7 @@ pub struct Addresses {
     pub grpc: SocketAddr,
     /// The HTTP API.
     pub http: SocketAddr,
-    /// The other members.
+    /// The peer port.
     pub peer: SocketAddr,
 }
 
@@ -36,9 +35,9 @@ pub struct Addresses {
 pub struct BindError {
     /// The configuration key of the port.
     pub key: &'static str,
-    /// What was asked for.
+    /// The requested address.
     pub address: SocketAddr,
-    /// What the system said; `AddrInUse` when another process has the port.
+    /// The OS error; `AddrInUse` if another process has the port.
     #[source]
     pub source: io::Error,
 }
@@ -60,7 +59,7 @@ impl Listeners {
         })
     }
 
-    /// Finds out for each listener whether it could be bound, and releases it at once. Returns the failures.
+    /// Tries to bind each listener and releases it immediately. Returns the failures.
     pub fn probe(config: &Config) -> Vec<BindError> {
         let listeners = [
             ("grpc_port", config.addr, Some(config.grpc_port)),
@@ -77,7 +76,7 @@ impl Listeners {
     /// Where the sockets are bound.
     ///
     /// # Errors
-    /// When the system does not say.
+    /// If a socket's local address cannot be read.
     pub fn addresses(&self) -> io::Result<Addresses> {
         Ok(Addresses {
             grpc: self.grpc.local_addr()?,

@@ -1,7 +1,7 @@
-//! Puts a node together and takes it apart: storage, state machine, consensus group, gRPC and HTTP.
+//! Assembles and runs a server: storage, state machine, consensus group, gRPC and HTTP.
 //!
-//! Owns the order of start and of shutdown and every task of the process. Where the configuration and
-//! the signals come from belongs to the program that embeds the node.
+//! This module owns every task and the order of startup and shutdown. The embedding binary provides the configuration
+//! and handles signals.
 
 mod announce;
 mod compaction;
@@ -32,21 +32,20 @@ use tasks::{TaskEnd, Tasks};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-/// Share of the shutdown deadline that another member gets to take over: one that stops as well never does.
-const HAND_OVER_SHARE: u32 = 4;
+/// The leadership transfer gets 1/N of the shutdown timeout, since a target that is also stopping never takes over.
+const TRANSFER_SHARE: u32 = 4;
 
-/// Share of the shutdown deadline that requests in flight get before they are answered with an error;
-/// what is left then is for the flush.
+/// Requests in flight get 1/N of the shutdown timeout before they fail; the rest is for the flush.
 const DRAIN_SHARE: u32 = 2;
 
-/// What the flush gets even if the drain has used up the deadline: an unflushed stop loses nothing, but
-/// the next start replays more.
+/// Minimum time for the flush, even past the deadline. Stopping without a flush loses nothing, but the next start
+/// replays more.
 const FLUSH_TIME_MIN: Duration = Duration::from_millis(500);
 
-/// How long the listeners may still take to send the last answers once the group has stopped.
-const CLOSE_TIME: Duration = Duration::from_millis(500);
+/// How long the listeners may take to send their last responses after the group has stopped.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A node that serves.
+/// A running server.
 pub struct Node {
     addresses: Addresses,
     renewal: Renewal,
@@ -55,7 +54,7 @@ pub struct Node {
     group: Group,
     requester: Requester,
     cluster: Arc<Cluster>,
-    hand_over_time: Duration,
+    transfer_timeout: Duration,
     tasks: Tasks,
     stop: CancellationToken,
     cut: CancellationToken,
@@ -63,15 +62,14 @@ pub struct Node {
 
 /// Why a node stops.
 enum Cause {
-    Asked,
+    Requested,
     Group(FatalError),
     Task(TaskEnd),
 }
 
 impl Node {
-    /// Starts a node on listeners that are already bound: validates, locks and opens the data
-    /// directory, starts consensus, serves. Returns when requests are accepted; wait for
-    /// [`Node::ready`] to know that they are answered.
+    /// Starts a server on bound listeners: validates the configuration, locks and opens the data directory, starts
+    /// consensus and serves. Returns once requests are accepted; [`Node::ready`] waits until they can be served.
     ///
     /// # Errors
     /// The step that failed. Nothing keeps running then, and the directory is unlocked.
@@ -88,12 +86,12 @@ impl Node {
         self.addresses
     }
 
-    /// Asks for a look at the files of TLS, which otherwise comes at intervals.
+    /// A handle that triggers an immediate reload of the TLS files, which are otherwise polled.
     pub fn renewal(&self) -> Renewal {
         self.renewal.clone()
     }
 
-    /// Where this node stands in its group.
+    /// This member's Raft status.
     pub fn status(&self) -> Arc<consensus::Status> {
         self.handle.status()
     }
@@ -103,7 +101,7 @@ impl Node {
         self.cluster.clone()
     }
 
-    /// Tells, also while the node runs, when it answers requests.
+    /// A handle for awaiting readiness while the server runs.
     pub fn readiness(&self) -> Readiness {
         Readiness {
             handle: self.handle.clone(),
@@ -118,8 +116,8 @@ impl Node {
         self.readiness().wait(time).await
     }
 
-    /// Runs until `shutdown` resolves, then stops in order within `limits.shutdown_timeout`. Stops
-    /// too, with the reason, when the consensus group or a task dies.
+    /// Runs until `shutdown` resolves, then shuts down gracefully within `limits.shutdown_timeout`. Also shuts down if
+    /// the consensus group or a task fails.
     ///
     /// # Errors
     /// What killed the node, or why it could not stop cleanly.
@@ -127,11 +125,11 @@ impl Node {
         let cause = tokio::select! {
             fatal = self.group.failed() => Cause::Group(fatal),
             ended = self.tasks.next() => Cause::Task(ended),
-            () = shutdown => Cause::Asked,
+            () = shutdown => Cause::Requested,
         };
         let time = self.shutdown_timeout;
         match cause {
-            Cause::Asked => self.shutdown(time).await,
+            Cause::Requested => self.shutdown(time).await,
             Cause::Group(fatal) => {
                 // The first error is the one to report; the second follows from it.
                 let _ = self.shutdown(time).await;
@@ -144,23 +142,23 @@ impl Node {
         }
     }
 
-    /// Lets another member lead while this one still serves: what arrives meanwhile is forwarded, so that nobody
-    /// waits for an election.
-    async fn hand_over(&self, time: Duration) {
+    /// Transfers leadership while still serving. Requests that arrive meanwhile are forwarded, so no client waits for
+    /// an election.
+    async fn transfer_leadership(&self, time: Duration) {
         let status = self.handle.status();
         if status.role != Role::Leader || status.voters.len() < 2 {
             return;
         }
-        let time = time.min(self.hand_over_time);
+        let time = time.min(self.transfer_timeout);
         match timeout(time, self.handle.transfer_leader(None)).await {
-            Ok(Ok(leader)) => log::info!("node {leader} leads from now on"),
-            Ok(Err(error)) => log::warn!("leadership was not handed over: {error}"),
-            Err(_) => log::warn!("leadership was not handed over in time"),
+            Ok(Ok(leader)) => log::info!("transferred leadership to member {leader}"),
+            Ok(Err(error)) => log::warn!("leadership transfer failed: {error}"),
+            Err(_) => log::warn!("leadership transfer timed out"),
         }
     }
 
-    /// Stops the node: no new connections or requests, requests in flight finish, what is left at half
-    /// of `time` is answered with "stopping", the state is flushed, every task is joined.
+    /// Shuts down: stops accepting requests, lets those in flight finish for half of `time`, fails the rest with
+    /// "stopping", flushes the state and joins every task.
     ///
     /// # Errors
     /// When the group could not stop cleanly. Nothing acknowledged is lost even then: the log is
@@ -168,11 +166,11 @@ impl Node {
     pub async fn shutdown(mut self, time: Duration) -> Result<(), RunError> {
         let deadline = Instant::now() + time;
         log::info!("stopping: no new requests, those in flight get {time:?}");
-        self.hand_over(time / HAND_OVER_SHARE).await;
+        self.transfer_leadership(time / TRANSFER_SHARE).await;
         self.stop.cancel();
         let drained = timeout(time / DRAIN_SHARE, self.tasks.join()).await;
         if drained.is_err() {
-            log::warn!("requests still in flight are answered with an error now");
+            log::warn!("failing the requests that are still in flight");
         }
         self.cut.cancel();
         let flush_time = deadline
@@ -182,8 +180,8 @@ impl Node {
         if let Some(transport) = self.requester.transport() {
             transport.shutdown().await;
         }
-        if timeout(CLOSE_TIME, self.tasks.join()).await.is_err() {
-            log::warn!("connections whose clients do not read are closed");
+        if timeout(CLOSE_TIMEOUT, self.tasks.join()).await.is_err() {
+            log::warn!("closing connections whose clients do not read");
         }
         let failed = self.tasks.abort().await;
         stopped.map_err(RunError::Group)?;
@@ -193,15 +191,14 @@ impl Node {
     }
 }
 
-/// Tells when a node answers requests.
+/// Waits for a server to become ready.
 #[derive(Clone)]
 pub struct Readiness {
     handle: Handle<Reply>,
 }
 
 impl Readiness {
-    /// Waits until the node has a leader and has passed a first read barrier, so that it answers
-    /// every kind of request.
+    /// Waits until the server has a leader and has passed a read barrier, so that it can serve every kind of request.
     ///
     /// # Errors
     /// When that has not happened within `time`.

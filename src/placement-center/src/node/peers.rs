@@ -1,5 +1,5 @@
-//! Between the transport and the rest of the node: commands on their way to the leader, what other members ask, and who
-//! the other members are.
+//! Connects the peer transport to the server: forwards commands, handles requests from other members, and keeps the
+//! peer addresses current.
 
 use super::error::NotAMember;
 use crate::admin::Cluster;
@@ -13,13 +13,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use tokio_util::sync::CancellationToken;
 
-/// What a request between members is, in its first byte.
+/// The kinds of request between members; the first byte of each request.
 pub(crate) const COMMAND: u8 = 1;
 pub(crate) const ADMINISTRATION: u8 = 2;
 pub(crate) const LEASES: u8 = 3;
 pub(crate) const BROKERS: u8 = 4;
 
-/// Requests of other members; nothing is sent before the transport runs.
+/// Sends requests to other members. Requests fail until the transport runs.
 #[derive(Clone, Default)]
 pub(crate) struct Requester(Arc<OnceLock<Transport>>);
 
@@ -33,7 +33,7 @@ impl Requester {
         self.0.get()
     }
 
-    /// Makes a request of a kind.
+    /// Sends a request of the given kind.
     pub(crate) fn request(&self, to: u64, kind: u8, body: &[u8]) -> Forwarded {
         if let Some(transport) = self.0.get() {
             let mut request = BytesMut::with_capacity(1 + body.len());
@@ -45,10 +45,10 @@ impl Requester {
             };
             return transport.request(to, priority, request.freeze());
         }
-        let (answer_tx, answer_rx) = tokio::sync::oneshot::channel();
-        // The receiver is right here.
-        let _ = answer_tx.send(Err(RequestError::NotSent));
-        answer_rx
+        let (response_tx, response_rx) = tokio::sync::oneshot::channel();
+        // Cannot fail: the receiver is still in scope.
+        let _ = response_tx.send(Err(RequestError::NotSent));
+        response_rx
     }
 }
 
@@ -57,16 +57,16 @@ impl Forward for Requester {
         self.request(to, COMMAND, &command)
     }
 
-    fn ask_leases(&self, to: u64, question: Bytes) -> Forwarded {
-        self.request(to, LEASES, &question)
+    fn ask_leases(&self, to: u64, request: Bytes) -> Forwarded {
+        self.request(to, LEASES, &request)
     }
 
-    fn ask_brokers(&self, to: u64, question: Bytes) -> Forwarded {
-        self.request(to, BROKERS, &question)
+    fn ask_brokers(&self, to: u64, request: Bytes) -> Forwarded {
+        self.request(to, BROKERS, &request)
     }
 }
 
-/// What other members ask of this node.
+/// Handles requests from other members.
 pub(super) struct NodeHost {
     pub(super) handle: Handle<Reply>,
     pub(super) members: Arc<members::Published>,
@@ -112,7 +112,7 @@ impl Host for NodeHost {
         };
         match request.first() {
             Some(&COMMAND) => {
-                // Submitted before this returns: commands of one member keep their order.
+                // Submitted before this returns, so that one member's commands keep their order.
                 let submitted = self.handle.submit_as(machine::priority(&body), body);
                 Box::pin(async move {
                     machine::encode_reply(match submitted {
@@ -123,7 +123,7 @@ impl Host for NodeHost {
             }
             Some(&ADMINISTRATION) => {
                 let cluster = Arc::clone(&self.cluster);
-                Box::pin(async move { cluster.asked(&body).await })
+                Box::pin(async move { cluster.handle_peer_request(&body).await })
             }
             Some(&LEASES) => {
                 let leases = Arc::clone(&self.leases);
@@ -133,7 +133,7 @@ impl Host for NodeHost {
                 let brokers = Arc::clone(&self.brokers);
                 Box::pin(async move { brokers.answer(body).await })
             }
-            // Of a newer version; an empty answer is understood as "no answer" there.
+            // A kind from a newer version, which treats an empty response as unsupported.
             _ => Box::pin(std::future::ready(Bytes::new())),
         }
     }
@@ -144,11 +144,10 @@ impl Host for NodeHost {
     }
 }
 
-/// Keeps the transport's links at what the replicated state says, until stopped.
+/// Keeps the transport's peers in sync with the replicated membership, until stopped.
 ///
 /// # Errors
-/// When this node is no member, or none any more, by its own state or by what another member says: it has nothing more
-/// to do.
+/// If the local state or another member shows that this server is not a member, or no longer one.
 pub(super) async fn follow_members(
     own: MemberRecord,
     (bootstrap, join): (BTreeMap<u64, String>, Vec<String>),
@@ -163,18 +162,19 @@ pub(super) async fn follow_members(
         }
         if let Some(transport) = cluster.requester.transport() {
             let recorded = addresses(&bootstrap, &members);
-            let configured = configured(&recorded, (&bootstrap, &join), &own.peer_address);
-            transport.set_fallbacks(&own.peer_address, configured);
+            let fallback_addresses =
+                fallback_addresses(&recorded, (&bootstrap, &join), &own.peer_address);
+            transport.set_fallbacks(&own.peer_address, fallback_addresses);
             transport.set_members(&recorded);
         }
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
             dismissal = dismissed(&cluster.requester) => {
                 let status = cluster.handle.status();
-                // After the status, so that they hold all that it says was applied.
+                // Read after the status, so that the members reflect everything it reports as applied.
                 let members = cluster.published.members.members();
-                if must_end(dismissal, &own, &status, &members) {
-                    return Err(NotAMember::told(own.id, dismissal));
+                if must_exit(dismissal, &own, &status, &members) {
+                    return Err(NotAMember::from_peer(own.id, dismissal));
                 }
             }
             changed = changes.changed() => if changed.is_err() {
@@ -185,7 +185,7 @@ pub(super) async fn follow_members(
     }
 }
 
-/// Resolves when another member says that this node is to end. Cancel-safe.
+/// Resolves when another member tells this one to exit. Cancel-safe.
 async fn dismissed(requester: &Requester) -> Dismissal {
     match requester.transport() {
         Some(transport) => transport.dismissed().await,
@@ -193,15 +193,15 @@ async fn dismissed(requester: &Requester) -> Dismissal {
     }
 }
 
-/// Whether this node ends because another member says so.
+/// Whether to exit after another member's rejection.
 ///
-/// After a majority was lost, the cluster was perhaps founded anew on empty disks, or a survivor was made the only
-/// member. Whoever comes back with the state of before knows others under the numbers of today, and must not end them.
-/// So a node goes on if its own state knows it by its data directory, which takes a majority. After its start that may
-/// be in what it has not applied yet: it is told again.
-fn must_end(dismissal: Dismissal, own: &MemberRecord, status: &Status, members: &Members) -> bool {
+/// After the loss of a majority, the cluster may have been bootstrapped again on empty disks, or a survivor forced into
+/// a new cluster. A member that returns with the old state knows other servers under today's ids, and must not make
+/// them exit. So a server keeps running if its own state records its data directory, which takes a majority. After a
+/// start, that record may not be applied yet; the rejection is then ignored, and will be repeated.
+fn must_exit(dismissal: Dismissal, own: &MemberRecord, status: &Status, members: &Members) -> bool {
     if status.voters == [own.id] && status.outgoing.is_empty() {
-        // Made the only member. Nobody can know better, least of all one of those that it left out.
+        // The only member has the authoritative state; the members that it dropped do not.
         return false;
     }
     match dismissal {
@@ -234,12 +234,12 @@ pub(super) async fn watch_transport(
     }
 }
 
-/// A connection to another member is gone for good.
+/// A transport task panicked, so a peer connection is permanently lost.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("a task of the connections to other members panicked; the log has its text")]
+#[error("a peer connection task panicked; see the log")]
 pub(super) struct TransportFailed;
 
-/// Where members are reached: as they announced, or, before a founder's first announcement, as configured.
+/// The peer addresses: as announced, or as configured for an initial member that has not announced yet.
 fn addresses(bootstrap: &BTreeMap<u64, String>, members: &Members) -> BTreeMap<u64, String> {
     let mut addresses = bootstrap.clone();
     addresses.retain(|id, _| !members.was_removed(*id));
@@ -252,9 +252,9 @@ fn addresses(bootstrap: &BTreeMap<u64, String>, members: &Members) -> BTreeMap<u
     addresses
 }
 
-/// Where the configuration suggests that each member is: at its entry in `nodes` or, if that says nothing new, at any
-/// address in `join` that no member is known to have.
-fn configured(
+/// Fallback addresses for each member: its entry in `nodes` if that differs from the recorded address, otherwise the
+/// `join` addresses that no member is known to have.
+fn fallback_addresses(
     recorded: &BTreeMap<u64, String>,
     (nodes, join): (&BTreeMap<u64, String>, &[String]),
     own: &str,
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_its_own_state_knows_is_not_ended_as_a_stranger() {
+    fn member_known_to_own_state_ignores_other_instance_rejection() {
         let own = MemberRecord {
             id: 2,
             instance: vec![2; members::INSTANCE_BYTES].into(),
@@ -304,7 +304,7 @@ mod tests {
             ..replayed.clone()
         };
         let ends = |dismissal, status: &Status, members: &Members| {
-            must_end(dismissal, &own, status, members)
+            must_exit(dismissal, &own, status, members)
         };
         let only = Status {
             voters: vec![own.id],
@@ -321,7 +321,7 @@ mod tests {
         assert!(ends(Dismissal::Removed, &replayed, &known));
         for unknown in [Members::default(), Members::of([former])] {
             assert!(ends(Dismissal::OtherInstance, &replayed, &unknown));
-            // What it has not applied yet may know it.
+            // Unapplied entries may contain its record.
             assert!(!ends(Dismissal::OtherInstance, &replaying, &unknown));
         }
     }

@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-/// Anyone may connect, so the bound is small enough to fit into the open files that are kept from clients.
+/// Anyone can connect, so the limit must fit in the file descriptors that are reserved from clients.
 const CONNECTIONS_MAX: usize = 128;
 /// One address cannot lock the probes out.
 const CONNECTIONS_PER_ADDRESS_MAX: usize = 32;

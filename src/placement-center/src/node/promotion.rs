@@ -1,4 +1,4 @@
-//! Making learners voters by themselves, on the leader: one that has kept up with the log for some seconds.
+//! Automatic promotion: the leader promotes a learner that has kept up with the log for three seconds.
 
 use crate::members::{self, Members};
 use consensus::{Handle, MemberChange, Role, Status};
@@ -9,51 +9,54 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// How often the learners are looked at.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// Looks in a row at which a learner must have kept up: three seconds.
-const STEADY_LOOKS: u32 = 6;
-/// Entries a learner may lack and still count as keeping up; the group itself asks the same again.
+/// How often the learners are checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Consecutive checks that a learner must pass.
+const CHECKS_REQUIRED: u32 = 6;
+/// Maximum lag of a learner that keeps up, in entries. The consensus group checks this again.
 const LAG_MAX: u64 = 1000;
-/// Ticks of silence after which it does not.
-const SILENT_TICKS_MAX: u64 = 10;
-/// A change that takes longer is waited for no more; the next look sees what became of it.
-const CHANGE_TIME: Duration = Duration::from_secs(10);
+/// Maximum ticks since the last message of a learner that keeps up.
+const UNRESPONSIVE_TICKS_MAX: u64 = 10;
+/// How long to wait for a promotion; the next check sees its outcome.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long each learner has kept up.
+/// Consecutive passed checks per learner.
 #[derive(Debug, Default)]
-struct Steadiness(BTreeMap<u64, u32>);
+struct PromotionTracker(BTreeMap<u64, u32>);
 
-impl Steadiness {
-    /// Looks once; returns the learner to promote, if there is one.
-    fn look(&mut self, status: &Status, stays_learner: impl Fn(u64) -> bool) -> Option<u64> {
+impl PromotionTracker {
+    /// Runs one check and returns a learner to promote, if any.
+    fn check(&mut self, status: &Status, stays_learner: impl Fn(u64) -> bool) -> Option<u64> {
         if status.role != Role::Leader || !status.outgoing.is_empty() {
             self.0.clear();
             return None;
         }
-        let mut looks = BTreeMap::new();
+        let mut checks = BTreeMap::new();
         for peer in &status.progress {
             let keeps_up = status.learners.contains(&peer.node_id)
                 && !stays_learner(peer.node_id)
                 && status.last_index.saturating_sub(peer.matched) <= LAG_MAX
                 && peer
                     .silent_ticks
-                    .is_some_and(|ticks| ticks <= SILENT_TICKS_MAX);
+                    .is_some_and(|ticks| ticks <= UNRESPONSIVE_TICKS_MAX);
             if keeps_up {
                 let before = self.0.get(&peer.node_id).copied().unwrap_or(0);
-                looks.insert(peer.node_id, before + 1);
+                checks.insert(peer.node_id, before + 1);
             }
         }
-        self.0 = looks;
-        let steady = self.0.iter().find(|(_, looks)| **looks >= STEADY_LOOKS);
+        self.0 = checks;
+        let steady = self
+            .0
+            .iter()
+            .find(|(_, checks)| **checks >= CHECKS_REQUIRED);
         steady.map(|(id, _)| *id)
     }
 }
 
-/// Whether a learner gets no vote yet: a person wants it so, or it has not said on which data directory it runs.
+/// Whether a learner must not be promoted: an operator said so, or it has not announced its data directory.
 fn stays_learner(members: &Members, id: u64) -> bool {
-    let is_told_to = members.get(id).is_some_and(|member| member.stays_learner);
-    is_told_to || !members.knows_directory_of(id)
+    let is_pinned = members.get(id).is_some_and(|member| member.stays_learner);
+    is_pinned || !members.knows_directory_of(id)
 }
 
 /// Promotes learners until stopped.
@@ -62,15 +65,15 @@ pub(super) async fn promote<R: Send + 'static>(
     members: Arc<members::Published>,
     stop: CancellationToken,
 ) -> Result<(), std::convert::Infallible> {
-    let mut steadiness = Steadiness::default();
+    let mut tracker = PromotionTracker::default();
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            () = tokio::time::sleep(LOOK_INTERVAL) => {}
+            () = tokio::time::sleep(CHECK_INTERVAL) => {}
         }
         let known = members.members();
-        let looked = steadiness.look(&handle.status(), |id| stays_learner(&known, id));
-        let Some(id) = looked else {
+        let candidate = tracker.check(&handle.status(), |id| stays_learner(&known, id));
+        let Some(id) = candidate else {
             continue;
         };
         let context = MembershipContext {
@@ -79,12 +82,14 @@ pub(super) async fn promote<R: Send + 'static>(
         };
         let changes = vec![MemberChange::AddVoter(id)];
         let change = handle.change_members(changes, context.encode_to_vec().into());
-        match tokio::time::timeout(CHANGE_TIME, change).await {
-            Ok(Ok(_)) => log::info!("node {id} has caught up and votes from now on"),
-            Ok(Err(error)) => log::info!("node {id} has caught up, but cannot vote yet: {error}"),
-            Err(_) => log::warn!("making node {id} a voter takes long"),
+        match tokio::time::timeout(CHANGE_TIMEOUT, change).await {
+            Ok(Ok(_)) => log::info!("promoted member {id} to voter: it has caught up"),
+            Ok(Err(error)) => {
+                log::info!("member {id} has caught up, but cannot be promoted yet: {error}")
+            }
+            Err(_) => log::warn!("promotion of member {id} timed out"),
         }
-        steadiness = Steadiness::default();
+        tracker = PromotionTracker::default();
     }
 }
 
@@ -120,54 +125,54 @@ mod tests {
         }
     }
 
-    fn looks_until_promoted(status: &Status) -> Option<u32> {
-        let mut steadiness = Steadiness::default();
-        (1..=2 * STEADY_LOOKS).find(|_| steadiness.look(status, |_| false) == Some(4))
+    fn checks_until_promoted(status: &Status) -> Option<u32> {
+        let mut tracker = PromotionTracker::default();
+        (1..=2 * CHECKS_REQUIRED).find(|_| tracker.check(status, |_| false) == Some(4))
     }
 
     #[test]
-    fn a_learner_that_keeps_up_is_promoted_after_a_while() {
+    fn caught_up_learner_is_promoted() {
         assert_eq!(
-            looks_until_promoted(&status(LAG_MAX, Some(1))),
-            Some(STEADY_LOOKS)
+            checks_until_promoted(&status(LAG_MAX, Some(1))),
+            Some(CHECKS_REQUIRED)
         );
     }
 
     #[test]
-    fn a_learner_that_lags_or_is_silent_is_not() {
-        assert_eq!(looks_until_promoted(&status(LAG_MAX + 1, Some(1))), None);
+    fn lagging_or_unresponsive_learner_is_not_promoted() {
+        assert_eq!(checks_until_promoted(&status(LAG_MAX + 1, Some(1))), None);
         assert_eq!(
-            looks_until_promoted(&status(0, Some(SILENT_TICKS_MAX + 1))),
+            checks_until_promoted(&status(0, Some(UNRESPONSIVE_TICKS_MAX + 1))),
             None
         );
-        assert_eq!(looks_until_promoted(&status(0, None)), None);
+        assert_eq!(checks_until_promoted(&status(0, None)), None);
         let follower = Status {
             role: Role::Follower,
             ..status(0, Some(1))
         };
-        assert_eq!(looks_until_promoted(&follower), None);
+        assert_eq!(checks_until_promoted(&follower), None);
         let joint = Status {
             outgoing: vec![1],
             ..status(0, Some(1))
         };
-        assert_eq!(looks_until_promoted(&joint), None);
+        assert_eq!(checks_until_promoted(&joint), None);
     }
 
     #[test]
-    fn one_bad_look_starts_the_time_anew() {
-        let mut steadiness = Steadiness::default();
-        for _ in 1..STEADY_LOOKS {
-            assert_eq!(steadiness.look(&status(0, Some(1)), |_| false), None);
+    fn failed_check_resets_the_count() {
+        let mut tracker = PromotionTracker::default();
+        for _ in 1..CHECKS_REQUIRED {
+            assert_eq!(tracker.check(&status(0, Some(1)), |_| false), None);
         }
         assert_eq!(
-            steadiness.look(&status(LAG_MAX + 1, Some(1)), |_| false),
+            tracker.check(&status(LAG_MAX + 1, Some(1)), |_| false),
             None
         );
-        assert_eq!(steadiness.look(&status(0, Some(1)), |_| false), None);
+        assert_eq!(tracker.check(&status(0, Some(1)), |_| false), None);
     }
 
     #[test]
-    fn a_learner_gets_no_vote_before_its_data_directory_is_on_record() {
+    fn promotion_requires_announced_data_directory() {
         let joined = MemberRecord {
             id: 4,
             ..MemberRecord::default()
@@ -187,10 +192,10 @@ mod tests {
     }
 
     #[test]
-    fn a_member_made_a_learner_by_a_person_stays_one() {
-        let mut steadiness = Steadiness::default();
-        for _ in 0..2 * STEADY_LOOKS {
-            assert_eq!(steadiness.look(&status(0, Some(1)), |id| id == 4), None);
+    fn demoted_member_is_not_promoted() {
+        let mut tracker = PromotionTracker::default();
+        for _ in 0..2 * CHECKS_REQUIRED {
+            assert_eq!(tracker.check(&status(0, Some(1)), |id| id == 4), None);
         }
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// A request kind without meaning: every version answers it at once with an empty response.
+/// An unassigned request kind, to which every version replies immediately with an empty response.
 const PROBE: u8 = 0;
 const INTERVAL: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);

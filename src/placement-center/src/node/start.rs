@@ -1,10 +1,10 @@
-//! The order of a start. Everything that can refuse comes before the first listener accepts.
+//! The startup sequence. Every step that can fail runs before the first listener accepts.
 
 use super::announce::announce;
 use super::compaction::compact;
 use super::controllers::spawn_controllers;
 use super::error::StartError;
-use super::founding::{self, Founding};
+use super::founding::{self, ClusterOrigin};
 use super::listeners::into_tokio;
 use super::peers::{NodeHost, Requester, follow_members, watch_transport};
 use super::promotion::promote;
@@ -31,11 +31,11 @@ use std::sync::{Arc, OnceLock};
 use storage::{DataDir, LogStore, OpenOptions, StateStore, Stores};
 use tokio_util::sync::CancellationToken;
 
-/// Election timeouts that a request waits for a leader: one to notice that the old one is gone, one to elect,
-/// and one for the time of an election that nobody won.
+/// Election timeouts that a request waits for a leader: one to detect the failure, one to elect, and one for a split
+/// vote.
 const LEADER_WAIT_ELECTIONS: u32 = 3;
 
-/// Storage and consensus of a node, running.
+/// A server's running storage and consensus group.
 struct Opened {
     handle: Handle<Reply>,
     group: Group,
@@ -87,7 +87,7 @@ pub(super) async fn start(
     let (founding, opened) = open(&config, &record, &tls, &listeners.peer).await?;
     let auth = &opened.published.auth;
     auth.tokens().set_life(config.auth.token_ttl);
-    // The others may have restricted access while this node was away.
+    // Authentication may have been enabled while this member was down.
     auth.doubt();
     let requester = Requester::default();
     let audit_log: Arc<dyn AuditLog> = sockets.log_level.clone();
@@ -101,7 +101,7 @@ pub(super) async fn start(
     Ok(serve(config, sockets, founding, opened, (cluster, record)))
 }
 
-/// Where clients come in.
+/// The client listeners and their settings.
 struct Sockets {
     grpc: tokio::net::TcpListener,
     http: tokio::net::TcpListener,
@@ -113,13 +113,13 @@ struct Sockets {
     jwt: Option<Jwt>,
 }
 
-/// Opens the data directory, finds the cluster it belongs to or is to belong to, and starts the group.
+/// Opens the data directory, determines its cluster, and starts the group.
 async fn open(
     config: &Config,
     record: &MemberRecord,
     tls: &Tls,
     listener: &TcpListener,
-) -> Result<(Founding, Opened), StartError> {
+) -> Result<(ClusterOrigin, Opened), StartError> {
     let (directory, stores) = blocking(config.clone(), |config| {
         let (directory, stores) = open_stores(&config)?;
         if config.force_new_cluster {
@@ -160,7 +160,7 @@ async fn open(
 fn serve(
     config: Config,
     mut sockets: Sockets,
-    founding: Founding,
+    founding: ClusterOrigin,
     opened: Opened,
     (cluster, record): (Arc<Cluster>, MemberRecord),
 ) -> Node {
@@ -172,7 +172,8 @@ fn serve(
     cluster.watches.get_or_init(|| watches.clone());
     let running = (watches, sockets.jwt.take(), cut.clone());
     let context = Context::new(parts(&config, &opened, (&cluster, &record), running));
-    let (shutdown_timeout, hand_over_time) = (config.limits.shutdown_timeout, config.raft.election);
+    let (shutdown_timeout, transfer_timeout) =
+        (config.limits.shutdown_timeout, config.raft.election);
     let members = opened.published.members;
     let following = follow_members(
         record.clone(),
@@ -214,7 +215,7 @@ fn serve(
         addresses,
         renewal,
         shutdown_timeout,
-        hand_over_time,
+        transfer_timeout,
         handle: opened.handle,
         group: opened.group,
         requester,
@@ -250,7 +251,7 @@ fn listen(
     });
 }
 
-/// What the services work with.
+/// The dependencies of the services.
 fn parts(
     config: &Config,
     opened: &Opened,
@@ -279,7 +280,7 @@ fn parts(
     }
 }
 
-/// Starts what forgets history by itself.
+/// Starts auto-compaction.
 fn start_compaction(config: &Config, opened: &Opened, tasks: &mut Tasks, stop: &CancellationToken) {
     let published = Arc::clone(&opened.published.kv);
     let handle = opened.handle.with_priority(Priority::Vital);
@@ -290,7 +291,7 @@ fn start_compaction(config: &Config, opened: &Opened, tasks: &mut Tasks, stop: &
     );
 }
 
-/// Starts the hub of watches, and the task that tells it of a leader that stays away.
+/// Starts the watch hub, and the task that notifies it of a prolonged loss of the leader.
 fn start_watches(
     config: &Config,
     opened: &Opened,
@@ -305,14 +306,14 @@ fn start_watches(
         tuning: watch::Tuning::default(),
     });
     tasks.spawn("watches", runner.run(stop.clone()));
-    let patience = LEADER_WAIT_ELECTIONS * config.raft.election;
+    let leader_wait = LEADER_WAIT_ELECTIONS * config.raft.election;
     let handle = opened.handle.clone();
-    let following = watch::follow_leader(handle, hub.clone(), patience, stop.clone());
+    let following = watch::follow_leader(handle, hub.clone(), leader_wait, stop.clone());
     tasks.spawn("leader of watches", following);
     hub
 }
 
-/// What clients are told about this node.
+/// This member's identity as reported to clients.
 fn identity(config: &Config, cluster_id: u64, record: &MemberRecord) -> Identity {
     let peer_scheme = scheme(&config.tls.peer);
     Identity {
@@ -326,7 +327,7 @@ fn identity(config: &Config, cluster_id: u64, record: &MemberRecord) -> Identity
     }
 }
 
-/// What this node says of itself.
+/// The record that this member announces.
 fn record(config: &Config, addresses: Addresses) -> MemberRecord {
     let advertised = config.advertised(addresses.peer, addresses.grpc, addresses.http);
     let scheme = scheme(&config.tls.client);
@@ -340,14 +341,14 @@ fn record(config: &Config, addresses: Addresses) -> MemberRecord {
     }
 }
 
-/// How the address of a port begins.
+/// The URL scheme of a port.
 fn scheme(files: &TlsFiles) -> &'static str {
     if files.is_set() { "https" } else { "http" }
 }
 
 fn cluster(
     config: &Config,
-    founding: &Founding,
+    founding: &ClusterOrigin,
     opened: &Opened,
     (requester, audit_log): (&Requester, Arc<dyn AuditLog>),
 ) -> Cluster {
@@ -367,8 +368,7 @@ fn cluster(
     }
 }
 
-/// Starts the transport; from here on the group talks to the others. Returns the node's record with what its
-/// data directory adds.
+/// Starts the peer transport. Returns the member record, completed with the data directory's identity.
 fn connect(
     config: &Config,
     record: MemberRecord,
@@ -412,7 +412,7 @@ fn connect(
     Ok(record)
 }
 
-/// Runs what blocks on the disk off the runtime's workers.
+/// Runs blocking disk work off the runtime's worker threads.
 async fn blocking<C, T>(
     input: C,
     work: impl FnOnce(C) -> Result<T, StartError> + Send + 'static,
@@ -443,7 +443,7 @@ fn open_stores(config: &Config) -> Result<(DataDir, Stores), StartError> {
     })
 }
 
-/// Loads the state and starts the group; replay goes on behind it.
+/// Loads the state and starts the group; replay continues in the background.
 fn start_group(
     config: consensus::Config,
     placement: &PlacementConfig,
@@ -458,7 +458,7 @@ fn start_group(
     let vital = handle.with_priority(Priority::Vital);
     let leases = Leases::new(vital.clone(), Arc::clone(&published.leases), election);
     let brokers = Brokers::new(vital, Arc::clone(&published.placement), placement);
-    // What the log tells of logins before this start is old news.
+    // Logins replayed from before this start must not restore their tokens.
     let replayed = handle.status().last_index;
     published.auth.tokens().forget_up_to(replayed);
     Ok(Opened {
@@ -473,7 +473,10 @@ fn start_group(
     })
 }
 
-fn group_config(config: &Config, founding: &Founding) -> Result<consensus::Config, StartError> {
+fn group_config(
+    config: &Config,
+    founding: &ClusterOrigin,
+) -> Result<consensus::Config, StartError> {
     let new_instance = peer::random().map_err(StartError::Random)?;
     Ok(consensus::Config {
         node_id: config.node_id,
@@ -483,7 +486,7 @@ fn group_config(config: &Config, founding: &Founding) -> Result<consensus::Confi
         cluster_id: founding.cluster_id,
         heartbeat: config.raft.heartbeat,
         election: config.raft.election,
-        // Clusters that run side by side should not hold their elections in step.
+        // Keeps clusters that run side by side from holding their elections in step.
         seed: founding.cluster_id,
         proposals_count_max: config.limits.proposals_count_max,
         proposals_bytes_max: config.limits.proposals_bytes_max,

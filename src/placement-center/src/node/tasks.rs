@@ -1,4 +1,4 @@
-//! The tasks of a node: each has a name, none is detached, and the end of any of them is noticed.
+//! Supervises a server's tasks: each has a name, none is detached, and every exit is noticed.
 
 use super::error::RunError;
 use crate::http::panic_text;
@@ -62,7 +62,7 @@ impl Tasks {
     pub(super) async fn next(&mut self) -> TaskEnd {
         match self.running.join_next().await {
             Some(Ok(ended)) => ended,
-            // A task catches its own panic and is aborted only by `abort`, which nobody joins after.
+            // Not expected: tasks catch their own panics, and are aborted only by `abort`, which consumes `self`.
             Some(Err(error)) => TaskEnd {
                 task: "unknown",
                 result: Err(Failure::Error(error.into())),
@@ -81,7 +81,7 @@ impl Tasks {
         }
     }
 
-    /// Ends what still runs and returns the first failure seen.
+    /// Aborts the remaining tasks and returns the first failure seen.
     pub(super) async fn abort(mut self) -> Option<TaskEnd> {
         self.running.shutdown().await;
         self.failed
@@ -96,10 +96,10 @@ mod tests {
     async fn a_panic_keeps_the_name_of_its_task() {
         let mut tasks = Tasks::default();
         tasks.spawn::<_, std::io::Error>("waiting", std::future::pending());
-        tasks.spawn::<_, std::io::Error>("broken", async { panic!("a planted bug") });
+        tasks.spawn::<_, std::io::Error>("broken", async { panic!("deliberate panic") });
         match tasks.next().await.into_error() {
             RunError::TaskPanicked { task, message } => {
-                assert_eq!((task, message.as_str()), ("broken", "a planted bug"))
+                assert_eq!((task, message.as_str()), ("broken", "deliberate panic"))
             }
             other => panic!("{other:?}"),
         }

@@ -1,4 +1,4 @@
-//! Starts and stops on real directories and sockets.
+//! Tests startup and shutdown with real directories and sockets.
 #![allow(clippy::disallowed_methods, reason = "tests spawn what they wait for")]
 
 use super::{Listeners, Node, RunError, StartError};
@@ -34,7 +34,7 @@ async fn start_ready(config: Config) -> Node {
 }
 
 #[tokio::test]
-async fn a_node_keeps_what_it_was_told_over_a_restart() {
+async fn writes_survive_restart() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = start_ready(config(directory.path())).await;
     assert_eq!(
@@ -73,7 +73,7 @@ async fn a_second_node_on_the_same_directory_is_refused() {
 }
 
 #[tokio::test]
-async fn what_cannot_work_is_refused_before_the_disk_is_touched() {
+async fn invalid_config_is_rejected_before_touching_disk() {
     let directory = tempfile::tempdir().expect("a directory");
     let refused = start(Config {
         node_id: 0,
@@ -112,13 +112,13 @@ async fn a_directory_of_another_node_is_refused() {
 }
 
 #[tokio::test]
-async fn a_stopped_node_lets_go_of_its_ports() {
+async fn stopped_node_releases_its_ports() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = start_ready(config(directory.path())).await;
     let addresses = node.addresses();
     let (stop_tx, stop_rx) = tokio::sync::oneshot::channel::<()>();
     let running = tokio::spawn(node.run_until(async {
-        // An error means that the sender is gone, which asks for the same.
+        // A dropped sender also requests shutdown.
         let _ = stop_rx.await;
     }));
     assert_eq!(get(addresses.http, "/livez").await.status, 200);
@@ -138,7 +138,7 @@ async fn a_panic_in_a_task_stops_the_node_with_its_name() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut node = start_ready(config(directory.path())).await;
     node.tasks
-        .spawn::<_, std::io::Error>("planted", async { panic!("a planted bug") });
+        .spawn::<_, std::io::Error>("panicking", async { panic!("deliberate panic") });
     let ended = timeout(PATIENCE, node.run_until(std::future::pending()))
         .await
         .expect("stops");
@@ -146,7 +146,7 @@ async fn a_panic_in_a_task_stops_the_node_with_its_name() {
         matches!(
             ended,
             Err(RunError::TaskPanicked {
-                task: "planted",
+                task: "panicking",
                 ..
             })
         ),
@@ -170,14 +170,14 @@ async fn write_until_refused(
         drop(connected);
         let path = format!("/v1/kv/load/{writer}/{number}");
         let sending = tokio::spawn(async move { send(address, "PUT", &path, &[], b"v").await });
-        // A connection refused or closed before a request was read has no answer: `send` panics.
-        let Ok(answer) = sending.await else {
+        // `send` panics if the connection is refused or closed before the request is read.
+        let Ok(response) = sending.await else {
             return Ok(number);
         };
-        match answer.status {
+        match response.status {
             200 => (),
-            503 if answer.error_code() == "stopping" => return Ok(number),
-            _ => return Err(format!("{answer:?}")),
+            503 if response.error_code() == "stopping" => return Ok(number),
+            _ => return Err(format!("{response:?}")),
         }
     }
     unreachable!("the loop ends with the server")
@@ -194,14 +194,14 @@ async fn shutdown_under_load_answers_clearly_and_loses_nothing() {
         .collect();
     let loaded = async { while get(address, "/v1/kv/load/0/20").await.status != 200 {} };
     timeout(PATIENCE, loaded).await.expect("writes arrive");
-    let begun = Instant::now();
+    let start = Instant::now();
     node.shutdown(Duration::from_secs(4))
         .await
         .expect("a clean stop");
     assert!(
-        begun.elapsed() < Duration::from_secs(5),
+        start.elapsed() < Duration::from_secs(5),
         "{:?}",
-        begun.elapsed()
+        start.elapsed()
     );
     let mut acknowledged = Vec::new();
     for writer in writers {
@@ -211,13 +211,13 @@ async fn shutdown_under_load_answers_clearly_and_loses_nothing() {
     for (writer, count) in acknowledged.into_iter().enumerate() {
         assert!(count > 0 || writer > 0);
         for number in 0..count {
-            let answer = get(
+            let response = get(
                 node.addresses().http,
                 &format!("/v1/kv/load/{writer}/{number}"),
             )
             .await;
             assert_eq!(
-                answer.status, 200,
+                response.status, 200,
                 "acknowledged write {writer}/{number} of {count} is lost"
             );
         }
@@ -262,7 +262,7 @@ async fn a_request_in_flight_is_finished_before_the_node_stops() {
 }
 
 #[tokio::test]
-async fn a_request_that_outlasts_the_drain_is_told_that_the_node_stops() {
+async fn request_outlasting_drain_gets_stopping() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = start_ready(config(directory.path())).await;
     let mut client = TcpStream::connect(node.addresses().http)
@@ -275,18 +275,18 @@ async fn a_request_that_outlasts_the_drain_is_told_that_the_node_stops() {
         .read_exact(&mut invited)
         .await
         .expect("the handler waits for the body");
-    let begun = Instant::now();
+    let start = Instant::now();
     node.shutdown(Duration::from_secs(1))
         .await
         .expect("a clean stop");
     assert!(
-        begun.elapsed() < Duration::from_secs(5),
+        start.elapsed() < Duration::from_secs(5),
         "{:?}",
-        begun.elapsed()
+        start.elapsed()
     );
-    let answer = read_answer(&mut client).await;
+    let response = read_answer(&mut client).await;
     assert_eq!(
-        (answer.status, answer.error_code().as_str()),
+        (response.status, response.error_code().as_str()),
         (503, "stopping")
     );
 }

@@ -1,18 +1,18 @@
-//! What can be wrong with a single shard.
+//! Problems that a single shard can have.
 
 use crate::http::ApiError;
 use scheduler::entity::{GroupId, Shard, ShardId};
 use scheduler::{Availability, DownNodes, Spread};
 use std::str::FromStr;
 
-/// Something that is not as the policy of a group wants it.
+/// A way in which a shard violates its group's policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ailment {
+pub(super) enum ShardProblem {
     /// See [`Availability::Unavailable`].
     Unavailable,
-    /// Fewer copies are in sync than there should be.
+    /// Fewer replicas are in sync than the policy requires.
     UnderReplicated,
-    /// More copies than necessary stand in one rack, zone or host.
+    /// More replicas than necessary share a rack, zone or host.
     Crowded,
     /// See [`Availability::UnderMinIsr`].
     UnderMinIsr,
@@ -20,15 +20,15 @@ pub(super) enum Ailment {
     Stalled,
 }
 
-/// Each with its name in parameters and answers.
-const AILMENTS: [(Ailment, &str); 5] = [
-    (Ailment::Unavailable, WORDS[0]),
-    (Ailment::UnderReplicated, WORDS[1]),
-    (Ailment::Crowded, WORDS[2]),
-    (Ailment::UnderMinIsr, WORDS[3]),
-    (Ailment::Stalled, WORDS[4]),
+/// Each problem with its name in parameters and responses.
+const PROBLEMS: [(ShardProblem, &str); 5] = [
+    (ShardProblem::Unavailable, PROBLEM_NAMES[0]),
+    (ShardProblem::UnderReplicated, PROBLEM_NAMES[1]),
+    (ShardProblem::Crowded, PROBLEM_NAMES[2]),
+    (ShardProblem::UnderMinIsr, PROBLEM_NAMES[3]),
+    (ShardProblem::Stalled, PROBLEM_NAMES[4]),
 ];
-pub(super) const WORDS: &[&str] = &[
+pub(super) const PROBLEM_NAMES: &[&str] = &[
     "unavailable",
     "under_replicated",
     "crowded",
@@ -36,48 +36,48 @@ pub(super) const WORDS: &[&str] = &[
     "stalled",
 ];
 
-impl FromStr for Ailment {
+impl FromStr for ShardProblem {
     type Err = ApiError;
 
-    fn from_str(text: &str) -> Result<Ailment, ApiError> {
-        let known = AILMENTS.iter().find(|(_, word)| *word == text);
-        known.map(|(ailment, _)| *ailment).ok_or_else(|| {
-            let words = AILMENTS.map(|(_, word)| word).join(", ");
+    fn from_str(text: &str) -> Result<ShardProblem, ApiError> {
+        let known = PROBLEMS.iter().find(|(_, name)| *name == text);
+        known.map(|(problem, _)| *problem).ok_or_else(|| {
+            let names = PROBLEMS.map(|(_, name)| name).join(", ");
             ApiError::bad_request(
                 format!("parameter only is {text:?}"),
-                format!("only is one of {words}"),
+                format!("only is one of {names}"),
             )
         })
     }
 }
 
-/// Looks at shards, best at those of one group after the other.
-pub(super) struct Doctor<'a> {
+/// Checks shards for problems. Caches per group, so shards should be checked in group order.
+pub(super) struct ProblemChecker<'a> {
     state: &'a scheduler::State,
     down: &'a DownNodes,
     group: Option<(GroupId, Spread<'a>)>,
 }
 
-impl<'a> Doctor<'a> {
-    pub(super) fn new(state: &'a scheduler::State, down: &'a DownNodes) -> Doctor<'a> {
-        Doctor {
+impl<'a> ProblemChecker<'a> {
+    pub(super) fn new(state: &'a scheduler::State, down: &'a DownNodes) -> ProblemChecker<'a> {
+        ProblemChecker {
             state,
             down,
             group: None,
         }
     }
 
-    pub(super) fn has(&mut self, id: ShardId, shard: &Shard, ailment: Ailment) -> bool {
+    pub(super) fn has(&mut self, id: ShardId, shard: &Shard, problem: ShardProblem) -> bool {
         let Some(group) = self.state.group(id.group) else {
             return false;
         };
         let is = |wanted| self.down.availability(shard, &group.policy) == wanted;
-        match ailment {
-            Ailment::Unavailable => is(Availability::Unavailable),
-            Ailment::UnderMinIsr => is(Availability::UnderMinIsr),
-            Ailment::Stalled => is(Availability::Stalled),
-            Ailment::UnderReplicated => self.down.is_under_replicated(shard, &group.policy),
-            Ailment::Crowded => {
+        match problem {
+            ShardProblem::Unavailable => is(Availability::Unavailable),
+            ShardProblem::UnderMinIsr => is(Availability::UnderMinIsr),
+            ShardProblem::Stalled => is(Availability::Stalled),
+            ShardProblem::UnderReplicated => self.down.is_under_replicated(shard, &group.policy),
+            ShardProblem::Crowded => {
                 let known = self.group.take().filter(|(known, _)| *known == id.group);
                 let (_, spread) = self
                     .group
@@ -93,11 +93,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_ailment_has_a_name() {
-        for (ailment, word) in AILMENTS {
-            assert_eq!(word.parse().ok(), Some(ailment));
+    fn problems_parse_by_name() {
+        for (problem, name) in PROBLEMS {
+            assert_eq!(name.parse().ok(), Some(problem));
         }
-        let error = "ill".parse::<Ailment>().expect_err("no such word");
+        let error = "ill".parse::<ShardProblem>().expect_err("no such word");
         assert_eq!(error.code(), "bad_request");
     }
 }

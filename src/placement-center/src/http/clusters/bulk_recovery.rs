@@ -1,4 +1,4 @@
-//! Recovers many shards without a leader: a preview of what would be chosen, and the recovery of what was previewed.
+//! Bulk recovery of leaderless shards: previews the choice of leaders, then recovers the previewed shards.
 
 use super::names::{Named, find_cluster, find_group, find_shard, named, shard_name, shard_parts};
 use super::shards::{GROUP, scan_from};
@@ -17,7 +17,7 @@ use scheduler::{Command, LogReport, Recovery};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Shards of one request, and those that are worked on at once.
+/// Maximum shards per request.
 const SHARDS_MAX: usize = 1_000;
 const CONCURRENCY: usize = 64;
 
@@ -36,14 +36,14 @@ pub(super) fn routes() -> Api<Shared> {
             preview,
             about("preview_recovery", preview_text)
                 .query(&[GROUP, LIMIT, AFTER])
-                .answers::<Previews>(200),
+                .returns::<Previews>(200),
         )
         .post(
             path,
             recover,
             about("recover_shards", recover_text)
                 .takes::<Approval>(HINT)
-                .answers::<Outcomes>(200),
+                .returns::<Outcomes>(200),
         )
 }
 
@@ -51,23 +51,23 @@ pub(super) fn routes() -> Api<Shared> {
 #[schema(as = RecoveryPreviews)]
 struct Previews {
     shards: Vec<Preview>,
-    /// Where the next page is.
+    /// URL of the next page.
     next: Option<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = RecoveryPreview)]
 struct Preview {
-    /// Group and number.
+    /// Shard name: `group/number`.
     shard: String,
     shard_epoch: u64,
-    /// The broker that would lead; none: see `obstacle`.
+    /// The broker that would become leader; if null, see `obstacle`.
     chosen: Option<NodeId>,
-    /// Every replica has reported the same log, so the choice among them loses nothing.
+    /// All replicas reported the same log end, so no choice among them loses records.
     replicas_agree: bool,
     /// The logs that brokers have reported.
     logs: Vec<Log>,
-    /// Brokers that were in sync last and have not reported. They may have more than the chosen one.
+    /// Brokers of the last known ISR that have not reported. They may have more records than the chosen one.
     missing: Vec<NodeId>,
     /// Why the shard cannot be recovered now.
     obstacle: Option<String>,
@@ -90,9 +90,9 @@ impl Preview {
         let ends = |node| log(node).map(|it| (it.last_epoch, it.end));
         let chosen = match state.silent_copy(id, reports) {
             Some(node) => Err(format!(
-                "broker {node} runs and has not reported its log yet"
+                "broker {node} is running but has not reported its log yet"
             )),
-            None if reports.is_empty() => Err("no broker with a replica runs".to_owned()),
+            None if reports.is_empty() => Err("no broker with a replica is running".to_owned()),
             None => state
                 .recovery_leader(id, reports)
                 .map_err(|it| it.to_string()),
@@ -126,7 +126,7 @@ async fn preview(
     let query = Query::parse(&uri, &[GROUP, LIMIT, AFTER])?;
     let (limit, name) = (query.limit()?.min(SHARDS_MAX), named(name)?);
     let (group, after) = (query.text(GROUP), query.text(AFTER));
-    let look = |state: &scheduler::State| {
+    let read = |state: &scheduler::State| {
         let cluster = find_cluster(state, &name)?.id;
         let group = group.as_deref().map(|it| find_group(state, cluster, it));
         let group = group.transpose()?.map(|it| it.id);
@@ -142,7 +142,7 @@ async fn preview(
             .map(|id| (id, shard_name(state, id)));
         Ok(named.collect())
     };
-    let leaderless = shared.model(look).await?;
+    let leaderless = shared.read_state(read).await?;
     let (leaderless, next) = page(leaderless, limit, |(_, last)| next_page(&uri, last));
     let shared = &shared;
     let previews = stream::iter(leaderless).map(|(id, _)| async move {
@@ -161,7 +161,7 @@ async fn preview(
 struct Approval {
     #[schema(max_items = 1000)]
     shards: Vec<Previewed>,
-    /// Records that only other replicas have are given up, acknowledged ones too.
+    /// Accepts the loss of records that only other replicas have, including acknowledged ones.
     #[serde(default)]
     accept_loss: bool,
 }
@@ -170,7 +170,7 @@ struct Approval {
 #[schema(as = PreviewedShard)]
 #[serde(deny_unknown_fields)]
 struct Previewed {
-    /// Group and number.
+    /// Shard name: `group/number`.
     shard: String,
     /// From the preview. A shard that has changed since is not recovered.
     shard_epoch: u64,
@@ -187,7 +187,7 @@ struct Outcomes {
 #[schema(as = RecoveryOutcome)]
 struct Outcome {
     shard: String,
-    /// Why it failed; none: the shard has a leader.
+    /// Why recovery failed; null if the shard now has a leader.
     error: Option<String>,
 }
 
@@ -201,11 +201,11 @@ async fn recover(
     let body = json_body::read(request, &shared.limits).await?;
     let approval: Approval = json_body::parse(&body, HINT)?;
     if !approval.accept_loss {
-        let message = "acknowledged records may be lost, and accept_loss does not agree to that";
+        let message = "acknowledged records may be lost; set accept_loss to proceed";
         return Err(ApiError::bad_request(message, HINT));
     }
     if approval.shards.len() > SHARDS_MAX {
-        return Err(ApiError::bad_request("there are too many shards", HINT));
+        return Err(ApiError::bad_request("too many shards", HINT));
     }
     shared.cluster(&name).await?;
     let (shared, name) = (&shared, &name);

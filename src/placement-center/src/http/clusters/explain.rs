@@ -1,4 +1,4 @@
-//! Why a shard is where it is, in words: what each node has to do with it, or what speaks against that.
+//! Explains a shard's placement: each broker's role in it, or why the broker has no replica.
 
 use super::Shared;
 use super::names::{Named, find_shard, named};
@@ -18,10 +18,10 @@ use utoipa::ToSchema;
 pub(super) struct ExplanationView {
     shard: ShardView,
     nodes: Vec<ReasonView>,
-    /// At work on the shard, and what its next step waits for.
+    /// The operator running on the shard, if any. `waits_for` says what blocks its next step.
     operator: Option<OperatorId>,
     waits_for: Option<String>,
-    /// What keeps the cluster from beginning more moves.
+    /// The limit that keeps the cluster from starting more moves.
     limit: Option<String>,
 }
 
@@ -34,7 +34,7 @@ struct ReasonView {
     reason: String,
     replicas: u32,
     leaders: u32,
-    /// How far its copy goes, by its own account. Only while the shard has no leader.
+    /// The log end that the broker reported. Present only while the shard has no leader.
     log: Option<LogView>,
 }
 
@@ -60,7 +60,7 @@ impl ReasonView {
         }
     }
 
-    /// Adds what was said of its log, if it is among those that said something.
+    /// Adds the broker's log end, if it reported one.
     fn with_log(self, logs: &[LogReport]) -> ReasonView {
         let log = logs.iter().find(|log| log.node == self.node);
         let log = log.map(|log| LogView {
@@ -79,7 +79,7 @@ pub(super) async fn explain(
 ) -> Result<Json<ExplanationView>, ApiError> {
     Query::parse(&uri, &[])?;
     let (cluster, group, number) = named(name)?;
-    let look = |state: &scheduler::State| {
+    let read = |state: &scheduler::State| {
         let (id, shard) = find_shard(state, &cluster, &group, number)?;
         let explained = state.explain(id).expect("the shard was just found");
         let nodes = explained.nodes.into_iter();
@@ -94,9 +94,9 @@ pub(super) async fn explain(
         };
         Ok((view, lost))
     };
-    let (mut view, lost) = shared.model(look).await?;
+    let (mut view, lost) = shared.read_state(read).await?;
     if let Some(shard) = lost {
-        // Without the leader of the center there is still everything else to tell.
+        // Log ends need the center's leader; the rest is useful without them.
         let logs = shared.log_ends(shard).await.unwrap_or_default();
         let nodes = view.nodes.into_iter();
         view.nodes = nodes.map(|node| node.with_log(&logs)).collect();

@@ -1,4 +1,4 @@
-//! Groups of shards: made with their shards placed, changed, removed.
+//! Routes that create, change and delete shard groups.
 
 use super::names::{Named, find_cluster, find_group, named};
 use super::{Shared, next_page, page, revision};
@@ -21,11 +21,11 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use xxhash_rust::xxh3::xxh3_64;
 
-const HINT_CREATE: &str = "send {\"name\": \"orders\", \"shards\": 12}, and in \"policy\" what is not to be as usual, \
+const HINT_CREATE: &str = "send {\"name\": \"orders\", \"shards\": 12}, optionally with a \"policy\" that overrides the defaults, \
      such as {\"replicas\": 3, \"spread\": \"rack\"}";
-const HINT_UPDATE: &str = "send {\"shards\": 24}, {\"policy\": {\"priority\": 5}}, or both; \"expected\" names what the \
-     policy has to say before";
-/// How often a change is decided anew because somebody else was faster.
+const HINT_UPDATE: &str = "send {\"shards\": 24}, {\"policy\": {\"priority\": 5}}, or both; \"expected\" lists values that the \
+     current policy must have";
+/// Maximum attempts of a change that conflicts with concurrent changes.
 const ATTEMPTS_MAX: usize = 16;
 
 pub(super) fn routes() -> Api<Shared> {
@@ -39,35 +39,35 @@ pub(super) fn routes() -> Api<Shared> {
             list,
             about("list_groups", "Lists the groups of a cluster by name.")
                 .query(&[LIMIT, AFTER])
-                .answers::<Groups>(200),
+                .returns::<Groups>(200),
         )
         .post(
             groups,
             create,
-            about("create_group", "Makes a group and places its shards.")
+            about("create_group", "Creates a group and places its shards.")
                 .takes::<Creation>(HINT_CREATE)
-                .answers::<Created>(201),
+                .returns::<Created>(201),
         )
         .get(
             group,
             one,
-            about("get_group", "Shows a group.").answers::<GroupView>(200),
+            about("get_group", "Shows a group.").returns::<GroupView>(200),
         )
         .patch(
             group,
             update,
             about(
                 "change_group",
-                "Adds shards to a group or changes its policy. What is left out stays.",
+                "Adds shards to a group or changes its policy. Omitted fields are unchanged.",
             )
             .headers(&[IF_TAG])
             .takes::<Update>(HINT_UPDATE)
-            .answers::<Changed>(200),
+            .returns::<Changed>(200),
         )
         .delete(
             group,
             delete,
-            about("delete_group", "Deletes a group with its shards.").answers::<Changed>(200),
+            about("delete_group", "Deletes a group with its shards.").returns::<Changed>(200),
         )
 }
 
@@ -76,10 +76,10 @@ pub(super) fn routes() -> Api<Shared> {
 struct GroupView {
     name: String,
     id: GroupId,
-    /// How many it has.
+    /// Number of shards.
     shards: usize,
     policy: Policy,
-    /// Its shards by condition; only in the list of groups.
+    /// Shard counts by condition; only in the list of groups.
     #[serde(skip_serializing_if = "Option::is_none")]
     health: Option<ShardCounts>,
 }
@@ -87,7 +87,7 @@ struct GroupView {
 #[derive(Debug, Serialize, ToSchema)]
 struct Groups {
     groups: Vec<GroupView>,
-    /// Where the next page is.
+    /// URL of the next page.
     next: Option<String>,
 }
 
@@ -133,25 +133,25 @@ async fn one(
 ) -> Result<impl IntoResponse, ApiError> {
     Query::parse(&uri, &[])?;
     let (cluster, group) = named(name)?;
-    let look = |state: &scheduler::State| {
+    let read = |state: &scheduler::State| {
         let cluster = find_cluster(state, &cluster)?.id;
         Ok(GroupView::of(state, find_group(state, cluster, &group)?))
     };
-    let group = shared.model(look).await?;
+    let group = shared.read_state(read).await?;
     Ok((etag(version(&group)), Json(group)))
 }
 
-/// Tells a group as it was shown from what became of it; it has no number that grows.
+/// The group's ETag: a hash of its JSON, because a group has no version number.
 fn version(group: &GroupView) -> String {
     let text = serde_json::to_vec(group).expect("a group is JSON");
     format!("{:016x}", xxh3_64(&text))
 }
 
-/// What a policy is to be; the rest stays.
+/// A partial policy; omitted fields are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = PolicyChange)]
 #[serde(default, deny_unknown_fields)]
-struct Wish {
+struct PolicyPatch {
     #[schema(minimum = 1)]
     replicas: Option<u8>,
     #[schema(minimum = 1)]
@@ -162,18 +162,18 @@ struct Wish {
     priority: Option<u8>,
 }
 
-impl Wish {
-    /// Of a new group, a majority of the copies has to have a record unless something else is said.
+impl PolicyPatch {
+    /// The policy of a new group. `min_isr` defaults to a majority of the replicas.
     fn new_policy(&self) -> Policy {
-        let usual = Policy::default();
-        let replicas = self.replicas.unwrap_or(usual.replicas);
-        self.changed(&Policy {
+        let defaults = Policy::default();
+        let replicas = self.replicas.unwrap_or(defaults.replicas);
+        self.applied_to(&Policy {
             min_isr: replicas / 2 + 1,
-            ..usual
+            ..defaults
         })
     }
 
-    fn changed(&self, policy: &Policy) -> Policy {
+    fn applied_to(&self, policy: &Policy) -> Policy {
         Policy {
             replicas: self.replicas.unwrap_or(policy.replicas),
             min_isr: self.min_isr.unwrap_or(policy.min_isr),
@@ -191,11 +191,11 @@ impl Wish {
 struct Creation {
     name: String,
     shards: u32,
-    policy: Option<Wish>,
-    /// The nodes of each shard, the preferred leader first.
+    policy: Option<PolicyPatch>,
+    /// The brokers of each shard, preferred leader first.
     assignment: Option<Vec<Vec<NodeId>>>,
     /// After a restore: the id under which brokers still store the group. Its shards, or those that an existing group
-    /// of this id lacks, are led once the brokers have reported their logs.
+    /// with this id lacks, get leaders once the brokers have reported their logs.
     recover_id: Option<GroupId>,
 }
 
@@ -215,19 +215,19 @@ async fn create(
     Query::parse(request.uri(), &[])?;
     let cluster = named(cluster)?;
     let body = json_body::read(request, &shared.limits).await?;
-    let wanted: Creation = json_body::parse(&body, HINT_CREATE)?;
+    let creation: Creation = json_body::parse(&body, HINT_CREATE)?;
     let what = format!(
         "create group {:?} of {} shards in cluster {cluster:?}",
-        wanted.name, wanted.shards
+        creation.name, creation.shards
     );
     let group = NewGroup {
         cluster: shared.cluster(&cluster).await?,
-        name: wanted.name.clone(),
-        policy: wanted.policy.unwrap_or_default().new_policy(),
-        shards: wanted.shards,
-        assignment: wanted.assignment,
+        name: creation.name.clone(),
+        policy: creation.policy.unwrap_or_default().new_policy(),
+        shards: creation.shards,
+        assignment: creation.assignment,
     };
-    let command = match wanted.recover_id {
+    let command = match creation.recover_id {
         Some(id) => {
             shared
                 .parts
@@ -243,7 +243,7 @@ async fn create(
         return Err(Failure::Broken.into());
     };
     let created = Created {
-        name: wanted.name,
+        name: creation.name,
         id,
         revision: placed.revision,
     };
@@ -254,14 +254,14 @@ async fn create(
 #[schema(as = GroupChange)]
 #[serde(deny_unknown_fields)]
 struct Update {
-    /// How many it is to have; never fewer than before.
+    /// New number of shards; it cannot decrease.
     shards: Option<u32>,
-    policy: Option<Wish>,
-    /// What the policy has to say, or nothing changes.
-    expected: Option<Wish>,
+    policy: Option<PolicyPatch>,
+    /// Precondition: values that the current policy must have.
+    expected: Option<PolicyPatch>,
 }
 
-/// Changes what is given, and leaves the rest as others may have changed it meanwhile.
+/// Changes the given fields and preserves concurrent changes to the others.
 async fn update(
     State(shared): State<Shared>,
     name: Named<(String, String)>,
@@ -278,47 +278,49 @@ async fn update(
     } = json_body::parse(&body, HINT_UPDATE)?;
     if shards.is_none() && policy.is_none() {
         return Err(ApiError::bad_request(
-            "nothing is to be changed",
+            "the request changes nothing",
             HINT_UPDATE,
         ));
     }
     let changes = serde_json::json!({ "shards": shards, "policy": policy });
     let changes = crate::admin::wording::value(&changes);
     let what = format!("change group {group:?} of cluster {cluster:?}: {changes}");
-    let look = |state: &scheduler::State| {
+    let read = |state: &scheduler::State| {
         let found = find_group(state, find_cluster(state, &cluster)?.id, &group)?;
         let shown = GroupView::of(state, found);
         let is_other = |tag: &String| *tag != version(&shown);
         if condition.as_ref().is_some_and(is_other) {
             return Err(condition::changed());
         }
-        let agrees = |wish: &Wish| wish.changed(&found.policy) == found.policy;
-        if !expected.as_ref().is_none_or(agrees) {
+        let matches_policy = |patch: &PolicyPatch| patch.applied_to(&found.policy) == found.policy;
+        if !expected.as_ref().is_none_or(matches_policy) {
             return Err(Failure::from(Refusal::StalePolicy).into());
         }
         Ok(Command::ReviseGroup(GroupChange {
             group: found.id,
             expected: found.policy.clone(),
-            policy: policy.as_ref().map(|wish| wish.changed(&found.policy)),
+            policy: policy.as_ref().map(|patch| patch.applied_to(&found.policy)),
             shards,
-            // The tag stands for them, too.
+            // The ETag also covers the shard count.
             expected_shards: condition
                 .as_ref()
                 .map(|_| u32::try_from(shown.shards).unwrap_or(u32::MAX)),
         }))
     };
-    Ok(revision(&noted(&what, decided(&shared, look)).await?))
+    Ok(revision(
+        &noted(&what, propose_with_retry(&shared, read)).await?,
+    ))
 }
 
-/// Has a change made that is decided anew while others are faster.
-async fn decided(
+/// Builds and proposes a command, and retries if the policy changed concurrently.
+async fn propose_with_retry(
     shared: &Shared,
     decide: impl Fn(&scheduler::State) -> Result<Command, ApiError>,
 ) -> Result<Placed, ApiError> {
     let context = &shared.parts.context;
     let mut attempt = 1;
     loop {
-        let command = shared.model(&decide).await?;
+        let command = shared.read_state(&decide).await?;
         let placed = context.place(&command, shared.deadline()).await;
         let is_stale = matches!(placed, Err(Failure::Placement(Refusal::StalePolicy)));
         if !is_stale || attempt == ATTEMPTS_MAX {
@@ -335,11 +337,11 @@ async fn delete(
 ) -> Result<Json<Changed>, ApiError> {
     Query::parse(&uri, &[])?;
     let (cluster, name) = named(name)?;
-    let look = |state: &scheduler::State| {
+    let read = |state: &scheduler::State| {
         let cluster = find_cluster(state, &cluster)?.id;
         Ok(find_group(state, cluster, &name)?.id)
     };
-    let group = shared.model(look).await?;
+    let group = shared.read_state(read).await?;
     let what = format!("delete group {name:?} of cluster {cluster:?}");
     let command = Command::DeleteGroup { group };
     Ok(revision(&shared.change(&what, command).await?))
@@ -350,29 +352,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_is_made_without_a_word_of_its_policy() {
+    fn policy_is_optional_on_creation() {
         for body in [
             r#"{"name":"a","shards":1}"#,
             r#"{"name":"a","shards":1,"policy":null}"#,
         ] {
-            let wanted: Creation = serde_json::from_str(body).expect("a group");
-            let policy = wanted.policy.unwrap_or_default().new_policy();
+            let creation: Creation = serde_json::from_str(body).expect("a group");
+            let policy = creation.policy.unwrap_or_default().new_policy();
             assert_eq!(policy, Policy::default(), "{body}");
         }
     }
 
     #[test]
-    fn a_policy_is_what_is_asked_for_and_otherwise_as_it_was() {
-        let wish: Wish = serde_json::from_str(r#"{"replicas":5,"spread":"zone"}"#).expect("a wish");
-        let made = wish.new_policy();
+    fn patch_changes_only_given_fields() {
+        let patch: PolicyPatch =
+            serde_json::from_str(r#"{"replicas":5,"spread":"zone"}"#).expect("a patch");
+        let made = patch.new_policy();
         assert_eq!(
             (made.replicas, made.min_isr, made.spread),
             (5, 3, Domain::Zone)
         );
-        let wish: Wish = serde_json::from_str(r#"{"strictness":"strict"}"#).expect("a wish");
-        let changed = wish.changed(&made);
+        let patch: PolicyPatch =
+            serde_json::from_str(r#"{"strictness":"strict"}"#).expect("a patch");
+        let applied_to = patch.applied_to(&made);
         assert_eq!(
-            changed,
+            applied_to,
             Policy {
                 strictness: Strictness::Strict,
                 ..made
@@ -384,7 +388,10 @@ mod tests {
             r#"{"spread":"Rack"}"#,
             r#"{"copies":3}"#,
         ] {
-            assert!(serde_json::from_str::<Wish>(wrong).is_err(), "{wrong}");
+            assert!(
+                serde_json::from_str::<PolicyPatch>(wrong).is_err(),
+                "{wrong}"
+            );
         }
     }
 }

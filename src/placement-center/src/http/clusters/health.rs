@@ -1,12 +1,12 @@
-//! The health of a cluster: which shards accept writes, which brokers are down, and what to do about it.
+//! Cluster health: which shards accept writes, which brokers are down, and the remedies.
 
 mod problems;
 
 use super::Shared;
-use super::ailments::{Ailment, Doctor};
+use super::ailments::{ProblemChecker, ShardProblem};
 use super::names::{Named, named};
 use super::nodes::NodeStatus;
-use super::planning::Strain;
+use super::planning::WorstLoss;
 use crate::http::ApiError;
 use crate::http::decode::Query;
 use crate::http::reference::{Api, about};
@@ -22,25 +22,25 @@ use scheduler::{Intent, IntentState, ShardCounts};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// Shards that are looked at before others get a turn: a millisecond's worth or two.
-const LOOK: usize = 5_000;
+/// Shards scanned between yields; takes one or two milliseconds.
+const SCAN_BATCH: usize = 5_000;
 
 pub(super) fn routes() -> Api<Shared> {
-    let text = "Counts what is wrong in a cluster, and tells what one more loss would bring.";
+    let text = "Reports a cluster's problems and the worst-case effect of losing one more broker.";
     let about = about("get_cluster_health", text);
     let path = "/v1/clusters/{cluster}/health";
-    Api::section("clusters").get(path, health, about.answers::<Health>(200))
+    Api::section("clusters").get(path, health, about.returns::<Health>(200))
 }
 
-/// What is wrong in a cluster.
+/// The health of a cluster.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = ClusterHealth)]
 struct Health {
     /// There are no problems.
     healthy: bool,
-    /// The worst first.
+    /// Most severe first.
     problems: Vec<Problem>,
-    /// All of them: `writable`, `unavailable`, `under_min_isr` and `stalled` together.
+    /// Total shards: the sum of `writable`, `unavailable`, `under_min_isr` and `stalled`.
     shards: u64,
     /// Shards that accept writes.
     writable: u64,
@@ -48,11 +48,11 @@ struct Health {
     unavailable: u64,
     /// Shards that have a leader and refuse writes, because fewer than `min_isr` live replicas are in sync.
     under_min_isr: u64,
-    /// Shards whose writes wait until the leader removes a dead replica from the in-sync set.
+    /// Shards whose writes wait until the leader removes a dead replica from the ISR.
     stalled: u64,
-    /// Shards with fewer live replicas in sync than there should be.
+    /// Shards with fewer live in-sync replicas than their policy requires.
     under_replicated: u64,
-    /// Shards with more copies than necessary in one rack, zone or host.
+    /// Shards with more replicas than necessary in one rack, zone or host.
     crowded: u64,
     /// The ids of the brokers without a valid lease.
     nodes_not_serving: Vec<NodeId>,
@@ -62,11 +62,11 @@ struct Health {
     nodes_frozen: Vec<NodeId>,
     /// Work that is progressing or blocked.
     intents: Vec<Intent>,
-    /// Before anything is moved.
-    one_more_lost: Strain,
+    /// The worst-case effect of losing one more broker, before any replica is moved.
+    one_more_lost: WorstLoss,
 }
 
-/// Brokers by what is wrong with them.
+/// Brokers that do not serve, by cause.
 #[derive(Debug, Default)]
 struct Outages {
     not_serving: Vec<NodeId>,
@@ -79,7 +79,7 @@ struct Outages {
 impl Outages {
     fn of<'a>(nodes: impl Iterator<Item = &'a Node>, lapses: &Lapses) -> Outages {
         let mut outages = Outages::default();
-        // Hidden ones never serve.
+        // Hidden brokers never serve.
         for node in nodes.filter(|node| !node.run.hidden) {
             match NodeStatus::of(node, lapses) {
                 NodeStatus::Serving | NodeStatus::Draining | NodeStatus::Stopping => continue,
@@ -96,14 +96,14 @@ impl Outages {
     }
 }
 
-/// What the loss of any one broker would mean, found out while all shards are looked at anyway.
-struct Outlook {
+/// Accumulates the effect of losing each broker during the shard scan.
+struct LossForecast {
     nodes: Vec<NodeId>,
     losses: Losses,
 }
 
-impl Outlook {
-    fn new(state: &scheduler::State, cluster: ClusterId) -> Outlook {
+impl LossForecast {
+    fn new(state: &scheduler::State, cluster: ClusterId) -> LossForecast {
         let weighed = state.nodes(cluster).map(|node| {
             let node_key = NodeKey {
                 cluster,
@@ -112,7 +112,7 @@ impl Outlook {
             let weight = if node.may_lead() { node.weight } else { 0 };
             (weight, state.tally(node_key).leaders)
         });
-        Outlook {
+        LossForecast {
             losses: Losses::new(weighed),
             nodes: state.nodes(cluster).map(|node| node.id).collect(),
         }
@@ -120,7 +120,7 @@ impl Outlook {
 
     fn count(&mut self, shard: &Shard) {
         let nodes = &self.nodes;
-        // Whoever came since the look began is left out.
+        // Brokers that registered after the scan began are ignored.
         let position = |node: NodeId| u32::try_from(nodes.binary_search(&node).ok()?).ok();
         let leader = shard.leader.and_then(|leader| position(leader.node));
         self.losses.count(leader, shard.isr().filter_map(position));
@@ -137,23 +137,27 @@ async fn health(
     let mut scan = Scan::new(cluster, None, None);
     let (mut counts, mut crowded) = (ShardCounts::default(), 0);
     let placement = shared.parts.context.placement();
-    let (mut outlook, down, outages) = placement.read(|state| {
+    let (mut forecast, down, outages) = placement.read(|state| {
         let outages = Outages::of(state.nodes(cluster), &lapses);
-        (Outlook::new(state, cluster), lapses.down(state), outages)
+        (
+            LossForecast::new(state, cluster),
+            lapses.down(state),
+            outages,
+        )
     });
-    let mut look = |state: &scheduler::State| {
-        let mut doctor = Doctor::new(state, &down);
-        scan.step(state, LOOK, |id, shard| {
-            outlook.count(shard);
-            crowded += u64::from(doctor.has(id, shard, Ailment::Crowded));
+    let mut read = |state: &scheduler::State| {
+        let mut checker = ProblemChecker::new(state, &down);
+        scan.step(state, SCAN_BATCH, |id, shard| {
+            forecast.count(shard);
+            crowded += u64::from(checker.has(id, shard, ShardProblem::Crowded));
             if let Some(group) = state.group(id.group) {
                 counts.add(&down, shard, &group.policy);
             }
             true
         })
     };
-    while placement.read(&mut look) {
-        // Others get a turn, and a client that has gone away ends this.
+    while placement.read(&mut read) {
+        // Lets other tasks run, and ends the scan if the client has disconnected.
         tokio::task::yield_now().await;
     }
     let mut intents = shared.intents(cluster, &lapses);
@@ -173,6 +177,6 @@ async fn health(
         nodes_stopped: outages.stopped,
         nodes_frozen: outages.frozen,
         intents,
-        one_more_lost: Strain::told(&outlook.losses.worst(), &outlook.nodes),
+        one_more_lost: WorstLoss::of(&forecast.losses.worst(), &forecast.nodes),
     }))
 }

@@ -1,4 +1,4 @@
-//! The status of long-running work: that of the scheduler, and the rolling restart, which the registry keeps.
+//! The status of long-running work: the scheduler's intents and the registry's rolling restart.
 
 use super::Shared;
 use super::names::{Named, named};
@@ -16,14 +16,14 @@ use serde::Serialize;
 use std::ops::Bound;
 use utoipa::ToSchema;
 
-/// How long a broker may take to begin its shutdown, and to be back, before its restart counts as blocked.
+/// How long a broker may take to begin its shutdown, and to return, before its restart counts as blocked.
 const SHUTDOWN_GRACE: Millis = 5_000;
 const RETURN_GRACE: Millis = 60_000;
 
 pub(super) fn routes() -> Api<Shared> {
     let text = "Shows whether drains, repairs, replica counts, rebalancing, maintenance and rolling restarts are \
                 progressing, done or blocked.";
-    let about = about("list_intents", text).answers::<Intents>(200);
+    let about = about("list_intents", text).returns::<Intents>(200);
     Api::section("clusters").get("/v1/clusters/{cluster}/intents", list, about)
 }
 
@@ -45,7 +45,7 @@ async fn list(
 }
 
 impl Shared {
-    /// The work in a cluster, with its newest rolling restart.
+    /// A cluster's intents, including its newest rolling restart.
     pub(super) fn intents(&self, cluster: ClusterId, lapses: &Lapses) -> Vec<Intent> {
         let context = &self.parts.context;
         let now = context.handle().time_ms();
@@ -84,7 +84,7 @@ fn rolling_restart(id: u64, restart: Restart) -> Intent {
     }
 }
 
-/// Why the broker whose turn it is does not finish, and the remedy.
+/// Why the current broker's restart is blocked, and the remedy.
 fn restart_blocker(
     state: &scheduler::State,
     cluster: ClusterId,

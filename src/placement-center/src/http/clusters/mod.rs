@@ -1,5 +1,5 @@
-//! `/v1/clusters`: cluster control for people and scripts. Owns the routes, how things are named in them, and the shape
-//! of answers; what a request means is decided by the model. Brokers have gRPC.
+//! `/v1/clusters`: the REST API of placement, for operators and scripts; brokers use gRPC. This module defines routes,
+//! naming and response types. The scheduler defines the semantics.
 
 mod ailments;
 mod bulk_recovery;
@@ -56,50 +56,50 @@ pub(super) fn routes() -> Api<Shared> {
         .get(
             "/v1/clusters",
             list,
-            about("list_clusters", "Lists the clusters of brokers.").answers::<Clusters>(200),
+            about("list_clusters", "Lists the clusters of brokers.").returns::<Clusters>(200),
         )
         .post(
             "/v1/clusters",
             create,
             about(
                 "create_cluster",
-                "Makes a cluster, for brokers to register in.",
+                "Creates a cluster in which brokers can register.",
             )
             .takes::<NewCluster>(HINT_CREATE)
-            .answers::<Created>(201),
+            .returns::<Created>(201),
         )
         .get(
             "/v1/clusters/{cluster}",
             one,
             about(
                 "get_cluster",
-                "Shows a cluster and how much there is of it.",
+                "Shows a cluster with its broker, group and shard counts.",
             )
-            .answers::<Summary>(200),
+            .returns::<Summary>(200),
         )
         .delete(
             "/v1/clusters/{cluster}",
             delete,
             about("delete_cluster", "Deletes an empty cluster.")
                 .query(&[FORCE])
-                .answers::<Changed>(200),
+                .returns::<Changed>(200),
         )
         .put(
             "/v1/clusters/{cluster}/limits",
             set_limits,
-            about("set_limits", "Sets how much may be moved at once.")
+            about("set_limits", "Sets the limits on concurrent moves.")
                 .takes::<Limits>(HINT_LIMITS)
-                .answers::<Changed>(200),
+                .returns::<Changed>(200),
         )
         .put(
             "/v1/clusters/{cluster}/balance",
             set_balance,
             about(
                 "set_balance",
-                "Says who evens out the load: the center, or administrators.",
+                "Sets whether rebalancing is automatic or manual.",
             )
             .takes::<Balancing>(HINT_BALANCE)
-            .answers::<Changed>(200),
+            .returns::<Changed>(200),
         )
         .merge(health::routes())
         .merge(intents::routes())
@@ -117,54 +117,55 @@ pub(super) fn routes() -> Api<Shared> {
 }
 
 impl Shared {
-    /// Looks at a model that holds everything acknowledged before the request.
-    async fn model<T>(
+    /// Reads the placement state linearizably.
+    async fn read_state<T>(
         &self,
-        look: impl FnOnce(&scheduler::State) -> Result<T, ApiError>,
+        read: impl FnOnce(&scheduler::State) -> Result<T, ApiError>,
     ) -> Result<T, ApiError> {
         let context = &self.parts.context;
-        context.consult(self.deadline(), look).await?
+        context.consult(self.deadline(), read).await?
     }
 
-    /// The cluster that a path names.
+    /// Resolves a cluster name.
     async fn cluster(&self, name: &str) -> Result<ClusterId, ApiError> {
-        self.model(|state| Ok(find_cluster(state, name)?.id)).await
+        self.read_state(|state| Ok(find_cluster(state, name)?.id))
+            .await
     }
 
-    /// The cluster that a path names, and its expired leases.
+    /// Resolves a cluster name and fetches the cluster's expired broker leases.
     async fn lapses(&self, name: &str) -> Result<(ClusterId, Lapses), ApiError> {
         let cluster = self.cluster(name).await?;
         let lapses = self.parts.context.lapses(cluster, self.deadline());
         Ok((cluster, lapses.await?))
     }
 
-    /// How far the copies of a shard without leader go, by their own account.
+    /// The log ends that the replicas of a leaderless shard have reported.
     async fn log_ends(&self, shard: ShardId) -> Result<Vec<LogReport>, ApiError> {
         let context = &self.parts.context;
         Ok(context.log_ends(shard, self.deadline()).await?)
     }
 
-    /// The same, to choose among them: an error as long as a live copy has not answered.
+    /// Like `log_ends`, but fails until every live replica has reported.
     async fn all_log_ends(&self, shard: ShardId) -> Result<Vec<LogReport>, ApiError> {
         let context = &self.parts.context;
         Ok(context.all_log_ends(shard, self.deadline()).await?)
     }
 
-    /// Has the model changed, for somebody who is named in the audit log with `what` they did.
+    /// Proposes a placement command and audits it as `what`.
     async fn change(&self, what: &str, command: Command) -> Result<Placed, ApiError> {
         let placing = self.parts.context.place(&command, self.deadline());
         audited(what, placing).await
     }
 }
 
-/// Where a page of a list of numbers begins, the greatest of which stands first.
+/// The cursor of a list that is sorted by descending id.
 const AFTER: Parameter = Parameter::new(
     "after",
     Values::Number(0, u64::MAX),
-    "The page begins behind this entry. `next` of an answer has it for the next page.",
+    "Start after this entry. The `next` URL of a response sets it for the next page.",
 );
 
-/// Has something changed, and logs what became of `what`.
+/// Runs a change and audits its outcome as `what`.
 async fn audited<T>(
     what: &str,
     change: impl Future<Output = Result<T, Failure>>,
@@ -172,12 +173,12 @@ async fn audited<T>(
     Ok(noted(&what, change).await?)
 }
 
-/// What a change without any other result is answered with.
+/// The response to a change that has no other result.
 fn revision(placed: &Placed) -> Json<Changed> {
     Changed::at(placed.revision)
 }
 
-/// As many entries as a page may have, and where the next one is. There is one if there were more.
+/// Truncates the entries to one page, and returns the next page's URL if there were more.
 fn page<T>(
     mut entries: Vec<T>,
     limit: usize,
@@ -189,7 +190,7 @@ fn page<T>(
     (entries, next)
 }
 
-/// The same question about what comes behind an entry.
+/// The request's URL with its `after` cursor replaced.
 fn next_page(uri: &Uri, after: &str) -> String {
     let pairs = uri.query().unwrap_or_default().split('&');
     let kept = pairs.filter(|pair| !pair.is_empty() && !pair.starts_with("after="));
@@ -199,11 +200,11 @@ fn next_page(uri: &Uri, after: &str) -> String {
     format!("{}?{}", uri.path(), query.join("&"))
 }
 
-/// A cluster and how much there is of it.
+/// A cluster with its broker, group and shard counts.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Cluster)]
 struct Summary {
-    /// Kind and name.
+    /// Full name: `kind:name`.
     cluster: String,
     id: ClusterId,
     /// Random, and kept through backup and restore. Brokers store it with their data.
@@ -238,11 +239,11 @@ struct Clusters {
 
 async fn list(State(shared): State<Shared>, uri: Uri) -> Result<Json<Clusters>, ApiError> {
     Query::parse(&uri, &[])?;
-    let look = |state: &scheduler::State| {
+    let read = |state: &scheduler::State| {
         let clusters = state.clusters().map(|cluster| Summary::of(state, cluster));
         Ok(clusters.collect())
     };
-    let clusters = shared.model(look).await?;
+    let clusters = shared.read_state(read).await?;
     Ok(Json(Clusters { clusters }))
 }
 
@@ -253,14 +254,14 @@ async fn one(
 ) -> Result<Json<Summary>, ApiError> {
     Query::parse(&uri, &[])?;
     let name = named(name)?;
-    let look = |state: &scheduler::State| Ok(Summary::of(state, find_cluster(state, &name)?));
-    Ok(Json(shared.model(look).await?))
+    let read = |state: &scheduler::State| Ok(Summary::of(state, find_cluster(state, &name)?));
+    Ok(Json(shared.read_state(read).await?))
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct NewCluster {
-    /// What the brokers are.
+    /// The kind of broker, such as `mqtt`.
     kind: String,
     /// Unique among the clusters of its kind.
     name: String,
@@ -269,7 +270,7 @@ struct NewCluster {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = CreatedCluster)]
 struct Created {
-    /// Kind and name.
+    /// Full name: `kind:name`.
     cluster: String,
     id: u32,
     revision: u64,
@@ -289,12 +290,12 @@ async fn create(
     let context = &shared.parts.context;
     let creating = context.create_cluster(request, shared.deadline());
     let created = audited(&format!("create cluster {cluster:?}"), creating).await?;
-    let told = Created {
+    let response = Created {
         cluster,
         id: created.id,
         revision: created.revision,
     };
-    Ok((StatusCode::CREATED, Json(told)))
+    Ok((StatusCode::CREATED, Json(response)))
 }
 
 async fn delete(
@@ -359,7 +360,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_page_is_asked_for_as_the_last_was() {
+    fn next_page_keeps_other_parameters() {
         let cases = [
             ("/x", "a/1", "/x?after=a%2F1"),
             (

@@ -1,9 +1,9 @@
-//! Has a copy moved because an administrator wants it elsewhere. What the center moves by itself are operators, too.
+//! Manual replica moves. Like automatic moves, they run as operators.
 
 use super::names::{Named, find_shard, named};
 use super::{Shared, audited};
 use crate::http::ApiError;
-use crate::http::condition::{IF_TAG, agreed, version_number};
+use crate::http::condition::{IF_TAG, merge_versions, version_number};
 use crate::http::decode::Query;
 use crate::http::json_body;
 use crate::http::reference::{Api, about};
@@ -13,63 +13,62 @@ use scheduler::entity::{NodeId, OperatorId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-const HINT: &str =
-    "send {\"from\": 1, \"to\": 4}, the numbers of two brokers; \"expected_shard_epoch\" guards it";
+const HINT: &str = "send {\"from\": 1, \"to\": 4}, the ids of two brokers; \"expected_shard_epoch\" is an optional precondition";
 
 pub(super) fn routes() -> Api<Shared> {
-    let text = "Begins to move a copy of a shard to another broker. The old one goes once the new one is complete.";
+    let text = "Starts moving a replica to another broker. The old replica is removed once the new one is in sync.";
     Api::section("moves").post(
         "/v1/clusters/{cluster}/shards/{group}/{number}/move",
-        begin,
+        start_move,
         about("move_copy", text)
             .headers(&[IF_TAG])
-            .takes::<Wish>(HINT)
-            .answers::<Begun>(200),
+            .takes::<MoveRequest>(HINT)
+            .returns::<StartedMove>(200),
     )
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(as = CopyMove)]
 #[serde(deny_unknown_fields)]
-struct Wish {
-    /// Who gives its copy away.
+struct MoveRequest {
+    /// Source broker.
     from: NodeId,
-    /// Who gets one.
+    /// Target broker.
     to: NodeId,
-    /// Nothing changes unless this is the epoch of the shard.
+    /// Precondition: the current shard epoch.
     expected_shard_epoch: Option<u64>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = BegunMove)]
-struct Begun {
-    /// Does the move, and tells how far it is.
+struct StartedMove {
+    /// The operator that performs the move and reports its progress.
     operator: OperatorId,
     revision: u64,
 }
 
-async fn begin(
+async fn start_move(
     State(shared): State<Shared>,
     name: Named<(String, String, u32)>,
     request: Request,
-) -> Result<Json<Begun>, ApiError> {
+) -> Result<Json<StartedMove>, ApiError> {
     Query::parse(request.uri(), &[])?;
     let (cluster, group, number) = named(name)?;
     let condition = version_number(request.headers())?;
     let body = json_body::read(request, &shared.limits).await?;
-    let wish: Wish = json_body::parse(&body, HINT)?;
-    let expected = agreed(condition, wish.expected_shard_epoch)?;
-    let look = |state: &scheduler::State| Ok(find_shard(state, &cluster, &group, number)?.0);
-    let shard = shared.model(look).await?;
-    let Wish { from, to, .. } = wish;
+    let wanted: MoveRequest = json_body::parse(&body, HINT)?;
+    let expected = merge_versions(condition, wanted.expected_shard_epoch)?;
+    let read = |state: &scheduler::State| Ok(find_shard(state, &cluster, &group, number)?.0);
+    let shard = shared.read_state(read).await?;
+    let MoveRequest { from, to, .. } = wanted;
     let context = &shared.parts.context;
-    let begun = context.move_copy(shard, (from, to), expected, shared.deadline());
+    let started = context.move_copy(shard, (from, to), expected, shared.deadline());
     let what =
         format!("move shard {group}/{number} of cluster {cluster:?} from node {from} to node {to}");
-    let begun = audited(&what, begun).await;
-    let (operator, revision) = begun.map_err(|error| match condition {
+    let started = audited(&what, started).await;
+    let (operator, revision) = started.map_err(|error| match condition {
         Some(_) => error.of_conditional(),
         None => error,
     })?;
-    Ok(Json(Begun { operator, revision }))
+    Ok(Json(StartedMove { operator, revision }))
 }

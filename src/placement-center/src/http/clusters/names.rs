@@ -1,4 +1,4 @@
-//! How clusters, groups and shards are named in paths, parameters and answers.
+//! Names of clusters, groups and shards in paths, parameters and responses.
 
 use crate::http::ApiError;
 use crate::service::Failure;
@@ -7,7 +7,7 @@ use axum::extract::rejection::PathRejection;
 use scheduler::State;
 use scheduler::entity::{Cluster, ClusterId, Group, NodeId, NodeKey, Shard, ShardId};
 
-/// What a path names.
+/// The parameters extracted from a path.
 pub(super) type Named<T> = Result<Path<T>, PathRejection>;
 
 const HINT_SHARD: &str = "write the group and the number of the shard, such as orders/17";
@@ -15,14 +15,14 @@ const HINT_SHARD: &str = "write the group and the number of the shard, such as o
 pub(super) fn named<T>(name: Named<T>) -> Result<T, ApiError> {
     let Path(name) = name.map_err(|error| {
         ApiError::bad_request(
-            format!("the path cannot be read: {error}"),
-            "write names percent-encoded, and nodes, shards, operators and plans by their numbers",
+            format!("invalid path: {error}"),
+            "percent-encode names, and refer to nodes, shards, operators and plans by number",
         )
     })?;
     Ok(name)
 }
 
-/// The cluster of a name, with its kind or, where no other has the name, without.
+/// Finds a cluster by `kind:name`, or by the name alone if that is unambiguous.
 pub(super) fn find_cluster<'a>(state: &'a State, name: &str) -> Result<&'a Cluster, ApiError> {
     let with_kind = name.split_once(':');
     let exact = with_kind.and_then(|(kind, name)| state.cluster_named(kind, name));
@@ -40,7 +40,7 @@ pub(super) fn find_cluster<'a>(state: &'a State, name: &str) -> Result<&'a Clust
     }
 }
 
-/// How a cluster is written.
+/// A cluster's full name: `kind:name`.
 pub(super) fn full_name(cluster: &Cluster) -> String {
     format!("{}:{}", cluster.kind, cluster.name)
 }
@@ -54,7 +54,7 @@ pub(super) fn find_group<'a>(
     group.ok_or_else(|| missing(format!("there is no group {name:?}")))
 }
 
-/// A node of a cluster that is there, named by its number.
+/// Finds a registered broker by cluster name and id.
 pub(super) fn find_node(state: &State, cluster: &str, node: u32) -> Result<NodeKey, ApiError> {
     let key = NodeKey {
         cluster: find_cluster(state, cluster)?.id,
@@ -80,13 +80,13 @@ pub(super) fn find_shard<'a>(
     Ok((id, shard))
 }
 
-/// How a shard is written: its group and its number. The group may be gone.
+/// A shard's name: `group/number`. The group may have been deleted.
 pub(super) fn shard_name(state: &State, id: ShardId) -> String {
     let group = state.group(id.group).map(|group| group.name.as_str());
     format!("{}/{}", group.unwrap_or("(deleted)"), id.number)
 }
 
-/// Group and number of a shard that is written so.
+/// Parses `group/number`.
 pub(super) fn shard_parts(text: &str) -> Result<(&str, u32), ApiError> {
     let parts = text.rsplit_once('/').and_then(|(group, number)| {
         let digits = number.bytes().all(|byte| byte.is_ascii_digit());
@@ -105,7 +105,7 @@ mod tests {
     use scheduler::Command;
 
     #[test]
-    fn a_cluster_needs_its_kind_only_where_the_name_is_not_enough() {
+    fn kind_is_required_only_for_ambiguous_names() {
         let mut state = State::default();
         for (index, (kind, name)) in (1..).zip([("mqtt", "main"), ("log", "main"), ("log", "x")]) {
             let (kind, name) = (kind.to_owned(), name.to_owned());
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_is_its_group_and_its_number() {
+    fn shard_name_parses_into_group_and_number() {
         assert_eq!(shard_parts("a/b/17").ok(), Some(("a/b", 17)));
         for wrong in ["", "a", "a/", "a/+1", "a/-1", "a/4294967296", "a/1 "] {
             assert!(shard_parts(wrong).is_err(), "{wrong:?}");

@@ -1,4 +1,4 @@
-//! Brokers: how they stand, and what they are spared. They register by themselves.
+//! Routes that show, change, cordon, drain and remove brokers. Brokers register themselves over gRPC.
 
 mod view;
 
@@ -30,7 +30,7 @@ const MINUTES_MAX: u64 = 31 * 24 * 60;
 const FORCE: Parameter = Parameter::new(
     "force",
     Values::Flag,
-    "Also one that has copies, which count as lost.",
+    "Remove the broker even if it has replicas; they count as lost.",
 );
 
 pub(super) fn routes() -> Api<Shared> {
@@ -44,57 +44,57 @@ pub(super) fn routes() -> Api<Shared> {
                 "list_nodes",
                 "Lists the brokers of a cluster with their load.",
             )
-            .answers::<Nodes>(200),
+            .returns::<Nodes>(200),
         )
         .get(
             node,
             one,
-            about("get_node", "Shows a broker.").answers::<NodeView>(200),
+            about("get_node", "Shows a broker.").returns::<NodeView>(200),
         )
         .patch(
             node,
             describe,
             about(
                 "change_node",
-                "Changes the weight, the labels or the caps of a broker. What is left out stays.",
+                "Changes the weight, the labels or the caps of a broker. Omitted fields are unchanged.",
             )
             .takes::<Change>(HINT_CHANGE)
-            .answers::<Changed>(200),
+            .returns::<Changed>(200),
         )
         .delete(
             node,
             remove,
-            about("remove_node", "Forgets an empty broker.")
+            about("remove_node", "Removes a broker that has no replicas.")
                 .query(&[FORCE])
-                .answers::<Changed>(200),
+                .returns::<Changed>(200),
         )
         .post(
             maintenance,
             maintain,
             about(
                 "begin_maintenance",
-                "Spares a broker for a while: it leads nothing, and its copies are not replaced.",
+                "Starts a maintenance window: the broker leads no shards, and its replicas are not replaced.",
             )
             .takes::<Maintenance>(HINT_MAINTENANCE)
-            .answers::<Changed>(200),
+            .returns::<Changed>(200),
         )
         .delete(
             maintenance,
             end_maintenance,
             about(
                 "end_maintenance",
-                "Ends the maintenance of a broker before its time.",
+                "Ends a broker's maintenance window early.",
             )
-            .answers::<Changed>(200),
+            .returns::<Changed>(200),
         )
         .post(
             "/v1/clusters/{cluster}/nodes/{node}/{mark}",
             mark,
             about(
                 "mark_node",
-                "Keeps new copies away from a broker, or empties it, or ends that.",
+                "Cordons, uncordons, drains or undrains a broker.",
             )
-            .answers::<Changed>(200),
+            .returns::<Changed>(200),
         )
 }
 
@@ -103,7 +103,7 @@ struct Nodes {
     nodes: Vec<NodeView>,
 }
 
-/// The nodes of a cluster that `wanted` names, or all.
+/// The broker `wanted`, or all brokers of the cluster.
 async fn views(
     shared: &Shared,
     cluster: &str,
@@ -113,7 +113,7 @@ async fn views(
     let (id, lapses) = shared.lapses(cluster).await?;
     let intents = shared.intents(id, &lapses);
     let contacts = context.contacts(id, shared.deadline()).await?;
-    let look = |state: &scheduler::State| {
+    let read = |state: &scheduler::State| {
         if let Some(node) = wanted {
             find_node(state, cluster, node)?;
         }
@@ -129,7 +129,7 @@ async fn views(
         });
         Ok(views.collect())
     };
-    shared.model(look).await
+    shared.read_state(read).await
 }
 
 async fn list(
@@ -155,12 +155,12 @@ async fn one(
         .ok_or_else(|| missing(format!("there is no node {node}")))
 }
 
-/// What is given changes.
+/// Omitted fields are unchanged.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(as = NodeChange)]
 #[serde(deny_unknown_fields)]
 struct Change {
-    /// Its share of the load; usually 100.
+    /// Relative share of the load; the default is 100.
     #[schema(minimum = 1)]
     weight: Option<u32>,
     #[serde(default, deserialize_with = "json_body::object")]
@@ -184,13 +184,13 @@ async fn describe(
     } = json_body::parse(&body, HINT_CHANGE)?;
     if weight.is_none() && labels.is_none() && caps.is_none() {
         return Err(ApiError::bad_request(
-            "nothing is to be changed",
+            "the request changes nothing",
             HINT_CHANGE,
         ));
     }
     let fields = serde_json::json!({ "weight": weight, "labels": labels, "caps": caps });
     let what = format!("set {} for", crate::admin::wording::value(&fields));
-    changed(&shared, name, &what, |node| {
+    change_broker(&shared, name, &what, |node| {
         Command::DescribeNode(Description {
             node,
             weight,
@@ -217,12 +217,12 @@ async fn mark(
             return Err(ApiError::new(
                 http::StatusCode::NOT_FOUND,
                 "route_not_found",
-                format!("a node cannot be told to {mark:?}"),
-                "a node can be told to cordon, uncordon, drain and undrain",
+                format!("unknown broker action {mark:?}"),
+                "the actions are cordon, uncordon, drain and undrain",
             ));
         }
     };
-    changed(&shared, (cluster, node), &mark, command).await
+    change_broker(&shared, (cluster, node), &mark, command).await
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -250,7 +250,7 @@ async fn maintain(
     let now = shared.parts.context.handle().time_ms();
     let until = Some(now.saturating_add(minutes * 60_000));
     let what = format!("{minutes} minutes of maintenance for");
-    changed(&shared, name, &what, |node| Command::Maintenance {
+    change_broker(&shared, name, &what, |node| Command::Maintenance {
         node,
         until,
     })
@@ -264,7 +264,7 @@ async fn end_maintenance(
 ) -> Result<Json<Changed>, ApiError> {
     Query::parse(&uri, &[])?;
     let name = named(name)?;
-    changed(&shared, name, "end the maintenance of", |node| {
+    change_broker(&shared, name, "end the maintenance of", |node| {
         Command::Maintenance { node, until: None }
     })
     .await
@@ -278,15 +278,15 @@ async fn remove(
     let force = Query::parse(&uri, &[FORCE])?.flag(FORCE)?;
     let name = named(name)?;
     let what = if force { "remove by force" } else { "remove" };
-    changed(&shared, name, what, |node| Command::Unregister {
+    change_broker(&shared, name, what, |node| Command::Unregister {
         node,
         force,
     })
     .await
 }
 
-/// Changes a node that is named by its cluster and its number.
-async fn changed(
+/// Proposes a command for the broker with the given cluster name and id.
+async fn change_broker(
     shared: &Shared,
     (cluster, number): (String, u32),
     what: &str,

@@ -1,4 +1,4 @@
-//! Operators: changes of single shards that are under way or ended lately.
+//! Routes for operators: multi-step changes of single shards, running or recently finished.
 
 use super::names::{Named, find_cluster, missing, named, shard_name};
 use super::{AFTER, Shared, next_page, page, revision};
@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 
 const HINT_CANCEL: &str = "send {\"reason\": \"too slow\"}, or no body";
 
-const RUNNING: Parameter = Parameter::new("running", Values::Flag, "Only those under way.");
+const RUNNING: Parameter = Parameter::new("running", Values::Flag, "Only running operators.");
 
 pub(super) fn routes() -> Api<Shared> {
     let operator = "/v1/clusters/{cluster}/operators/{operator}";
@@ -27,32 +27,32 @@ pub(super) fn routes() -> Api<Shared> {
             list,
             about(
                 "list_operators",
-                "Lists changes of single shards, the newest first.",
+                "Lists operators (multi-step shard changes), newest first.",
             )
             .query(&[RUNNING, LIMIT, AFTER])
-            .answers::<Operators>(200),
+            .returns::<Operators>(200),
         )
         .get(
             operator,
             one,
-            about("get_operator", "Shows an operator.").answers::<OperatorView>(200),
+            about("get_operator", "Shows an operator.").returns::<OperatorView>(200),
         )
         .post(
             "/v1/clusters/{cluster}/operators/{operator}/cancel",
             cancel,
             about(
                 "cancel_operator",
-                "Ends an operator before it is done. What it has done so far stays.",
+                "Cancels an operator. Completed steps are not undone.",
             )
             .may_take::<Cancellation>(HINT_CANCEL)
-            .answers::<Changed>(200),
+            .returns::<Changed>(200),
         )
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 struct Operators {
     operators: Vec<OperatorView>,
-    /// Where the next page is.
+    /// URL of the next page.
     next: Option<String>,
 }
 
@@ -60,18 +60,18 @@ struct Operators {
 #[schema(as = Operator)]
 struct OperatorView {
     id: OperatorId,
-    /// Group and number.
+    /// Shard name: `group/number`.
     shard: String,
     kind: Kind,
-    /// Who gives a copy away.
+    /// Source broker.
     from: Option<NodeId>,
-    /// Who gets one.
+    /// Target broker.
     to: Option<NodeId>,
     /// `running`, `done`, `cancelled`, `expired` or `obsolete`.
     state: &'static str,
     /// Why it ended.
     reason: Option<String>,
-    /// What is left to do.
+    /// Remaining steps.
     steps: Vec<Step>,
     created_ms: Millis,
     deadline_ms: Millis,
@@ -103,7 +103,7 @@ impl OperatorView {
     }
 }
 
-fn is_here(state: &scheduler::State, operator: &Operator, cluster: ClusterId) -> bool {
+fn is_in_cluster(state: &scheduler::State, operator: &Operator, cluster: ClusterId) -> bool {
     let group = state.group(operator.shard.group);
     group.is_some_and(|group| group.cluster == cluster)
 }
@@ -117,17 +117,17 @@ async fn list(
     let (limit, running) = (query.limit()?, query.flag(RUNNING)?);
     let after = query.number(AFTER)?;
     let cluster = named(name)?;
-    let look = |state: &scheduler::State| {
+    let read = |state: &scheduler::State| {
         let cluster = find_cluster(state, &cluster)?.id;
         let wanted = state.operators().rev().filter(|operator| {
-            let is_behind = after.is_none_or(|after| operator.id.0 < after);
+            let is_after_cursor = after.is_none_or(|after| operator.id.0 < after);
             let is_wanted = !running || operator.progress == Progress::Running;
-            is_behind && is_wanted && is_here(state, operator, cluster)
+            is_after_cursor && is_wanted && is_in_cluster(state, operator, cluster)
         });
         let views = wanted.map(|operator| OperatorView::of(state, operator));
         Ok(views.take(limit + 1).collect())
     };
-    let operators = shared.model(look).await?;
+    let operators = shared.read_state(read).await?;
     let next = |last: &OperatorView| next_page(&uri, &last.id.0.to_string());
     let (operators, next) = page(operators, limit, next);
     Ok(Json(Operators { operators, next }))
@@ -140,7 +140,7 @@ fn find<'a>(
 ) -> Result<&'a Operator, ApiError> {
     let cluster = find_cluster(state, cluster)?.id;
     let found = state.operator(OperatorId(operator));
-    let found = found.filter(|found| is_here(state, found, cluster));
+    let found = found.filter(|found| is_in_cluster(state, found, cluster));
     found.ok_or_else(|| missing(format!("there is no operator {operator}")))
 }
 
@@ -151,8 +151,8 @@ async fn one(
 ) -> Result<Json<OperatorView>, ApiError> {
     Query::parse(&uri, &[])?;
     let (cluster, id) = named(name)?;
-    let look = |state: &scheduler::State| Ok(OperatorView::of(state, find(state, &cluster, id)?));
-    Ok(Json(shared.model(look).await?))
+    let read = |state: &scheduler::State| Ok(OperatorView::of(state, find(state, &cluster, id)?));
+    Ok(Json(shared.read_state(read).await?))
 }
 
 #[derive(Debug, Default, Deserialize, ToSchema)]
@@ -171,8 +171,8 @@ async fn cancel(
     let body = json_body::read_optional(request, &shared.limits).await?;
     let body = body.map(|body| json_body::parse::<Cancellation>(&body, HINT_CANCEL));
     let Cancellation { reason } = body.transpose()?.unwrap_or_default();
-    let look = |state: &scheduler::State| Ok(find(state, &cluster, id)?.id);
-    let operator = shared.model(look).await?;
+    let read = |state: &scheduler::State| Ok(find(state, &cluster, id)?.id);
+    let operator = shared.read_state(read).await?;
     let what = format!("cancel operator {id} of cluster {cluster:?}");
     let command = Command::CancelOperator { operator, reason };
     Ok(revision(&shared.change(&what, command).await?))

@@ -1,4 +1,4 @@
-//! Who owns a key that has no shard, for scripts and for people who wonder. Brokers have `LocateOwner` of gRPC.
+//! Looks up the owners of an unsharded key, for scripts and debugging. Brokers use the `LocateOwner` RPC.
 
 use super::Shared;
 use super::names::{Named, named};
@@ -18,39 +18,39 @@ use utoipa::ToSchema;
 const KEY: Parameter = Parameter::new(
     "key",
     Values::Text,
-    "What to find owners for: any bytes, percent-encoded, at most 4096.",
+    "The key to look up: at most 4096 arbitrary bytes, percent-encoded.",
 );
 const COUNT: Parameter = Parameter::new(
     "count",
     Values::Number(1, OWNERS_MAX as u64),
-    "How many owners, in different racks as far as there are any; one unless it is given.",
+    "Number of owners, in different racks where possible. Default: 1.",
 );
 const PARTITIONS: Parameter = Parameter::new(
     "partitions",
     Values::Number(1, PARTS_MAX as u64),
-    "Puts keys into so many partitions with one owner each, so that nobody owns much more than its share.",
+    "Hash keys into this many partitions with one owner each, which bounds each broker's share.",
 );
 
 pub(super) fn routes() -> Api<Shared> {
-    let text = "Tells which brokers own a key that has no shard. A look, and no lease.";
+    let text = "Finds the brokers that own an unsharded key. The result is a lookup, not a lease.";
     Api::section("clusters").get(
         "/v1/clusters/{cluster}/owners",
         find,
         about("find_owners", text)
             .needs(&[KEY])
             .query(&[COUNT, PARTITIONS])
-            .answers::<Found>(200),
+            .returns::<Found>(200),
     )
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = KeyOwners)]
 struct Found {
-    /// The best first. Empty: no broker serves.
+    /// In order of preference. Empty if no broker serves.
     owners: Vec<Owner>,
-    /// That of the key, where partitions were asked for.
+    /// The key's partition, if `partitions` was given.
     partition: Option<u32>,
-    /// Of the state that the owners were judged by.
+    /// Revision of the state from which the owners were computed.
     revision: u64,
 }
 
@@ -59,7 +59,7 @@ struct Found {
 struct Owner {
     node: NodeId,
     alias: String,
-    /// Where it is reached.
+    /// The broker's addresses.
     addresses: Vec<String>,
 }
 
@@ -69,9 +69,9 @@ async fn find(
     uri: Uri,
 ) -> Result<Json<Found>, ApiError> {
     let query = Query::parse(&uri, &[KEY, COUNT, PARTITIONS])?;
-    let key = query
-        .bytes(KEY)
-        .ok_or_else(|| ApiError::bad_request("no key is given", "send ?key=, percent-encoded"))?;
+    let key = query.bytes(KEY).ok_or_else(|| {
+        ApiError::bad_request("parameter key is missing", "send ?key=, percent-encoded")
+    })?;
     let number = |parameter| -> Result<u32, ApiError> {
         let given = query.number(parameter)?.unwrap_or_default();
         Ok(u32::try_from(given).unwrap_or(u32::MAX))

@@ -1,5 +1,5 @@
-//! Has the planner work: for a plan that puts a cluster right with the fewest moves, which waits for approval, and for
-//! the answer to what would happen if brokers were lost or added, which changes nothing.
+//! Routes that run the planner: to create a minimal rebalancing plan, which waits for approval, or to simulate the loss
+//! or addition of brokers.
 
 use super::names::{Named, named, shard_name};
 use super::{Shared, audited};
@@ -20,7 +20,7 @@ const HINT_PLAN: &str = "send {\"spread\": \"zone\"} to plan for the groups that
 const HINT_SIMULATE: &str = "send {\"events\": [{\"lose_node\": 3}, {\"lose_domain\": \"rack-b\"}, {\"add_node\": {\"label\": \"rack-a\"}}]}, \
      and \"spread\" if the labels are not those of racks";
 
-/// Most events of one question.
+/// Maximum events in one simulation.
 const EVENTS_MAX: usize = 1_000;
 
 pub(super) fn routes() -> Api<Shared> {
@@ -28,107 +28,111 @@ pub(super) fn routes() -> Api<Shared> {
         .post(
             "/v1/clusters/{cluster}/plans",
             make,
-            about("make_plan", "Has a cluster put right with the fewest moves. The plan waits for approval; if nothing has to move, there is none.")
-                .may_take::<Wish>(HINT_PLAN)
-                .answers::<Made>(201)
-                .answers::<Made>(200),
+            about("make_plan", "Plans the fewest moves that repair and rebalance a cluster. The plan waits for approval; none is created if nothing has to move.")
+                .may_take::<PlanRequest>(HINT_PLAN)
+                .returns::<CreatedPlan>(201)
+                .returns::<CreatedPlan>(200),
         )
         .post(
             "/v1/clusters/{cluster}/simulate",
             simulate,
-            about("simulate", "Tells what would happen if brokers were lost or added. Nothing changes.")
-                .may_take::<Question>(HINT_SIMULATE)
-                .answers::<Foreseen>(200),
+            about("simulate", "Simulates the loss or addition of brokers without changing anything.")
+                .may_take::<SimulationRequest>(HINT_SIMULATE)
+                .returns::<SimulationResult>(200),
         )
 }
 
-/// What the planner found.
+/// The planner's result.
 #[derive(Debug, Serialize, ToSchema)]
 struct Outcome {
-    /// Copies that would be moved.
+    /// Replicas that would be moved.
     copies: u64,
-    /// Copies that no plan could leave where they are.
+    /// Lower bound on the replica moves of any plan.
     lower_bound: u64,
     /// Shards that would get another leader.
     transfers: u64,
-    before: Standing,
-    after: Standing,
-    /// What cannot be put right, and why.
+    before: PlacementQuality,
+    after: PlacementQuality,
+    /// Problems that the plan cannot fix, and why.
     blocked: Vec<Blocked>,
 }
 
-/// How a cluster stands.
+/// Placement quality of a cluster.
 #[derive(Debug, Serialize, ToSchema)]
-struct Standing {
+#[schema(as = Standing)]
+struct PlacementQuality {
     /// Shards without a leader.
     leaderless: u64,
-    /// Copies that are missing.
+    /// Missing replicas.
     missing: u64,
-    /// Copies that stand too close together.
+    /// Excess replicas in one rack, zone or host.
     crowded: u64,
-    /// Copies on brokers that go.
+    /// Replicas on brokers that are leaving.
     leaving: u64,
-    /// The load of the emptiest broker, in thousandths of what would be fair.
+    /// Load of the least loaded broker, in thousandths of its fair share.
     emptiest_permille: u64,
-    /// The load of the fullest.
+    /// Load of the most loaded broker, in thousandths of its fair share.
     fullest_permille: u64,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 struct Blocked {
     reason: String,
-    /// How many are concerned.
+    /// Number of affected shards.
     shards: u64,
-    /// One of them.
+    /// One affected shard.
     example: Option<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = MadePlan)]
-struct Made {
+struct CreatedPlan {
     #[serde(flatten)]
     outcome: Outcome,
-    /// The plan that waits for approval; none: nothing has to move.
+    /// The plan that waits for approval; null if nothing has to move.
     id: Option<PlanId>,
-    /// How many it has.
+    /// Number of moves in the plan.
     moves: usize,
-    /// Moves that it has no room for: make the next plan when this one is done.
+    /// Moves that did not fit in the plan; create another plan when this one is done.
     left: usize,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-struct Foreseen {
+#[schema(as = Foreseen)]
+struct SimulationResult {
     #[serde(flatten)]
     outcome: Outcome,
-    nodes: Vec<Share>,
-    one_more_lost: Strain,
+    nodes: Vec<BrokerLoad>,
+    one_more_lost: WorstLoss,
 }
 
-/// What a broker would have in the end. Those that were added have the numbers behind the last.
+/// A broker's resulting load. Added brokers are numbered after the last existing one.
 #[derive(Debug, Serialize, ToSchema)]
-struct Share {
+#[schema(as = Share)]
+struct BrokerLoad {
     node: Option<NodeId>,
     replicas: u32,
     leaders: u32,
 }
 
-/// The worst that one more loss would bring.
+/// The worst-case effect of losing one more broker.
 #[derive(Debug, Serialize, ToSchema)]
-pub(super) struct Strain {
-    /// Whose loss that is.
+#[schema(as = Strain)]
+pub(super) struct WorstLoss {
+    /// The broker whose loss is worst.
     node: Option<NodeId>,
-    /// Shards that one broker would lead.
+    /// Most shards that one remaining broker would lead.
     most_leaders: u32,
-    /// That load in thousandths of what would be fair.
+    /// That load in thousandths of the fair share.
     permille_of_fair: u64,
-    /// Shards that nobody could lead.
+    /// Shards that would have no leader.
     leaderless: u32,
 }
 
-impl Strain {
-    /// `nodes` has the broker of each position.
-    pub(super) fn told(strain: &planner::Strain, nodes: &[NodeId]) -> Strain {
-        Strain {
+impl WorstLoss {
+    /// `nodes` maps the planner's indexes to broker ids.
+    pub(super) fn of(strain: &planner::Strain, nodes: &[NodeId]) -> WorstLoss {
+        WorstLoss {
             node: nodes.get(strain.lost as usize).copied(),
             most_leaders: strain.leaders,
             permille_of_fair: strain.thousandths,
@@ -140,8 +144,8 @@ impl Strain {
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(as = PlanWish)]
 #[serde(deny_unknown_fields)]
-struct Wish {
-    /// Plans for the groups that are spread over these.
+struct PlanRequest {
+    /// Plan for the groups that are spread over this failure domain.
     spread: Domain,
 }
 
@@ -149,17 +153,19 @@ async fn make(
     State(shared): State<Shared>,
     name: Named<String>,
     request: Request,
-) -> Result<(StatusCode, Json<Made>), ApiError> {
+) -> Result<(StatusCode, Json<CreatedPlan>), ApiError> {
     Query::parse(request.uri(), &[])?;
     let name = named(name)?;
     let body = json_body::read_optional(request, &shared.limits).await?;
-    let wish = body.map(|body| json_body::parse::<Wish>(&body, HINT_PLAN));
-    let spread = wish.transpose()?.map_or(Domain::Rack, |wish| wish.spread);
+    let wanted = body.map(|body| json_body::parse::<PlanRequest>(&body, HINT_PLAN));
+    let spread = wanted
+        .transpose()?
+        .map_or(Domain::Rack, |wanted| wanted.spread);
     let cluster = shared.cluster(&name).await?;
     let context = &shared.parts.context;
     let planning = context.plan(cluster, spread, shared.deadline());
     let planned = audited(&format!("plan for cluster {name:?}"), planning).await?;
-    let told = Made {
+    let response = CreatedPlan {
         outcome: outcome(&shared, &planned.outline, &planned.plan),
         id: planned.id,
         moves: planned.moves,
@@ -169,16 +175,16 @@ async fn make(
         Some(_) => StatusCode::CREATED,
         None => StatusCode::OK,
     };
-    Ok((status, Json(told)))
+    Ok((status, Json(response)))
 }
 
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[schema(as = WhatIf)]
 #[serde(default, deny_unknown_fields)]
-struct Question {
-    /// What the labels are those of; racks unless it is given.
+struct SimulationRequest {
+    /// The failure domain that the labels refer to. Default: rack.
     spread: Option<Domain>,
-    /// What happens, one after the other.
+    /// Events to simulate, in order.
     #[schema(max_items = 1_000)]
     events: Vec<Event>,
 }
@@ -189,23 +195,23 @@ struct Question {
 enum Event {
     LoseNode(NodeId),
     LoseDomain(String),
-    AddNode(Newcomer),
+    AddNode(AddedBroker),
 }
 
 #[derive(Debug, Deserialize, Serialize, ToSchema)]
 #[schema(as = NewNode)]
 #[serde(default, deny_unknown_fields)]
-struct Newcomer {
+struct AddedBroker {
     /// Its rack, zone or host.
     label: String,
-    /// Its share of the load.
+    /// Its relative share of the load.
     weight: u32,
 }
 
-impl Default for Newcomer {
-    fn default() -> Newcomer {
+impl Default for AddedBroker {
+    fn default() -> AddedBroker {
         let (label, weight) = (String::new(), 100);
-        Newcomer { label, weight }
+        AddedBroker { label, weight }
     }
 }
 
@@ -214,7 +220,7 @@ impl From<Event> for WhatIf {
         match event {
             Event::LoseNode(node) => WhatIf::LoseNode(node),
             Event::LoseDomain(label) => WhatIf::LoseDomain(label),
-            Event::AddNode(Newcomer { label, weight }) => WhatIf::AddNode { label, weight },
+            Event::AddNode(AddedBroker { label, weight }) => WhatIf::AddNode { label, weight },
         }
     }
 }
@@ -223,15 +229,15 @@ async fn simulate(
     State(shared): State<Shared>,
     name: Named<String>,
     request: Request,
-) -> Result<Json<Foreseen>, ApiError> {
+) -> Result<Json<SimulationResult>, ApiError> {
     Query::parse(request.uri(), &[])?;
     let name = named(name)?;
     let body = json_body::read_optional(request, &shared.limits).await?;
-    let question = body.map(|body| json_body::parse::<Question>(&body, HINT_SIMULATE));
-    let Question { spread, events } = question.transpose()?.unwrap_or_default();
+    let simulation = body.map(|body| json_body::parse::<SimulationRequest>(&body, HINT_SIMULATE));
+    let SimulationRequest { spread, events } = simulation.transpose()?.unwrap_or_default();
     if events.len() > EVENTS_MAX {
         let many = format!("{} events, more than {EVENTS_MAX}", events.len());
-        return Err(ApiError::bad_request(many, "ask for fewer at once"));
+        return Err(ApiError::bad_request(many, "send fewer events"));
     }
     let (cluster, spread) = (shared.cluster(&name).await?, spread.unwrap_or(Domain::Rack));
     let events = events.into_iter().map(WhatIf::from).collect();
@@ -241,15 +247,15 @@ async fn simulate(
     let (outline, forecast) = (&foreseen.outline, &foreseen.forecast);
     let name_of = |at: usize| outline.nodes.get(at).copied();
     let loads = forecast.loads.iter().enumerate();
-    let nodes = loads.map(|(at, load)| Share {
+    let nodes = loads.map(|(at, load)| BrokerLoad {
         node: name_of(at),
         replicas: load.replicas,
         leaders: load.leaders,
     });
-    Ok(Json(Foreseen {
+    Ok(Json(SimulationResult {
         outcome: outcome(&shared, outline, &forecast.plan),
         nodes: nodes.collect(),
-        one_more_lost: Strain::told(&forecast.strain, &outline.nodes),
+        one_more_lost: WorstLoss::of(&forecast.strain, &outline.nodes),
     }))
 }
 
@@ -270,14 +276,14 @@ fn outcome(shared: &Shared, outline: &Outline, plan: &Plan) -> Outcome {
         copies: plan.copies(),
         lower_bound: plan.lower_bound,
         transfers: plan.transfers(),
-        before: standing(&plan.before),
-        after: standing(&plan.after),
+        before: quality(&plan.before),
+        after: quality(&plan.after),
         blocked,
     }
 }
 
-fn standing(score: &Score) -> Standing {
-    Standing {
+fn quality(score: &Score) -> PlacementQuality {
+    PlacementQuality {
         leaderless: score.leaderless,
         missing: score.missing,
         crowded: score.crowded,

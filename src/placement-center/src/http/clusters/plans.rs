@@ -1,4 +1,4 @@
-//! Plans: moves that were computed together, to be looked at before they are made.
+//! Routes for plans: sets of moves that are reviewed before they run.
 
 use super::names::{Named, find_cluster, missing, named, shard_name};
 use super::{AFTER, Shared, audited, next_page, page, planning};
@@ -19,34 +19,34 @@ pub(super) fn routes() -> Api<Shared> {
         .get(
             "/v1/clusters/{cluster}/plans",
             list,
-            about("list_plans", "Lists plans, the newest first.")
+            about("list_plans", "Lists plans, newest first.")
                 .query(&[LIMIT, AFTER])
-                .answers::<Plans>(200),
+                .returns::<Plans>(200),
         )
         .get(
             "/v1/clusters/{cluster}/plans/{plan}",
             one,
-            about("get_plan", "Shows a plan with the moves that are left.")
-                .answers::<PlanView>(200),
+            about("get_plan", "Shows a plan with its remaining moves.")
+                .returns::<PlanView>(200),
         )
         .post(
             "/v1/clusters/{cluster}/plans/{plan}/approve",
             approve,
-            about("approve_plan", "Has the moves of a plan made.").answers::<Changed>(200),
+            about("approve_plan", "Approves a plan and starts its moves.").returns::<Changed>(200),
         )
         .post(
             "/v1/clusters/{cluster}/plans/{plan}/cancel",
             cancel,
-            about("cancel_plan", "Ends a plan. Moves that were made stay.").answers::<Changed>(200),
+            about("cancel_plan", "Cancels a plan. Completed moves are not undone.").returns::<Changed>(200),
         )
         .post(
             "/v1/clusters/{cluster}/plans/{plan}/revert",
             revert,
             about(
                 "revert_plan",
-                "Plans the way back from a plan. Nothing moves before that one is approved.",
+                "Creates a plan that reverts this one. Nothing moves until the new plan is approved.",
             )
-            .answers::<Reverted>(201),
+            .returns::<Reverted>(201),
         )
         .merge(planning::routes())
 }
@@ -54,7 +54,7 @@ pub(super) fn routes() -> Api<Shared> {
 #[derive(Debug, Serialize, ToSchema)]
 struct Plans {
     plans: Vec<Summary>,
-    /// Where the next page is.
+    /// URL of the next page.
     next: Option<String>,
 }
 
@@ -71,20 +71,20 @@ struct PlanView {
 struct Summary {
     id: PlanId,
     state: PlanState,
-    /// Moves that are left.
+    /// Remaining moves.
     moves_left: usize,
-    /// Copies that no plan could leave where they are.
+    /// Lower bound on the replica moves of any plan.
     lower_bound: u64,
-    /// Revision of the nodes and groups that it was made for.
+    /// Revision of the brokers and groups from which it was computed.
     base: u64,
     created_ms: Millis,
 }
 
-/// A move. Without `from`, leadership alone changes hands.
+/// A replica move, or a leadership transfer if `from` is null.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Move)]
 struct MoveView {
-    /// Group and number.
+    /// Shard name: `group/number`.
     shard: String,
     from: Option<NodeId>,
     to: NodeId,
@@ -122,7 +122,7 @@ async fn list(
     let query = Query::parse(&uri, &[LIMIT, AFTER])?;
     let (limit, after) = (query.limit()?, query.number(AFTER)?);
     let cluster = named(name)?;
-    let look = |state: &scheduler::State| {
+    let read = |state: &scheduler::State| {
         let cluster = find_cluster(state, &cluster)?.id;
         let plans = state
             .plans()
@@ -130,7 +130,7 @@ async fn list(
             .filter(|plan| plan.cluster == cluster && after.is_none_or(|after| plan.id.0 < after));
         Ok(plans.map(Summary::of).take(limit + 1).collect())
     };
-    let plans = shared.model(look).await?;
+    let plans = shared.read_state(read).await?;
     let next = |last: &Summary| next_page(&uri, &last.id.0.to_string());
     let (plans, next) = page(plans, limit, next);
     Ok(Json(Plans { plans, next }))
@@ -150,7 +150,7 @@ async fn one(
 ) -> Result<Json<PlanView>, ApiError> {
     Query::parse(&uri, &[])?;
     let (cluster, id) = named(name)?;
-    let look = |state: &scheduler::State| {
+    let read = |state: &scheduler::State| {
         let plan = find(state, &cluster, id)?;
         let moves = plan.moves.iter().map(|part| MoveView::of(state, part));
         Ok(PlanView {
@@ -158,7 +158,7 @@ async fn one(
             moves: moves.collect(),
         })
     };
-    Ok(Json(shared.model(look).await?))
+    Ok(Json(shared.read_state(read).await?))
 }
 
 async fn approve(
@@ -192,8 +192,8 @@ async fn decide(
     command: fn(PlanId) -> Command,
 ) -> Result<Json<Changed>, ApiError> {
     let what = format!("{what} plan {id} of cluster {cluster:?}");
-    let (home, context) = (shared.cluster(&cluster).await?, &shared.parts.context);
-    let decided = context.decide(home, PlanId(id), command, shared.deadline());
+    let (cluster_id, context) = (shared.cluster(&cluster).await?, &shared.parts.context);
+    let decided = context.decide(cluster_id, PlanId(id), command, shared.deadline());
     let revision = audited(&what, decided).await?;
     Ok(Changed::at(revision))
 }
@@ -201,7 +201,7 @@ async fn decide(
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = RevertedPlan)]
 struct Reverted {
-    /// The plan that leads back.
+    /// The new plan that reverts the original.
     id: PlanId,
     revision: u64,
 }
@@ -214,8 +214,8 @@ async fn revert(
     Query::parse(&uri, &[])?;
     let (cluster, id) = named(name)?;
     let what = format!("plan the way back from plan {id} of cluster {cluster:?}");
-    let (home, context) = (shared.cluster(&cluster).await?, &shared.parts.context);
-    let reverted = context.revert_plan(home, PlanId(id), shared.deadline());
+    let (cluster_id, context) = (shared.cluster(&cluster).await?, &shared.parts.context);
+    let reverted = context.revert_plan(cluster_id, PlanId(id), shared.deadline());
     let (id, revision) = audited(&what, reverted).await?;
     Ok((StatusCode::CREATED, Json(Reverted { id, revision })))
 }

@@ -1,4 +1,4 @@
-//! Has a copy lead that may lack records, when no complete one is left, because an administrator has decided so.
+//! Manual unclean leader election, for a shard with no complete replica left.
 
 use super::Shared;
 use super::names::{Named, find_shard, missing, named};
@@ -15,38 +15,38 @@ use scheduler::{Command, LogReport, Recovery};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-const HINT: &str = "send {\"accept_loss\": true} to have the copy lead that goes furthest by what the brokers say, or \
-                    choose one: {\"copies\": [{\"node\": 3}], \"accept_loss\": true}; of several copies say how far \
-                    each log goes: {\"node\": 3, \"last_epoch\": 7, \"end\": 1200}";
+const HINT: &str = "send {\"accept_loss\": true} to elect the replica with the newest reported log, or \
+                    choose one: {\"copies\": [{\"node\": 3}], \"accept_loss\": true}; with several replicas, give the end of \
+                    each log: {\"node\": 3, \"last_epoch\": 7, \"end\": 1200}";
 
 pub(super) fn routes() -> Api<Shared> {
-    let text = "Has a copy lead that may lack records, when no complete one is left.";
+    let text = "Elects a replica that may lack records (unclean election) when no complete replica is left.";
     Api::section("shards").post(
         "/v1/clusters/{cluster}/shards/{group}/{number}/recover",
         recover,
         about("recover_shard", text)
-            .takes::<Decision>(HINT)
-            .answers::<Transferred>(200),
+            .takes::<RecoveryRequest>(HINT)
+            .returns::<Transferred>(200),
     )
 }
 
-/// What an administrator decides.
+/// A request for an unclean leader election.
 #[derive(Clone, Debug, Deserialize, ToSchema)]
 #[schema(as = ShardRecovery)]
 #[serde(deny_unknown_fields)]
-struct Decision {
-    /// The copies to choose from; none: all whose brokers have said how far they go. The one whose log has the latest
-    /// epoch, then the most records, leads.
+struct RecoveryRequest {
+    /// The candidate replicas; by default all that have reported their log end. The one with the latest epoch, then the
+    /// most records, becomes leader.
     #[serde(default)]
     copies: Vec<Log>,
-    /// Records that only other copies have are given up, acknowledged ones too.
+    /// Accepts the loss of records that only other replicas have, including acknowledged ones.
     #[serde(default)]
     accept_loss: bool,
-    /// Shard epoch that the decision was made on; none: any.
+    /// Precondition: the current shard epoch.
     expected_shard_epoch: Option<u64>,
 }
 
-/// A copy, and how far its log goes.
+/// A replica and its log end.
 #[derive(Clone, Debug, Deserialize, ToSchema)]
 #[schema(as = CopyLog)]
 #[serde(deny_unknown_fields)]
@@ -56,33 +56,32 @@ struct Log {
     end: Option<u64>,
 }
 
-impl Decision {
-    /// Refuses what would choose blindly, or lose records without saying so.
+impl RecoveryRequest {
+    /// Rejects several candidates without log ends, and a request without `accept_loss`.
     fn check(&self) -> Result<(), ApiError> {
         let is_known = |log: &Log| log.last_epoch.is_some() && log.end.is_some();
         if self.copies.len() > 1 && !self.copies.iter().all(is_known) {
-            let message = "which of several copies is to lead depends on how far their logs go";
+            let message = "choosing among several replicas requires last_epoch and end for each";
             return Err(ApiError::bad_request(message, HINT));
         }
         if !self.accept_loss {
-            let message =
-                "acknowledged records may be lost, and accept_loss does not agree to that";
+            let message = "acknowledged records may be lost; set accept_loss to proceed";
             return Err(ApiError::bad_request(message, HINT));
         }
         Ok(())
     }
 
-    /// The command, where the brokers have `said` how far their copies go.
+    /// Builds the command. `reported` holds the log ends that the brokers reported.
     fn command(
         &self,
         state: &scheduler::State,
         (cluster, group, number): (&str, &str, u32),
-        said: Vec<LogReport>,
+        reported: Vec<LogReport>,
     ) -> Result<Command, ApiError> {
         let (id, shard) = find_shard(state, cluster, group, number)?;
         let cluster = state.group(id.group).ok_or(Failure::Broken)?.cluster;
-        if self.copies.is_empty() && said.is_empty() && shard.leader.is_none() {
-            let message = "no broker has said how far its copy goes";
+        if self.copies.is_empty() && reported.is_empty() && shard.leader.is_none() {
+            let message = "no broker has reported its log end";
             return Err(ApiError::bad_request(message, HINT));
         }
         let report = |log: &Log| {
@@ -97,7 +96,7 @@ impl Decision {
             })
         };
         let reports = match self.copies.is_empty() {
-            true => said,
+            true => reported,
             false => self.copies.iter().map(report).collect::<Result<_, _>>()?,
         };
         Ok(Command::ApproveUnclean(Recovery {
@@ -118,25 +117,25 @@ async fn recover(
     Query::parse(request.uri(), &[])?;
     let (cluster, group, number) = named(name)?;
     let body = json_body::read(request, &shared.limits).await?;
-    let decision: Decision = json_body::parse(&body, HINT)?;
+    let decision: RecoveryRequest = json_body::parse(&body, HINT)?;
     decision.check()?;
-    let place = (cluster.as_str(), group.as_str(), number);
-    let said = match decision.copies.is_empty() {
+    let target = (cluster.as_str(), group.as_str(), number);
+    let reported = match decision.copies.is_empty() {
         true => {
             let find =
-                |state: &scheduler::State| Ok(find_shard(state, place.0, place.1, place.2)?.0);
-            shared.all_log_ends(shared.model(find).await?).await?
+                |state: &scheduler::State| Ok(find_shard(state, target.0, target.1, target.2)?.0);
+            shared.all_log_ends(shared.read_state(find).await?).await?
         }
         false => Vec::new(),
     };
     let command = shared
-        .model(|state| decision.command(state, place, said))
+        .read_state(|state| decision.command(state, target, reported))
         .await?;
     let copies: Vec<u32> = decision.copies.iter().map(|log| log.node.0).collect();
     let placed = shared
-        .change(&accepted_loss(place, &copies), command)
+        .change(&accepted_loss(target, &copies), command)
         .await?;
-    Ok(Json(Transferred::told(&placed)?))
+    Ok(Json(Transferred::of(&placed)?))
 }
 
 #[cfg(test)]
@@ -166,13 +165,13 @@ mod tests {
         }
     }
 
-    fn done(state: &mut State, command: Command) {
+    fn apply_ok(state: &mut State, command: Command) {
         let outcome = state.apply(0, 0, command);
         let is_refused = matches!(outcome.reply, Reply::Refused(_));
         assert!(!is_refused, "{:?}", outcome.reply);
     }
 
-    /// Starts a run of a broker, numbered so that it is told from others.
+    /// Registers incarnation `run` of a broker and makes it serve.
     fn start(state: &mut State, node: u32, run: u128) {
         let registration = Registration {
             node: key(node),
@@ -185,16 +184,16 @@ mod tests {
             clean_shutdown_of: None,
             run: Default::default(),
         };
-        done(state, Command::RegisterNode(registration));
+        apply_ok(state, Command::RegisterNode(registration));
         let session = session(state, node);
-        done(state, Command::ServeNode(session));
+        apply_ok(state, Command::ServeNode(session));
     }
 
-    /// Broker 2 fell behind, then broker 1 was lost with all that is complete.
+    /// Broker 2 fell behind, then broker 1 was lost with the only complete replica.
     fn lost() -> State {
         let mut state = State::default();
         let (kind, name) = ("log".to_owned(), "main".to_owned());
-        done(&mut state, Command::CreateCluster { name, kind });
+        apply_ok(&mut state, Command::CreateCluster { name, kind });
         start(&mut state, 1, 1);
         start(&mut state, 2, 1);
         let group = NewGroup {
@@ -208,13 +207,13 @@ mod tests {
             shards: 1,
             assignment: Some(vec![vec![NodeId(1), NodeId(2)]]),
         };
-        done(&mut state, Command::CreateGroup(group));
+        apply_ok(&mut state, Command::CreateGroup(group));
         for node in [2, 1] {
             let fenced = session(&state, node);
-            done(&mut state, Command::FenceNode(fenced));
+            apply_ok(&mut state, Command::FenceNode(fenced));
             let (node, after) = (key(node), None);
-            done(&mut state, Command::ElectBatch { node, after });
-            done(&mut state, Command::ShrinkBatch { node, after: None });
+            apply_ok(&mut state, Command::ElectBatch { node, after });
+            apply_ok(&mut state, Command::ShrinkBatch { node, after: None });
             if node == key(2) {
                 start(&mut state, 2, 2);
             }
@@ -222,43 +221,43 @@ mod tests {
         state
     }
 
-    fn decision(body: &str) -> Decision {
+    fn decision(body: &str) -> RecoveryRequest {
         serde_json::from_str(body).expect("a decision")
     }
 
     #[test]
-    fn the_copy_that_an_administrator_names_leads() {
+    fn named_replica_becomes_leader() {
         let mut state = lost();
         assert_eq!(state.shard(SHARD).expect("a shard").leader, None);
         let decision = decision(r#"{"copies":[{"node":2}],"accept_loss":true}"#);
-        decision.check().expect("one copy needs no more words");
+        decision.check().expect("one replica needs no log end");
         let command = decision.command(&state, ("main", "orders", 0), Vec::new());
-        done(&mut state, command.expect("a command"));
+        apply_ok(&mut state, command.expect("a command"));
         let shard = state.shard(SHARD).expect("a shard");
         assert!(shard.is_led_by(NodeId(2)) && shard.recovering);
     }
 
     #[test]
-    fn who_names_no_copy_gets_the_one_that_goes_furthest() {
+    fn newest_log_wins_by_default() {
         let mut state = lost();
         let decision = decision(r#"{"accept_loss":true}"#);
-        decision.check().expect("the brokers have said the rest");
-        let place = ("main", "orders", 0);
-        let silent = decision.command(&state, place, Vec::new());
-        assert_eq!(silent.expect_err("none has").code(), "bad_request");
-        let said = LogReport {
+        decision.check().expect("the brokers report the log ends");
+        let target = ("main", "orders", 0);
+        let unreported = decision.command(&state, target, Vec::new());
+        assert_eq!(unreported.expect_err("none has").code(), "bad_request");
+        let reported = LogReport {
             node: NodeId(2),
             node_epoch: session(&state, 2).epoch,
             last_epoch: 1,
             end: 7,
         };
-        let command = decision.command(&state, place, vec![said]);
-        done(&mut state, command.expect("a command"));
+        let command = decision.command(&state, target, vec![reported]);
+        apply_ok(&mut state, command.expect("a command"));
         assert!(state.shard(SHARD).expect("a shard").is_led_by(NodeId(2)));
     }
 
     #[test]
-    fn nothing_is_lost_by_an_unclear_word() {
+    fn ambiguous_requests_are_rejected() {
         for unclear in [
             r#"{"copies":[{"node":2}]}"#,
             r#"{"copies":[{"node":2}],"accept_loss":false}"#,
@@ -269,11 +268,11 @@ mod tests {
             assert_eq!(refused.code(), "bad_request", "{unclear}");
         }
         let known = r#"{"copies":[{"node":1,"last_epoch":1,"end":2},{"node":2,"last_epoch":1,"end":9}],"accept_loss":true}"#;
-        decision(known).check().expect("all is said");
+        decision(known).check().expect("all log ends are given");
     }
 
     #[test]
-    fn a_broker_that_is_not_known_is_not_found() {
+    fn unknown_broker_is_not_found() {
         let decision = decision(r#"{"copies":[{"node":9}],"accept_loss":true}"#);
         let refused = decision.command(&lost(), ("main", "orders", 0), Vec::new());
         assert_eq!(refused.expect_err("no broker 9").code(), "not_found");

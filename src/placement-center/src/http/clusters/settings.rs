@@ -1,9 +1,9 @@
-//! What brokers are told, all of a cluster or one, and who has put it into force.
+//! Broker settings, per cluster or per broker, and which brokers have applied them.
 
 use super::names::{Named, named};
 use super::{Shared, audited};
 use crate::http::ApiError;
-use crate::http::condition::{IF_TAG, agreed, etag, version_number};
+use crate::http::condition::{IF_TAG, etag, merge_versions, version_number};
 use crate::http::decode::Query;
 use crate::http::json_body;
 use crate::http::reference::{Api, Parameter, Values, about};
@@ -17,12 +17,12 @@ use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 const HINT_SET: &str = "send {\"values\": {\"retention\": \"7d\", \"old\": null}}: null removes a setting, \
-                        what is not named stays; \"expected_version\" guards it";
+                        omitted settings are unchanged; \"expected_version\" is an optional precondition";
 
 const NODE: Parameter = Parameter::new(
     "node",
     Values::Number(0, u32::MAX as u64),
-    "The settings of one broker, which stand above those of the cluster; 0: of all.",
+    "Selects one broker's settings, which override the cluster's. 0 selects the cluster's.",
 );
 
 pub(super) fn routes() -> Api<Shared> {
@@ -33,33 +33,33 @@ pub(super) fn routes() -> Api<Shared> {
             read,
             about(
                 "get_settings",
-                "Shows what the brokers are told, and who has put it into force.",
+                "Shows the broker settings and which brokers have applied them.",
             )
             .query(&[NODE])
-            .answers::<Settings>(200),
+            .returns::<Settings>(200),
         )
         .patch(
             path,
             change,
             about(
                 "change_settings",
-                "Changes what the brokers are told. Settings that are not named stay.",
+                "Changes the broker settings. Omitted settings are unchanged.",
             )
             .query(&[NODE])
             .headers(&[IF_TAG])
             .takes::<Change>(HINT_SET)
-            .answers::<Set>(200),
+            .returns::<Set>(200),
         )
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 struct Settings {
-    /// Revision of the last change; 0: there was none.
+    /// Revision of the last change; 0 if there was none.
     version: u64,
     values: BTreeMap<String, String>,
-    /// Brokers that have put this version into force.
+    /// Brokers that have applied this version.
     in_force: Vec<u32>,
-    /// Those that have not.
+    /// Brokers that have not applied it yet.
     pending: Vec<u32>,
 }
 
@@ -70,7 +70,7 @@ struct Set {
     revision: u64,
 }
 
-/// The cluster that a path names, and the node that the query does; 0: all.
+/// The cluster from the path and the broker from the query; 0 means all brokers.
 async fn scope(
     shared: &Shared,
     name: Named<String>,
@@ -93,13 +93,13 @@ async fn read(
         node,
     };
     let context = &shared.parts.context;
-    let told = context.get_config(request, shared.deadline()).await?;
-    let config = told.config.unwrap_or_default();
+    let response = context.get_config(request, shared.deadline()).await?;
+    let config = response.config.unwrap_or_default();
     let settings = Settings {
         version: config.version,
         values: config.values.into_iter().collect(),
-        in_force: told.in_force,
-        pending: told.pending,
+        in_force: response.in_force,
+        pending: response.pending,
     };
     Ok((etag(config.version), Json(settings)))
 }
@@ -110,7 +110,7 @@ async fn read(
 struct Change {
     /// New values by name; `null` removes a setting.
     values: BTreeMap<String, Option<String>>,
-    /// Nothing changes unless this is the version.
+    /// Precondition: the current version.
     expected_version: Option<u64>,
 }
 
@@ -127,18 +127,21 @@ async fn change(
         expected_version,
     } = json_body::parse(&body, HINT_SET)?;
     if values.is_empty() {
-        return Err(ApiError::bad_request("nothing is to be changed", HINT_SET));
+        return Err(ApiError::bad_request(
+            "the request changes nothing",
+            HINT_SET,
+        ));
     }
-    // Values may be secrets of the brokers: names are enough for the log.
+    // Values may be secret, so only names are audited.
     let names: Vec<&str> = values.keys().map(String::as_str).collect();
-    let whom = if node == 0 {
+    let target = if node == 0 {
         "all nodes".to_owned()
     } else {
         format!("node {node}")
     };
     let names = crate::admin::wording::value(&names);
     let what = format!(
-        "change settings {names} for {whom} of cluster {}:{}",
+        "change settings {names} for {target} of cluster {}:{}",
         cluster.kind, cluster.name
     );
     let removed = values.iter().filter(|(_, value)| value.is_none());
@@ -150,7 +153,7 @@ async fn change(
             .into_iter()
             .filter_map(|(name, value)| Some((name, value?)))
             .collect(),
-        expected_version: agreed(condition, expected_version)?,
+        expected_version: merge_versions(condition, expected_version)?,
     };
     let context = &shared.parts.context;
     let set = audited(&what, context.set_config(request, shared.deadline())).await;

@@ -1,11 +1,11 @@
-//! Shards: who has them, who leads them, and why.
+//! Routes that list, show and explain shards, and transfer their leadership.
 
-use super::ailments::{Ailment, Doctor, WORDS};
+use super::ailments::{PROBLEM_NAMES, ProblemChecker, ShardProblem};
 use super::explain::{ExplanationView, explain};
 use super::names::{Named, find_group, find_shard, named, shard_name, shard_parts};
 use super::{Shared, audited, next_page, page};
 use crate::http::ApiError;
-use crate::http::condition::{IF_TAG, agreed, etag, version_number};
+use crate::http::condition::{IF_TAG, etag, merge_versions, version_number};
 use crate::http::decode::{AFTER, LIMIT, Query};
 use crate::http::json_body;
 use crate::http::reference::{Api, Parameter, Values, about};
@@ -20,19 +20,19 @@ use scheduler::{Command, Reply};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-const HINT_TRANSFER: &str = "send {\"to\": 3}, or no body to have the preferred copy lead; \"expected_shard_epoch\" guards it";
+const HINT_TRANSFER: &str = "send {\"to\": 3}, or no body for the preferred leader; \"expected_shard_epoch\" is an optional precondition";
 
 pub(super) const GROUP: Parameter =
     Parameter::new("group", Values::Text, "Only shards of this group.");
 const NODE: Parameter = Parameter::new(
     "node",
     Values::Number(0, u32::MAX as u64),
-    "Only shards with a copy on this broker.",
+    "Only shards with a replica on this broker.",
 );
 const ONLY: Parameter = Parameter::new(
     "only",
-    Values::Word(WORDS),
-    "Only shards with this wrong with them.",
+    Values::Word(PROBLEM_NAMES),
+    "Only shards with this problem.",
 );
 const LIST: &[Parameter] = &[GROUP, NODE, ONLY, LIMIT, AFTER];
 
@@ -42,53 +42,59 @@ pub(super) fn routes() -> Api<Shared> {
         .get(
             "/v1/clusters/{cluster}/shards",
             list,
-            about("list_shards", "Lists shards with their copies and leaders.")
-                .query(LIST)
-                .answers::<Shards>(200),
+            about(
+                "list_shards",
+                "Lists shards with their replicas and leaders.",
+            )
+            .query(LIST)
+            .returns::<Shards>(200),
         )
         .get(
             shard,
             one,
-            about("get_shard", "Shows a shard.").answers::<ShardView>(200),
+            about("get_shard", "Shows a shard.").returns::<ShardView>(200),
         )
         .get(
             "/v1/clusters/{cluster}/shards/{group}/{number}/explain",
             explain,
             about(
                 "explain_shard",
-                "Tells why a shard is where it is, and not elsewhere.",
+                "Explains a shard's placement, broker by broker.",
             )
-            .answers::<ExplanationView>(200),
+            .returns::<ExplanationView>(200),
         )
         .post(
             "/v1/clusters/{cluster}/shards/{group}/{number}/leader",
             transfer,
-            about("transfer_shard", "Has another copy of a shard lead.")
-                .headers(&[IF_TAG])
-                .may_take::<Transfer>(HINT_TRANSFER)
-                .answers::<Transferred>(200),
+            about(
+                "transfer_shard",
+                "Transfers a shard's leadership to another replica.",
+            )
+            .headers(&[IF_TAG])
+            .may_take::<Transfer>(HINT_TRANSFER)
+            .returns::<Transferred>(200),
         )
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Shard)]
 pub(super) struct ShardView {
-    /// Group and number.
+    /// Shard name: `group/number`.
     shard: String,
     leader: Option<NodeId>,
-    /// Who leads when there is a choice.
+    /// The preferred leader.
     preferred: NodeId,
-    /// Brokers with a copy.
+    /// Brokers with a replica.
     replicas: Vec<NodeId>,
-    /// Brokers that make one.
+    /// Brokers that are building a new replica.
     learners: Vec<NodeId>,
-    /// Brokers whose copies are in sync.
+    /// In-sync replicas.
     isr: Vec<NodeId>,
-    /// Brokers that may lead if none in sync can.
+    /// Eligible leader replicas, which may be elected when no in-sync replica is available.
     elr: Vec<NodeId>,
-    /// Grows with each change of leader.
+    /// Increases with each change of leader.
     leader_epoch: u64,
-    /// Grows with each change.
+    /// Increases with each change.
     shard_epoch: u64,
     /// The leader does not serve yet.
     recovering: bool,
@@ -97,7 +103,7 @@ pub(super) struct ShardView {
 #[derive(Debug, Serialize, ToSchema)]
 struct Shards {
     shards: Vec<ShardView>,
-    /// Where the next page is.
+    /// URL of the next page.
     next: Option<String>,
 }
 
@@ -118,11 +124,11 @@ impl ShardView {
     }
 }
 
-/// Which shards are asked for.
+/// The filter of a shard list.
 struct Filter {
     group: Option<String>,
     node: Option<NodeId>,
-    only: Option<Ailment>,
+    only: Option<ShardProblem>,
     after: Option<String>,
 }
 
@@ -137,7 +143,7 @@ impl Filter {
         })
     }
 
-    /// Where to look for them.
+    /// The range of shards to scan.
     fn scan(&self, state: &scheduler::State, cluster: ClusterId) -> Result<Scan, ApiError> {
         let group_id = |name: &str| Ok::<GroupId, ApiError>(find_group(state, cluster, name)?.id);
         let after = scan_from(state, cluster, self.after.as_deref())?;
@@ -176,12 +182,12 @@ async fn list(
     loop {
         let wanted = limit + 1 - shards.len();
         let has_more = placement.read(|state| {
-            let mut doctor = Doctor::new(state, &down);
+            let mut checker = ProblemChecker::new(state, &down);
             scan.step(state, wanted, |id, shard| {
                 let is_wanted = filter.node.is_none_or(|node| shard.slot(node).is_some())
                     && filter
                         .only
-                        .is_none_or(|ailment| doctor.has(id, shard, ailment));
+                        .is_none_or(|problem| checker.has(id, shard, problem));
                 if is_wanted {
                     shards.push(ShardView::of(state, id, shard));
                 }
@@ -191,7 +197,7 @@ async fn list(
         if !has_more || shards.len() > limit {
             break;
         }
-        // Others get a turn, and a client that has gone away ends this.
+        // Lets other tasks run, and ends the scan if the client has disconnected.
         tokio::task::yield_now().await;
     }
     let (shards, next) = page(shards, limit, |last| next_page(&uri, &last.shard));
@@ -205,11 +211,11 @@ async fn one(
 ) -> Result<impl IntoResponse, ApiError> {
     Query::parse(&uri, &[])?;
     let (cluster, group, number) = named(name)?;
-    let look = |state: &scheduler::State| {
+    let read = |state: &scheduler::State| {
         let (id, shard) = find_shard(state, &cluster, &group, number)?;
         Ok(ShardView::of(state, id, shard))
     };
-    let shard = shared.model(look).await?;
+    let shard = shared.read_state(read).await?;
     Ok((etag(shard.shard_epoch), Json(shard)))
 }
 
@@ -217,9 +223,9 @@ async fn one(
 #[schema(as = ShardTransfer)]
 #[serde(default, deny_unknown_fields)]
 struct Transfer {
-    /// Who is to lead; the preferred copy if nobody is named.
+    /// The new leader; by default the preferred leader.
     to: Option<NodeId>,
-    /// Nothing changes unless this is the epoch of the shard.
+    /// Precondition: the current shard epoch.
     expected_shard_epoch: Option<u64>,
 }
 
@@ -232,8 +238,8 @@ pub(super) struct Transferred {
 }
 
 impl Transferred {
-    /// What the model has answered to a change of who leads a shard.
-    pub(super) fn told(placed: &Placed) -> Result<Transferred, Failure> {
+    /// Converts the reply to a shard leader change.
+    pub(super) fn of(placed: &Placed) -> Result<Transferred, Failure> {
         match placed.reply {
             Reply::Shard {
                 leader_epoch,
@@ -262,18 +268,18 @@ async fn transfer(
         to,
         expected_shard_epoch,
     } = body.transpose()?.unwrap_or_default();
-    let look = |state: &scheduler::State| Ok(find_shard(state, &cluster, &group, number)?.0);
-    let shard = shared.model(look).await?;
+    let read = |state: &scheduler::State| Ok(find_shard(state, &cluster, &group, number)?.0);
+    let shard = shared.read_state(read).await?;
     let command = Command::TransferLeader {
         shard,
         to,
-        expected: agreed(condition, expected_shard_epoch)?,
+        expected: merge_versions(condition, expected_shard_epoch)?,
     };
-    let heir = to.map_or_else(
+    let target = to.map_or_else(
         || "its preferred node".to_owned(),
         |to| format!("node {to}"),
     );
-    let what = format!("have {heir} lead shard {group}/{number} of cluster {cluster:?}");
+    let what = format!("have {target} lead shard {group}/{number} of cluster {cluster:?}");
     let context = &shared.parts.context;
     let placing = context.place_leader(shard, &command, shared.deadline());
     let placed = audited(&what, placing).await;
@@ -281,5 +287,5 @@ async fn transfer(
         Some(_) => error.of_conditional(),
         None => error,
     })?;
-    Ok(Json(Transferred::told(&placed)?))
+    Ok(Json(Transferred::of(&placed)?))
 }

@@ -1,37 +1,37 @@
-//! What is said about one route.
+//! The OpenAPI description of one route.
 
 use super::Parameter;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
-/// Schemas by the names that others refer to them by.
+/// Schemas by component name.
 pub(super) type Schemas = BTreeMap<String, Value>;
 
-/// What is said about one route. The rest follows from its path, its method and whom it is for.
+/// The description of one route. The rest is derived from its path, method and access rule.
 #[must_use]
-pub(in crate::http) struct About {
-    /// How programs call it; unique.
+pub(in crate::http) struct RouteDoc {
+    /// The unique operation id.
     pub(super) id: String,
-    /// What it does, for people. The first sentence stands in lists.
+    /// The description. Its first sentence is the summary.
     pub(super) text: String,
-    /// Parameters of the query without which the request is wrong.
+    /// Required query parameters.
     pub(super) needed: Vec<Parameter>,
-    /// Parameters of the query of which the request has one; the first is in the example.
+    /// Query parameters of which exactly one is required; the example uses the first.
     pub(super) one_of: Vec<Parameter>,
     pub(super) query: Vec<Parameter>,
     pub(super) headers: Vec<Parameter>,
-    /// Parameters of the path that mean something else than elsewhere, with an example.
+    /// Route-specific descriptions of path parameters, each with an example.
     pub(super) path: Vec<(Parameter, &'static str)>,
     pub(super) body: Option<Body>,
     /// Status, media type and schema.
-    pub(super) answers: Vec<(u16, &'static str, Value)>,
-    /// Failures that other routes do not have.
+    pub(super) responses: Vec<(u16, &'static str, Value)>,
+    /// Error statuses beyond the common ones.
     pub(super) failures: Vec<u16>,
     pub(super) schemas: Schemas,
 }
 
-/// What a request carries.
+/// A request body.
 pub(super) struct Body {
     pub(super) media_type: &'static str,
     pub(super) schema: Value,
@@ -40,9 +40,9 @@ pub(super) struct Body {
     pub(super) example: Option<Value>,
 }
 
-/// Begins a description.
-pub(in crate::http) fn about(id: impl Into<String>, text: impl Into<String>) -> About {
-    About {
+/// Starts a description.
+pub(in crate::http) fn about(id: impl Into<String>, text: impl Into<String>) -> RouteDoc {
+    RouteDoc {
         id: id.into(),
         text: text.into(),
         needed: Vec::new(),
@@ -51,44 +51,44 @@ pub(in crate::http) fn about(id: impl Into<String>, text: impl Into<String>) -> 
         headers: Vec::new(),
         path: Vec::new(),
         body: None,
-        answers: Vec::new(),
+        responses: Vec::new(),
         failures: Vec::new(),
         schemas: Schemas::new(),
     }
 }
 
-impl About {
-    /// Parameters of the query: those that the handler reads it by.
-    pub(in crate::http) fn query(mut self, parameters: &[Parameter]) -> About {
+impl RouteDoc {
+    /// Adds optional query parameters. Pass the definitions that the handler parses with.
+    pub(in crate::http) fn query(mut self, parameters: &[Parameter]) -> RouteDoc {
         self.query.extend(parameters);
         self
     }
 
-    /// Parameters of the query without which the request is wrong.
-    pub(in crate::http) fn needs(mut self, parameters: &[Parameter]) -> About {
+    /// Adds required query parameters.
+    pub(in crate::http) fn needs(mut self, parameters: &[Parameter]) -> RouteDoc {
         self.needed.extend(parameters);
         self
     }
 
-    /// Parameters of the query of which the request has one; the first is in the example.
-    pub(in crate::http) fn needs_one_of(mut self, parameters: &[Parameter]) -> About {
+    /// Adds query parameters of which exactly one is required; the example uses the first.
+    pub(in crate::http) fn needs_one_of(mut self, parameters: &[Parameter]) -> RouteDoc {
         self.one_of.extend(parameters);
         self
     }
 
-    pub(in crate::http) fn headers(mut self, parameters: &[Parameter]) -> About {
+    pub(in crate::http) fn headers(mut self, parameters: &[Parameter]) -> RouteDoc {
         self.headers.extend(parameters);
         self
     }
 
-    /// What a part of the path means here.
-    pub(in crate::http) fn path(mut self, parameter: Parameter, example: &'static str) -> About {
+    /// Overrides the description of a path parameter.
+    pub(in crate::http) fn path(mut self, parameter: Parameter, example: &'static str) -> RouteDoc {
         self.path.push((parameter, example));
         self
     }
 
-    /// A body of JSON. `hint` is what a wrong one is answered with; the first JSON in it is the example.
-    pub(in crate::http) fn takes<T: ToSchema>(mut self, hint: &'static str) -> About {
+    /// A required JSON body. `hint` is the hint for an invalid body; its first JSON value is the example.
+    pub(in crate::http) fn takes<T: ToSchema>(mut self, hint: &'static str) -> RouteDoc {
         self.body = Some(Body {
             media_type: "application/json",
             schema: self.schema::<T>(),
@@ -99,8 +99,8 @@ impl About {
         self
     }
 
-    /// The same, for a request that need not have one.
-    pub(in crate::http) fn may_take<T: ToSchema>(self, hint: &'static str) -> About {
+    /// Like `takes`, for an optional body.
+    pub(in crate::http) fn may_take<T: ToSchema>(self, hint: &'static str) -> RouteDoc {
         let mut about = self.takes::<T>(hint);
         about.body = about.body.map(|body| Body {
             required: false,
@@ -110,7 +110,7 @@ impl About {
     }
 
     /// A body of any bytes.
-    pub(in crate::http) fn takes_bytes(mut self, text: &'static str) -> About {
+    pub(in crate::http) fn takes_bytes(mut self, text: &'static str) -> RouteDoc {
         self.body = Some(Body {
             media_type: "application/octet-stream",
             schema: json!({}),
@@ -121,17 +121,20 @@ impl About {
         self
     }
 
-    /// An answer of JSON.
-    pub(in crate::http) fn answers<T: ToSchema>(mut self, status: u16) -> About {
+    /// A JSON response.
+    pub(in crate::http) fn returns<T: ToSchema>(mut self, status: u16) -> RouteDoc {
         let schema = self.schema::<T>();
-        self.answers.push((status, "application/json", schema));
+        self.responses.push((status, "application/json", schema));
         self
     }
 
-    /// An answer of one, or a page of a list of this name.
-    pub(in crate::http) fn answers_with<T: ToSchema>(mut self, list: Option<&str>) -> About {
+    /// A response of one `T`, or a page of them in the field `list`.
+    pub(in crate::http) fn returns_one_or_page<T: ToSchema>(
+        mut self,
+        list: Option<&str>,
+    ) -> RouteDoc {
         let Some(name) = list else {
-            return self.answers::<T>(200);
+            return self.returns::<T>(200);
         };
         let one = self.schema::<T>();
         let schema = json!({
@@ -139,26 +142,30 @@ impl About {
             "required": [name, "next", "revision"],
             "properties": {
                 name: { "type": "array", "items": one },
-                "next": { "type": ["string", "null"], "description": "Where the next page is." },
+                "next": { "type": ["string", "null"], "description": "URL of the next page." },
                 "revision": { "type": "integer", "format": "uint64" },
             },
         });
-        self.answers.push((200, "application/json", schema));
+        self.responses.push((200, "application/json", schema));
         self
     }
 
-    /// An answer of which no more is said than its media type.
-    pub(in crate::http) fn answers_any(mut self, status: u16, media_type: &'static str) -> About {
+    /// A response described only by its media type.
+    pub(in crate::http) fn returns_any(
+        mut self,
+        status: u16,
+        media_type: &'static str,
+    ) -> RouteDoc {
         let schema = match media_type.starts_with("text/") {
             true => json!({ "type": "string" }),
             false => json!({}),
         };
-        self.answers.push((status, media_type, schema));
+        self.responses.push((status, media_type, schema));
         self
     }
 
-    /// Failures that other routes do not have.
-    pub(in crate::http) fn fails(mut self, statuses: &[u16]) -> About {
+    /// Adds error statuses beyond the common ones.
+    pub(in crate::http) fn fails(mut self, statuses: &[u16]) -> RouteDoc {
         self.failures.extend(statuses);
         self
     }
@@ -174,20 +181,22 @@ impl About {
     }
 }
 
-/// Keeps the schema of a type and of all that it is made of, and refers to it.
+/// Registers the schemas of a type and its dependencies, and returns a `$ref` to it.
 pub(super) fn refer<T: ToSchema>(schemas: &mut Schemas) -> Value {
     let mut found = vec![(T::name().into_owned(), T::schema())];
     T::schemas(&mut found);
     for (name, schema) in found {
         let schema = serde_json::to_value(schema).expect("a schema is JSON");
-        keep(schemas, name, schema);
+        register(schemas, name, schema);
     }
     json!({ "$ref": format!("#/components/schemas/{}", T::name()) })
 }
 
+/// Registers a schema.
+///
 /// # Panics
-/// Two types have one name: what refers to it would mean only one of them.
-pub(super) fn keep(schemas: &mut Schemas, name: String, schema: Value) {
+/// If two different schemas have the same name.
+pub(super) fn register(schemas: &mut Schemas, name: String, schema: Value) {
     let known = schemas.entry(name).or_insert_with(|| schema.clone());
     assert_eq!(*known, schema, "two schemas of one name");
 }

@@ -1,7 +1,7 @@
-//! Puts the descriptions of all routes together, and adds what follows from where a route is and whom it is for.
+//! Assembles the OpenAPI document from the route descriptions, paths and access rules.
 
-use super::about::{About, Schemas, keep, refer};
-use super::parameter::OF_PATHS;
+use super::about::{RouteDoc, Schemas, refer, register};
+use super::parameter::PATH_PARAMETERS;
 use super::{Operation, Parameter, Values};
 use crate::http::access;
 use crate::http::error;
@@ -11,60 +11,51 @@ use http::Method;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-const ABOUT: &str = "Keys and values, cluster control and administration of a placement center, for people and scripts. \
-    Every member answers every request. Failures have one shape, whose `code` is for programs. docs/api.md has the conventions.";
+const ABOUT: &str = "The REST API of a placement center: keys and values, shard placement and administration. \
+    Any member serves any request. All errors have the same format, with a machine-readable `code`. docs/api.md has the conventions.";
 
-/// The parts of the reference, in their order.
+/// The tags of the document, in order.
 const SECTIONS: [(&str, &str); 11] = [
-    (
-        "node",
-        "This member: its health, its figures, its settings.",
-    ),
-    ("members", "The members of the center, and who leads it."),
+    ("node", "This member: health, metrics and settings."),
+    ("members", "The members of the center and its leader."),
     ("keys", "Keys and values."),
-    ("leases", "Who holds what for how long."),
-    (
-        "users",
-        "Who may come in, and what they may do with which keys.",
-    ),
+    ("leases", "Leases, which expire their keys after a TTL."),
+    ("users", "Authentication, users, roles and key permissions."),
     (
         "clusters",
-        "Clusters of brokers and what holds for all of one.",
+        "Clusters of brokers and their cluster-wide settings.",
     ),
     ("brokers", "The brokers of a cluster."),
-    ("shards", "Groups, their shards, and where these are."),
+    ("shards", "Groups, their shards and replica placement."),
     (
         "moves",
-        "What is moved: operators that change single shards, and plans that hold many of them.",
+        "Replica moves: operators, which change single shards, and plans, which group many moves.",
     ),
     (
         "coordination",
-        "Names, locks, elections, counters, broadcasts and restarts of brokers.",
+        "Names, locks, elections, counters, broadcasts and rolling restarts.",
     ),
-    (
-        "services",
-        "Services, their instances and how healthy these are.",
-    ),
+    ("services", "Services, their instances and health checks."),
 ];
 
-/// How a request can fail: the status, a name for it, and what it means.
+/// The error responses: status, component name and description.
 const FAILURES: [(u16, &str, &str); 15] = [
     (
         400,
         "BadRequest",
-        "The request is wrong, and will be wrong again.",
+        "The request is invalid. Retrying will not help.",
     ),
     (
         401,
         "Unauthorized",
-        "Access is restricted, and the request does not say on whose behalf it comes, or not rightly.",
+        "Authentication is enabled, and the credentials are missing or invalid.",
     ),
     (
         403,
         "Forbidden",
-        "The user may not do this, or a page of another site asks for it.",
+        "The user lacks permission, or the request's origin is not allowed.",
     ),
-    (404, "NotFound", "What the request names does not exist."),
+    (404, "NotFound", "The resource does not exist."),
     (
         408,
         "BodyTimeout",
@@ -73,12 +64,12 @@ const FAILURES: [(u16, &str, &str); 15] = [
     (
         409,
         "Conflict",
-        "How things stand speaks against it. Nothing was changed.",
+        "The request conflicts with the current state. Nothing was changed.",
     ),
     (
         410,
         "Compacted",
-        "The revision that was asked for is forgotten.",
+        "The requested revision has been compacted.",
     ),
     (
         412,
@@ -88,7 +79,7 @@ const FAILURES: [(u16, &str, &str); 15] = [
     (
         413,
         "TooLarge",
-        "The request or its answer is longer than this member allows.",
+        "The request or its response exceeds this member's size limit.",
     ),
     (
         415,
@@ -98,9 +89,9 @@ const FAILURES: [(u16, &str, &str); 15] = [
     (
         429,
         "TooManyRequests",
-        "There is more to do than this member takes on. Nothing was changed; retry later.",
+        "This member is overloaded. Nothing was changed; retry later.",
     ),
-    (500, "Internal", "This member failed. Its log says more."),
+    (500, "Internal", "Internal error. See this member's log."),
     (
         503,
         "Unavailable",
@@ -109,7 +100,7 @@ const FAILURES: [(u16, &str, &str); 15] = [
     (
         504,
         "Timeout",
-        "It took too long. The header `placement-outcome` says what became of a change.",
+        "The request timed out. The `placement-outcome` header gives the outcome of a change.",
     ),
     (507, "NoSpace", "The store is full. Nothing was changed."),
 ];
@@ -121,20 +112,20 @@ pub(super) fn write(operations: &[Operation]) -> Value {
     let mut paths: BTreeMap<String, Map<String, Value>> = BTreeMap::new();
     for operation in operations {
         for (name, schema) in &operation.about.schemas {
-            keep(&mut schemas, name.clone(), schema.clone());
+            register(&mut schemas, name.clone(), schema.clone());
         }
-        let item = paths.entry(shown(&operation.path)).or_default();
+        let item = paths.entry(openapi_path(&operation.path)).or_default();
         let method = operation.method.as_str().to_lowercase();
-        item.insert(method, described(operation));
+        item.insert(method, describe(operation));
     }
     let failures = FAILURES.iter().map(|(_, name, text)| {
         let headers = json!({
             "placement-outcome": {
-                "description": "What became of a change: `not-applied`, `applied` or `unknown`.",
+                "description": "The outcome of a change: `not-applied`, `applied` or `unknown`.",
                 "schema": { "type": "string" },
             },
             "placement-leader": {
-                "description": "The id of the member that leads, where that helps.",
+                "description": "The leader's member id, where relevant.",
                 "schema": { "type": "string" },
             },
         });
@@ -151,7 +142,7 @@ pub(super) fn write(operations: &[Operation]) -> Value {
             "description": ABOUT,
             "license": { "name": "Apache-2.0", "identifier": "Apache-2.0" },
         },
-        "servers": [{ "url": "/", "description": "The member that this document comes from." }],
+        "servers": [{ "url": "/", "description": "The member that served this document." }],
         "tags": tags,
         "paths": paths,
         "components": {
@@ -162,31 +153,31 @@ pub(super) fn write(operations: &[Operation]) -> Value {
                 "token": {
                     "type": "http",
                     "scheme": "bearer",
-                    "description": "A token of `POST /v1/login`, or a JWT if the center knows the key of who signs them.",
+                    "description": "A token from `POST /v1/login`, or a JWT that the center's public key verifies.",
                 },
             },
         },
     });
-    bound(&mut document);
+    add_bounds(&mut document);
     document
 }
 
-/// OpenAPI has no sign for a part of a path that goes on over slashes.
-fn shown(path: &str) -> String {
+/// Removes the wildcard marker: OpenAPI has no syntax for a parameter that spans slashes.
+fn openapi_path(path: &str) -> String {
     path.replace("{*", "{")
 }
 
-fn described(operation: &Operation) -> Value {
+fn describe(operation: &Operation) -> Value {
     let about = &operation.about;
     let rule = access::rule(&operation.method, Some(&operation.path));
-    let (whom, security) = match rule {
+    let (requirement, security) = match rule {
         Rule::Anybody => ("", json!([])),
         Rule::User => (
-            " For every user.",
+            " Requires any user.",
             json!([{ "password": [] }, { "token": [] }]),
         ),
         Rule::Broker | Rule::Root => (
-            " For `root` alone.",
+            " Requires `root`.",
             json!([{ "password": [] }, { "token": [] }]),
         ),
     };
@@ -194,11 +185,11 @@ fn described(operation: &Operation) -> Value {
         .text
         .split_once(". ")
         .map_or(about.text.as_str(), |(first, _)| first);
-    let mut described = json!({
+    let mut describe = json!({
         "tags": [operation.section],
         "operationId": about.id,
         "summary": summary.trim_end_matches('.'),
-        "description": format!("{}{whom}", about.text),
+        "description": format!("{}{requirement}", about.text),
         "parameters": parameters(operation),
         "responses": responses(operation, rule),
         "security": security,
@@ -209,23 +200,23 @@ fn described(operation: &Operation) -> Value {
         if let Some(example) = &body.example {
             content["example"] = example.clone();
         }
-        described["requestBody"] = json!({
+        describe["requestBody"] = json!({
             "description": body.text,
             "required": body.required,
             "content": { body.media_type: content },
         });
     }
-    described
+    describe
 }
 
 /// The parameters of a path, each with an example.
-fn of_path(path: &str, about: &About) -> Vec<(Parameter, &'static str)> {
+fn path_parameters(path: &str, about: &RouteDoc) -> Vec<(Parameter, &'static str)> {
     let parts = path
         .split('/')
         .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
     let found = parts.map(|name| {
         let name = name.trim_start_matches('*');
-        let mut known = about.path.iter().chain(&OF_PATHS);
+        let mut known = about.path.iter().chain(&PATH_PARAMETERS);
         *known
             .find(|(parameter, _)| parameter.name == name)
             .expect("parameters of paths are described")
@@ -235,16 +226,16 @@ fn of_path(path: &str, about: &About) -> Vec<(Parameter, &'static str)> {
 
 fn parameters(operation: &Operation) -> Vec<Value> {
     let about = &operation.about;
-    let shape = |parameter: &Parameter, place: &str, required: bool| {
+    let shape = |parameter: &Parameter, location: &str, required: bool| {
         json!({
             "name": parameter.name,
-            "in": place,
+            "in": location,
             "required": required,
             "description": parameter.text,
             "schema": parameter.values.schema(),
         })
     };
-    let path = of_path(&operation.path, about)
+    let path = path_parameters(&operation.path, about)
         .into_iter()
         .map(|(parameter, example)| {
             let mut shape = shape(&parameter, "path", true);
@@ -300,24 +291,24 @@ fn responses(operation: &Operation, rule: Rule) -> Map<String, Value> {
         (status.to_string(), json!({ "$ref": reference }))
     });
     let mut responses: Map<String, Value> = failures.collect();
-    for (status, media_type, schema) in &about.answers {
+    for (status, media_type, schema) in &about.responses {
         let text = match status {
-            200 => "Done.",
-            201 => "Made.",
-            _ => "Not so.",
+            200 => "Success.",
+            201 => "Created.",
+            _ => "The check failed.",
         };
-        let told = responses.entry(status.to_string());
-        let told = told.or_insert_with(|| json!({ "description": text, "content": {} }));
-        told["content"][media_type] = json!({ "schema": schema });
+        let response = responses.entry(status.to_string());
+        let response = response.or_insert_with(|| json!({ "description": text, "content": {} }));
+        response["content"][media_type] = json!({ "schema": schema });
     }
     responses
 }
 
-/// The request with the examples of all that it needs, for a shell.
+/// A curl command with example values for all required parameters.
 fn sample(operation: &Operation) -> String {
     let about = &operation.about;
-    let mut path = shown(&operation.path);
-    for (parameter, example) in of_path(&operation.path, about) {
+    let mut path = openapi_path(&operation.path);
+    for (parameter, example) in path_parameters(&operation.path, about) {
         path = path.replace(&format!("{{{}}}", parameter.name), example);
     }
     let needed = about.needed.iter().chain(about.one_of.first());
@@ -347,10 +338,10 @@ fn sample(operation: &Operation) -> String {
     format!("curl {method}'http://127.0.0.1:8971{path}{query}'{body}")
 }
 
-/// Gives numbers the bounds of the types that they are read into.
-fn bound(value: &mut Value) {
+/// Adds the bounds of their Rust types to integer schemas.
+fn add_bounds(value: &mut Value) {
     match value {
-        Value::Array(items) => items.iter_mut().for_each(bound),
+        Value::Array(items) => items.iter_mut().for_each(add_bounds),
         Value::Object(fields) => {
             let bounds = match fields.get("format").and_then(Value::as_str) {
                 Some("uint8") => Some((0.into(), u8::MAX.into())),
@@ -360,12 +351,12 @@ fn bound(value: &mut Value) {
                 Some("int64") => Some((i64::MIN.into(), i64::MAX.into())),
                 _ => None,
             };
-            if let Some((least, most)) = bounds {
-                let least: Value = least;
-                fields.entry("minimum").or_insert(least);
-                fields.entry("maximum").or_insert(most);
+            if let Some((min, max)) = bounds {
+                let min: Value = min;
+                fields.entry("minimum").or_insert(min);
+                fields.entry("maximum").or_insert(max);
             }
-            fields.values_mut().for_each(bound);
+            fields.values_mut().for_each(add_bounds);
         }
         _ => {}
     }

@@ -1,7 +1,5 @@
-//! The reference of the HTTP API, as OpenAPI 3.1. A route is registered together with what is said about it, so that
-//! none can be left out, and bodies are described by the types that the handlers read and write.
-//!
-//! Owns how a route is described. What a route does and whom it is for is said elsewhere, and taken from there.
+//! The OpenAPI 3.1 document of the HTTP API. Each route is registered together with its description, so none can be
+//! missed, and schemas are derived from the handlers' types.
 
 mod about;
 mod document;
@@ -9,7 +7,7 @@ mod parameter;
 #[cfg(test)]
 mod tests;
 
-pub(super) use about::{About, about};
+pub(super) use about::{RouteDoc, about};
 pub(super) use parameter::{Parameter, Values};
 
 use super::condition;
@@ -20,12 +18,12 @@ use axum::routing::{MethodFilter, get, on};
 use bytes::Bytes;
 use http::{Method, header};
 
-/// Where the document is.
+/// The path of the document.
 const PATH: &str = "/v1/openapi.json";
 
-/// Routes, and what is said about them.
+/// A router with the descriptions of its routes.
 pub(super) struct Api<S = ()> {
-    /// The part of the reference that new routes belong to.
+    /// The tag of newly added routes.
     section: &'static str,
     router: Router<S>,
     operations: Vec<Operation>,
@@ -36,11 +34,11 @@ struct Operation {
     section: &'static str,
     method: Method,
     path: String,
-    about: About,
+    about: RouteDoc,
 }
 
 impl<S: Clone + Send + Sync + 'static> Api<S> {
-    /// Without a route yet. `section` is one of those that the document introduces.
+    /// An empty API. `section` must be one of the document's tags.
     pub(super) fn section(section: &'static str) -> Api<S> {
         Api {
             section,
@@ -53,7 +51,7 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
         self,
         path: &str,
         handler: impl Handler<T, S>,
-        about: About,
+        about: RouteDoc,
     ) -> Api<S> {
         self.route(Method::GET, path, handler, about)
     }
@@ -62,7 +60,7 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
         self,
         path: &str,
         handler: impl Handler<T, S>,
-        about: About,
+        about: RouteDoc,
     ) -> Api<S> {
         self.route(Method::POST, path, handler, about)
     }
@@ -71,7 +69,7 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
         self,
         path: &str,
         handler: impl Handler<T, S>,
-        about: About,
+        about: RouteDoc,
     ) -> Api<S> {
         self.route(Method::PUT, path, handler, about)
     }
@@ -80,7 +78,7 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
         self,
         path: &str,
         handler: impl Handler<T, S>,
-        about: About,
+        about: RouteDoc,
     ) -> Api<S> {
         self.route(Method::PATCH, path, handler, about)
     }
@@ -89,7 +87,7 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
         self,
         path: &str,
         handler: impl Handler<T, S>,
-        about: About,
+        about: RouteDoc,
     ) -> Api<S> {
         self.route(Method::DELETE, path, handler, about)
     }
@@ -99,7 +97,7 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
         method: Method,
         path: &str,
         handler: impl Handler<T, S>,
-        about: About,
+        about: RouteDoc,
     ) -> Api<S> {
         let filter = MethodFilter::try_from(method.clone()).expect("a method with a name");
         let handler = on(filter, handler);
@@ -118,7 +116,7 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
         self
     }
 
-    /// Both. What is added afterwards belongs to the section of the first.
+    /// Merges two APIs. Routes added afterwards get the section of `self`.
     pub(super) fn merge(mut self, other: Api<S>) -> Api<S> {
         self.router = self.router.merge(other.router);
         self.operations.extend(other.operations);
@@ -140,18 +138,18 @@ impl Api {
         self.router
     }
 
-    /// The routes, with one more that hands out the reference.
+    /// The routes, plus one that serves the document.
     pub(super) fn into_router(mut self) -> Router {
-        let text = "This document: every route of the API, what it takes and what it answers.";
+        let text = "Returns this OpenAPI document.";
         self.operations.push(Operation {
             section: "node",
             method: Method::GET,
             path: PATH.to_owned(),
-            about: about("get_openapi", text).answers_any(200, "application/json"),
+            about: about("get_openapi", text).returns_any(200, "application/json"),
         });
         let document = Bytes::from(document::write(&self.operations).to_string());
         let kind = [(header::CONTENT_TYPE, "application/json")];
-        let answer = async move || (kind, document);
-        self.router.route(PATH, get(answer))
+        let serve = async move || (kind, document);
+        self.router.route(PATH, get(serve))
     }
 }

@@ -1,29 +1,29 @@
-//! Parameters of routes. Those of queries and headers are defined where they are read, and read by their definition;
-//! those of paths are known by their names.
+//! Route parameters. Query and header parameters are defined next to their handlers and parsed by that definition; path
+//! parameters are looked up by name.
 
 use serde_json::{Value, json};
 
-/// What a query or a header may say.
+/// A query, header or path parameter.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::http) struct Parameter {
     pub(in crate::http) name: &'static str,
     pub(in crate::http) values: Values,
-    /// What it is for. Begins with a capital letter, ends with a full stop.
+    /// The description. Starts with a capital letter and ends with a full stop.
     pub(in crate::http) text: &'static str,
 }
 
-/// What is read as a value.
+/// The values that a parameter accepts.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::http) enum Values {
-    /// `true`, `1` and nothing, or `false` and `0`.
+    /// `true`, `1` or empty; `false` or `0`.
     Flag,
-    /// A whole number from the first to the second.
+    /// An integer in this inclusive range.
     Number(u64, u64),
     /// One of these words.
     Word(&'static [&'static str]),
     /// Any text, or any bytes, percent-encoded.
     Text,
-    /// Text of this form.
+    /// Text that matches this regular expression.
     Pattern(&'static str),
 }
 
@@ -41,8 +41,8 @@ impl Values {
     pub(super) fn schema(self) -> Value {
         match self {
             Values::Flag => json!({ "type": "boolean" }),
-            Values::Number(least, most) => {
-                json!({ "type": "integer", "minimum": least, "maximum": most })
+            Values::Number(min, max) => {
+                json!({ "type": "integer", "minimum": min, "maximum": max })
             }
             Values::Word(words) => json!({ "type": "string", "enum": words }),
             Values::Text => json!({ "type": "string" }),
@@ -51,13 +51,13 @@ impl Values {
     }
 }
 
-/// What a path can name, with an example. Where the same word means something else on a route, the route says so.
-pub(super) const OF_PATHS: [(Parameter, &str); 14] = [
+/// The path parameters, each with an example. A route can override a description.
+pub(super) const PATH_PARAMETERS: [(Parameter, &str); 14] = [
     (
         Parameter::new(
             "key",
             NAME,
-            "A key: any bytes, percent-encoded; slashes may be written plainly.",
+            "A key: any bytes, percent-encoded; slashes need no escaping.",
         ),
         "greeting",
     ),
@@ -83,7 +83,7 @@ pub(super) const OF_PATHS: [(Parameter, &str); 14] = [
         Parameter::new(
             "cluster",
             NAME,
-            "A cluster of brokers: kind and name, or the name alone where no other cluster has it.",
+            "A cluster of brokers: `kind:name`, or the name alone if it is unambiguous.",
         ),
         "example:demo",
     ),
@@ -91,7 +91,7 @@ pub(super) const OF_PATHS: [(Parameter, &str); 14] = [
         Parameter::new(
             "node",
             Values::Number(0, u32::MAX as u64),
-            "The number of a broker.",
+            "The id of a broker.",
         ),
         "1",
     ),
@@ -99,7 +99,7 @@ pub(super) const OF_PATHS: [(Parameter, &str); 14] = [
         Parameter::new(
             "mark",
             Values::Word(&["cordon", "uncordon", "drain", "undrain"]),
-            "What the broker is told: to get no new copies, or to give away those that it has; or no longer.",
+            "`cordon` keeps new replicas off the broker and `drain` moves its replicas away; `uncordon` and `undrain` undo that.",
         ),
         "cordon",
     ),
@@ -119,20 +119,23 @@ pub(super) const OF_PATHS: [(Parameter, &str); 14] = [
         Parameter::new(
             "operator",
             Values::Number(0, u64::MAX),
-            "The number of an operator.",
+            "The id of an operator.",
         ),
         "1",
     ),
     (
-        Parameter::new("plan", Values::Number(0, u64::MAX), "The number of a plan."),
+        Parameter::new("plan", Values::Number(0, u64::MAX), "The id of a plan."),
         "1",
     ),
-    (Parameter::new("name", NAME, "What it is called."), "main"),
+    (
+        Parameter::new("name", NAME, "The name of the entry."),
+        "main",
+    ),
     (
         Parameter::new("id", NAME, "The id of an instance, unique in its service."),
         "a",
     ),
 ];
 
-/// An empty name would be another path.
+/// An empty name would match a different route.
 const NAME: Values = Values::Pattern("^.+$");

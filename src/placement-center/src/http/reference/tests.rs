@@ -1,4 +1,4 @@
-//! The document against the routes, and against a node that is asked as the document says.
+//! Checks the OpenAPI document against the router and against a running server.
 
 use super::Api;
 use super::document::write;
@@ -9,7 +9,7 @@ use axum::Router;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The paths of a router: it tells them to nobody but its `Debug`.
+/// The paths of a router, which only its `Debug` output exposes.
 fn paths<S>(router: &Router<S>) -> BTreeSet<String> {
     let text = format!("{router:?}");
     let (_, text) = text.split_once("paths: {").expect("the paths of a router");
@@ -24,7 +24,7 @@ fn described<S>(api: &Api<S>) -> BTreeSet<String> {
 }
 
 #[test]
-fn every_route_is_in_the_document_and_the_other_way_round() {
+fn document_and_router_have_the_same_routes() {
     let (api, administration) = (api(), members::routes());
     assert_eq!(paths(&api.router), described(&api));
     assert_eq!(paths(&administration.router), described(&administration));
@@ -43,7 +43,7 @@ fn operations(document: &Value) -> Vec<(&str, &str, &Value)> {
 }
 
 #[test]
-fn a_route_is_described_in_full() {
+fn every_route_is_fully_described() {
     let mut operations = api().operations;
     operations.extend(members::routes().operations);
     let document = write(&operations);
@@ -60,8 +60,11 @@ fn a_route_is_described_in_full() {
         used.insert(operation["tags"][0].as_str());
         let text = operation["description"].as_str().expect("a text");
         assert!(text.ends_with('.'), "{method} {path}: {text}");
-        let answers = operation["responses"].as_object().expect("answers");
-        assert!(answers.keys().any(|status| status.starts_with('2')), "{id}");
+        let responses = operation["responses"].as_object().expect("answers");
+        assert!(
+            responses.keys().any(|status| status.starts_with('2')),
+            "{id}"
+        );
         if let Some(json) = operation["requestBody"]["content"].get("application/json") {
             assert!(json["example"].is_object(), "{id}: its hint shows no body");
         }
@@ -70,7 +73,7 @@ fn a_route_is_described_in_full() {
     assert_eq!(
         count,
         operations.len(),
-        "an operation stands in for another"
+        "two operations share a path and method"
     );
     assert_eq!(used, sections);
     let text = document.to_string();
@@ -80,7 +83,7 @@ fn a_route_is_described_in_full() {
     }
 }
 
-/// The methods that a node says a path has; those that only read are asked for as such.
+/// The methods that the server allows on a path, except HEAD.
 async fn allowed(node: &TestNode, path: &str) -> BTreeSet<String> {
     let answer = send(node.http, "TRACE", path, &[], b"").await;
     assert_eq!(answer.status, 405, "{path}");
@@ -90,7 +93,7 @@ async fn allowed(node: &TestNode, path: &str) -> BTreeSet<String> {
 }
 
 #[tokio::test]
-async fn a_node_has_what_its_document_says() {
+async fn server_allows_the_documented_methods() {
     let node = TestNode::start().await;
     let document = node.get("/v1/openapi.json").await.json();
     assert_eq!(document["openapi"], "3.1.0");
@@ -102,9 +105,9 @@ async fn a_node_has_what_its_document_says() {
     node.stop().await;
 }
 
-/// Runs the example of an operation; where it fails, then not for how it is written.
+/// Runs each operation's example. It may fail, but not as malformed.
 #[tokio::test]
-async fn the_examples_are_understood() {
+async fn examples_are_valid_requests() {
     let node = TestNode::start().await;
     let document = node.get("/v1/openapi.json").await.json();
     for (path, method, operation) in operations(&document) {

@@ -5,7 +5,7 @@ use super::server::TestNode;
 use crate::admin::testing::{is_recorded, record};
 
 #[tokio::test]
-async fn changes_are_described_in_plain_words() {
+async fn changes_are_audited_as_plain_text() {
     record();
     let node = TestNode::start().await;
     let limits = r#"{"node_in":1,"node_out":2,"rack_in":3,"cluster":4,"replace_after_ms":600000,
@@ -71,8 +71,8 @@ async fn changes_are_described_in_plain_words() {
     for (line, body, expected) in cases {
         let (method, path) = line.split_once(' ').expect("method and path");
         let headers = ["content-type: application/json"];
-        let answer = send(node.http, method, path, &headers, body.as_bytes()).await;
-        assert!(is_recorded(expected), "{expected}: {answer:?}");
+        let response = send(node.http, method, path, &headers, body.as_bytes()).await;
+        assert!(is_recorded(expected), "{expected}: {response:?}");
     }
     node.stop().await;
 }

@@ -1,14 +1,14 @@
-//! The smallest HTTP client that can also misbehave.
+//! A minimal HTTP client that can also send malformed requests.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// No answer of a test takes this long unless the server is broken.
+/// Timeout that only a broken server reaches.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A parsed answer.
+/// A parsed response.
 #[derive(Debug)]
 pub struct Answer {
     pub status: u16,
@@ -93,7 +93,7 @@ pub async fn send_raw(address: SocketAddr, bytes: &[u8]) -> (TcpStream, Vec<u8>)
 /// Reads until the server closes, then parses.
 pub async fn read_answer(stream: &mut TcpStream) -> Answer {
     let mut received = Vec::new();
-    // A reset after the answer is as good as an end.
+    // A reset after the response counts as a close.
     let _ = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut received))
         .await
         .expect("the server answers");

@@ -1,4 +1,4 @@
-//! `/v1/clusters` against a real center, with brokers that register and say once that they are there.
+//! Tests `/v1/clusters` against a real server, with brokers that register and send heartbeats only until they serve.
 
 use super::client::{Answer, PATIENCE, send};
 use super::server::TestNode;
@@ -19,19 +19,19 @@ const JSON: &str = "content-type: application/json";
 pub(super) struct Center(pub(super) TestNode);
 
 impl Center {
-    /// With brokers 1 to `count`, each in a rack of its own.
+    /// Starts a server with brokers 1 to `count`, each in its own rack.
     pub(super) async fn start(count: u32) -> Center {
         Center::with(count, |_| ()).await
     }
 
-    /// The same, with a configuration of its own.
+    /// Like `start`, with a custom configuration.
     pub(super) async fn with(count: u32, configure: impl FnOnce(&mut Config)) -> Center {
-        let patient = |config: &mut Config| {
-            // Nobody is to be fenced for the silence that follows its first heartbeat.
+        let long_lease = |config: &mut Config| {
+            // The brokers stop sending heartbeats and must not be fenced for it.
             config.placement.lease = Duration::from_secs(3600);
             configure(config);
         };
-        let center = Center(TestNode::with(patient, Arc::new(FacadeLevel)).await);
+        let center = Center(TestNode::with(long_lease, Arc::new(FacadeLevel)).await);
         for node in 1..=count {
             center.broker("log", node).await;
         }
@@ -61,8 +61,8 @@ impl Center {
         let registered = client.register_node(request).await.expect("registered");
         let epoch = registered.into_inner().epoch;
         let (beats_tx, beats_rx) = mpsc::channel(1);
-        let answers = client.heartbeat(ReceiverStream::new(beats_rx)).await;
-        let mut answers = answers.expect("a stream").into_inner();
+        let responses = client.heartbeat(ReceiverStream::new(beats_rx)).await;
+        let mut responses = responses.expect("a stream").into_inner();
         let session = Session {
             cluster,
             node,
@@ -72,13 +72,13 @@ impl Center {
             loop {
                 let beat = HeartbeatRequest {
                     session: Some(session.clone()),
-                    // It has nothing to do for what it will be told.
+                    // Claims to have applied everything.
                     applied_revision: u64::MAX,
                     ..HeartbeatRequest::default()
                 };
                 beats_tx.send(beat).await.expect("the stream goes on");
-                let answer = answers.message().await.expect("an answer");
-                if answer.expect("an answer").state() == NodeState::Serving {
+                let response = responses.message().await.expect("an answer");
+                if response.expect("an answer").state() == NodeState::Serving {
                     return;
                 }
             }
@@ -97,11 +97,11 @@ impl Center {
         send(self.0.http, method, &path, headers, body.as_bytes()).await
     }
 
-    /// Asks for something that is granted.
+    /// Sends a request that must succeed.
     pub(super) async fn done(&self, method: &str, path: &str, body: &str) -> Value {
-        let answer = self.ask(method, path, body).await;
-        assert!(answer.status < 300, "{method} {path}: {answer:?}");
-        answer.json()
+        let response = self.ask(method, path, body).await;
+        assert!(response.status < 300, "{method} {path}: {response:?}");
+        response.json()
     }
 
     pub(super) async fn get(&self, path: &str) -> Value {
@@ -110,10 +110,10 @@ impl Center {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn groups_and_their_shards_are_made_found_and_removed() {
+async fn groups_and_shards_are_created_listed_and_deleted() {
     let center = Center::start(3).await;
-    let made = r#"{"name":"a/b","shards":5,"policy":{"strictness":"strict"}}"#;
-    assert_eq!(center.done("POST", "/main/groups", made).await["id"], 1);
+    let created = r#"{"name":"a/b","shards":5,"policy":{"strictness":"strict"}}"#;
+    assert_eq!(center.done("POST", "/main/groups", created).await["id"], 1);
     center
         .done("POST", "/log:main/groups", r#"{"name":"c","shards":1}"#)
         .await;
@@ -176,7 +176,7 @@ async fn groups_and_their_shards_are_made_found_and_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_are_spared_and_shards_say_why_they_are_where_they_are() {
+async fn broker_marks_apply_and_explain_reports_them() {
     let center = Center::start(3).await;
     center
         .done("POST", "/main/groups", r#"{"name":"orders","shards":1}"#)
@@ -211,8 +211,8 @@ async fn nodes_are_spared_and_shards_say_why_they_are_where_they_are() {
             r#"{"minutes":5}"#,
         )
         .await;
-    let told = center.get("/main/shards/orders/0/explain").await;
-    let reasons = told["nodes"].as_array().expect("a list").iter();
+    let response = center.get("/main/shards/orders/0/explain").await;
+    let reasons = response["nodes"].as_array().expect("a list").iter();
     let reasons: Vec<_> = reasons
         .map(|node| {
             (
@@ -226,10 +226,10 @@ async fn nodes_are_spared_and_shards_say_why_they_are_where_they_are() {
         (leader, "could take over the lead;"),
         (third, "cannot take over the lead: is under maintenance;"),
     ];
-    for (node, words) in expected {
+    for (node, prefix) in expected {
         let mut reasons = reasons.iter();
-        let found = reasons.any(|(at, reason)| *at == node && reason.starts_with(words));
-        assert!(found, "{node} {words}: {told}");
+        let found = reasons.any(|(at, reason)| *at == node && reason.starts_with(prefix));
+        assert!(found, "{node} {prefix}: {response}");
     }
     let taken = center
         .ask(
@@ -284,19 +284,19 @@ async fn nodes_are_spared_and_shards_say_why_they_are_where_they_are() {
     center
         .done("DELETE", &format!("{third_node}?force"), "")
         .await;
-    let ill = center.get("/main/health").await;
+    let health = center.get("/main/health").await;
     assert_eq!(
-        (&ill["nodes_not_serving"], &ill["unavailable"]),
+        (&health["nodes_not_serving"], &health["unavailable"]),
         (&json!([third]), &json!(0))
     );
     center.0.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_node_gets_its_share_by_a_plan_that_was_approved() {
+async fn approved_plan_moves_replicas_to_new_broker() {
     let center = Center::start(3).await;
-    let made = r#"{"name":"orders","shards":8,"policy":{"replicas":1}}"#;
-    center.done("POST", "/main/groups", made).await;
+    let created = r#"{"name":"orders","shards":8,"policy":{"replicas":1}}"#;
+    center.done("POST", "/main/groups", created).await;
     let manual = r#"{"balance":"manual"}"#;
     center.done("PUT", "/main/balance", manual).await;
     assert_eq!(center.get("/main").await["balance"], "manual");
@@ -307,13 +307,13 @@ async fn a_new_node_gets_its_share_by_a_plan_that_was_approved() {
         "all is well"
     );
     center.broker("log", 4).await;
-    let made = center.ask("POST", "/main/plans", "").await;
-    assert_eq!(made.status, 201, "{made:?}");
+    let created = center.ask("POST", "/main/plans", "").await;
+    assert_eq!(created.status, 201, "{created:?}");
     assert_eq!(
         (
-            &made.json()["id"],
-            &made.json()["copies"],
-            &made.json()["lower_bound"]
+            &created.json()["id"],
+            &created.json()["copies"],
+            &created.json()["lower_bound"]
         ),
         (&json!(1), &json!(2), &json!(2))
     );
@@ -323,8 +323,8 @@ async fn a_new_node_gets_its_share_by_a_plan_that_was_approved() {
         (&json!("proposed"), &json!(4))
     );
     center.done("POST", "/main/plans/1/approve", "").await;
-    // Its moves begin by themselves; the brokers of this test copy nothing, so that they stay under way.
-    let begun = async {
+    // The moves start automatically, and keep running because these brokers replicate nothing.
+    let started = async {
         loop {
             let operators = center.get("/main/operators?running").await["operators"].clone();
             if let Some(operator) = operators.as_array().and_then(|all| all.first().cloned()) {
@@ -332,7 +332,7 @@ async fn a_new_node_gets_its_share_by_a_plan_that_was_approved() {
             }
         }
     };
-    let operator = tokio::time::timeout(PATIENCE, begun)
+    let operator = tokio::time::timeout(PATIENCE, started)
         .await
         .expect("a move begins");
     assert_eq!(
@@ -361,31 +361,34 @@ async fn a_new_node_gets_its_share_by_a_plan_that_was_approved() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_would_happen_is_told_and_changes_nothing() {
+async fn simulation_changes_nothing() {
     let center = Center::start(4).await;
-    let made = r#"{"name":"orders","shards":8}"#;
-    center.done("POST", "/main/groups", made).await;
+    let created = r#"{"name":"orders","shards":8}"#;
+    center.done("POST", "/main/groups", created).await;
     let before = center.get("/main/shards").await;
     let lost = r#"{"events":[{"lose_domain":"rack-2"}]}"#;
-    let told = center.done("POST", "/main/simulate", lost).await;
+    let response = center.done("POST", "/main/simulate", lost).await;
     assert_eq!(
-        (&told["copies"], &told["nodes"][1]["replicas"]),
+        (&response["copies"], &response["nodes"][1]["replicas"]),
         (&json!(6), &json!(0)),
-        "{told}"
+        "{response}"
     );
     let added = r#"{"events":[{"add_node":{"label":"rack-5"}}]}"#;
-    let told = center.done("POST", "/main/simulate", added).await;
-    assert!(told["nodes"][4]["node"].is_null(), "{told}");
-    assert!(told["nodes"][4]["replicas"].as_u64() >= Some(4), "{told}");
+    let response = center.done("POST", "/main/simulate", added).await;
+    assert!(response["nodes"][4]["node"].is_null(), "{response}");
+    assert!(
+        response["nodes"][4]["replicas"].as_u64() >= Some(4),
+        "{response}"
+    );
     assert_eq!(center.get("/main/shards").await, before);
     center.0.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_of_a_policy_do_not_undo_each_other() {
+async fn concurrent_policy_changes_all_apply() {
     let center = Center::start(3).await;
-    let made = r#"{"name":"orders","shards":1}"#;
-    center.done("POST", "/main/groups", made).await;
+    let created = r#"{"name":"orders","shards":1}"#;
+    center.done("POST", "/main/groups", created).await;
     let changes = [
         r#"{"policy":{"priority":7}}"#,
         r#"{"policy":{"unclean":"never"}}"#,
@@ -409,10 +412,10 @@ async fn changes_of_a_policy_do_not_undo_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_changes_to_one_version_of_a_group_one_is_made() {
+async fn only_one_change_per_group_etag_succeeds() {
     let center = Center::start(3).await;
-    let made = r#"{"name":"orders","shards":1}"#;
-    center.done("POST", "/main/groups", made).await;
+    let created = r#"{"name":"orders","shards":1}"#;
+    center.done("POST", "/main/groups", created).await;
     let shown = center.ask("GET", "/main/groups/orders", "").await;
     let condition = format!("if-match: {}", shown.header("etag").expect("a tag"));
     let (http, headers) = (center.0.http, &[JSON, &condition]);
@@ -422,19 +425,19 @@ async fn of_changes_to_one_version_of_a_group_one_is_made() {
         let changed = send(http, "PATCH", path, headers, change.as_bytes()).await;
         changed.status
     });
-    let mut told = futures::future::join_all(changing).await;
-    told.sort_unstable();
-    assert_eq!(told, [&[200][..], &[412; 15]].concat());
+    let mut response = futures::future::join_all(changing).await;
+    response.sort_unstable();
+    assert_eq!(response, [&[200][..], &[412; 15]].concat());
     center.0.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_of_settings_is_told_the_version_that_it_made() {
+async fn settings_change_returns_its_own_version() {
     let center = Center::start(1).await;
-    let asked = &center;
+    let shared = &center;
     let changing = (0..32).map(|value| async move {
         let change = format!(r#"{{"values":{{"a":"{value}"}}}}"#);
-        asked.done("PATCH", "/main/config", &change).await
+        shared.done("PATCH", "/main/config", &change).await
     });
     for set in futures::future::join_all(changing).await {
         assert_eq!(set["version"], set["revision"], "not that of a later one");
@@ -443,13 +446,13 @@ async fn a_change_of_settings_is_told_the_version_that_it_made() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_has_limits_and_settings() {
+async fn cluster_limits_and_settings_are_changed() {
     let center = Center::start(1).await;
-    let made = center
+    let created = center
         .ask("POST", "", r#"{"kind":"mqtt","name":"main"}"#)
         .await;
     assert_eq!(
-        (made.status, &made.json()["cluster"]),
+        (created.status, &created.json()["cluster"]),
         (201, &json!("mqtt:main"))
     );
     let several = center.ask("GET", "/main", "").await;
@@ -492,7 +495,7 @@ async fn a_cluster_has_limits_and_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_requests_are_told_what_is_wrong_and_change_nothing() {
+async fn invalid_requests_fail_and_change_nothing() {
     let center = Center::start(1).await;
     let before = center.get("").await;
     #[rustfmt::skip]
@@ -536,9 +539,9 @@ async fn wrong_requests_are_told_what_is_wrong_and_change_nothing() {
     ];
     for (method, path, body, status, code) in table {
         let answer = center.ask(method, path, body).await;
-        let told = (answer.status, answer.error_code());
+        let response = (answer.status, answer.error_code());
         assert_eq!(
-            told,
+            response,
             (status, code.to_owned()),
             "{method} {path} {body}: {}",
             answer.text()

@@ -1,4 +1,4 @@
-//! What the console is made of: its files, the events as they happen, the audit log.
+//! Tests what the console relies on: its files, origin checks and the event stream.
 
 use super::client::{Answer, PATIENCE, send};
 use super::server::TestNode;
@@ -13,13 +13,13 @@ use tokio::time::timeout;
 
 const JSON: &str = "content-type: application/json";
 
-async fn make(node: &TestNode, cluster: &str) -> Answer {
+async fn create_cluster(node: &TestNode, cluster: &str) -> Answer {
     let body = json!({ "kind": "log", "name": cluster }).to_string();
     send(node.http, "POST", "/v1/clusters", &[JSON], body.as_bytes()).await
 }
 
 #[tokio::test]
-async fn the_console_is_served_and_hides_no_route() {
+async fn console_is_served_without_shadowing_routes() {
     let node = TestNode::start().await;
     let page = node.get("/").await;
     assert_eq!(page.status, 200);
@@ -38,9 +38,9 @@ async fn the_console_is_served_and_hides_no_route() {
         "/v1",
         "/v1/none",
     ] {
-        let answer = node.get(path).await;
+        let response = node.get(path).await;
         assert_eq!(
-            (answer.status, answer.error_code().as_str()),
+            (response.status, response.error_code().as_str()),
             (404, "route_not_found"),
             "{path}"
         );
@@ -49,7 +49,7 @@ async fn the_console_is_served_and_hides_no_route() {
 }
 
 #[tokio::test]
-async fn a_page_of_another_site_changes_nothing() {
+async fn cross_origin_writes_are_rejected() {
     let node = TestNode::start().await;
     let foreign = ["origin: http://elsewhere"];
     let refused = send(node.http, "PUT", "/v1/kv/a", &foreign, b"1").await;
@@ -67,27 +67,27 @@ async fn a_page_of_another_site_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_page_that_is_allowed_asks_first_and_then_changes() {
+async fn allowed_origin_passes_preflight_and_writes() {
     let allow = |config: &mut Config| config.allowed_origins = vec!["https://a.example".into()];
     let node = TestNode::with(allow, Arc::new(FacadeLevel)).await;
-    let question = [
+    let preflight = [
         "origin: https://a.example",
         "access-control-request-method: PUT",
     ];
     let allowed = |answer: &Answer| answer.header("access-control-allow-origin");
-    let told = send(node.http, "OPTIONS", "/v1/kv/a", &question, b"").await;
-    assert_eq!(told.status, 204);
-    assert_eq!(allowed(&told).as_deref(), Some("https://a.example"));
-    let put = send(node.http, "PUT", "/v1/kv/a", &question[..1], b"1").await;
+    let response = send(node.http, "OPTIONS", "/v1/kv/a", &preflight, b"").await;
+    assert_eq!(response.status, 204);
+    assert_eq!(allowed(&response).as_deref(), Some("https://a.example"));
+    let put = send(node.http, "PUT", "/v1/kv/a", &preflight[..1], b"1").await;
     assert_eq!(put.status, 200);
     assert_eq!(allowed(&put).as_deref(), Some("https://a.example"));
-    let other = ["origin: http://elsewhere", question[1]];
-    let told = send(node.http, "OPTIONS", "/v1/kv/a", &other, b"").await;
-    assert_eq!((told.status, allowed(&told)), (405, None));
+    let other = ["origin: http://elsewhere", preflight[1]];
+    let response = send(node.http, "OPTIONS", "/v1/kv/a", &other, b"").await;
+    assert_eq!((response.status, allowed(&response)), (405, None));
     node.stop().await;
 }
 
-/// Somebody who follows the events.
+/// A reader of an event stream.
 pub(crate) struct Reader(Lines<BufReader<TcpStream>>);
 
 impl Reader {
@@ -108,13 +108,13 @@ impl Reader {
         self.next_of(&[kind]).await
     }
 
-    /// The same, where it may be of several kinds.
+    /// The next event of any of the kinds, and its id.
     pub(crate) async fn next_of(&mut self, kinds: &[&str]) -> (Value, String) {
         self.next_where(|event| kinds.iter().any(|kind| event["kind"] == *kind))
             .await
     }
 
-    /// The next event that is wanted, and its id.
+    /// The next matching event, and its id.
     pub(super) async fn next_where(
         &mut self,
         is_wanted: impl Fn(&Value) -> bool,
@@ -156,14 +156,14 @@ async fn limit(node: &TestNode, cluster: &str, moves: u32) {
     limits["cluster"] = json!(moves);
     let body = limits.to_string();
     let path = format!("{path}/limits");
-    let answer = send(node.http, "PUT", &path, &[JSON], body.as_bytes()).await;
-    assert_eq!(answer.status, 200, "{answer:?}");
+    let response = send(node.http, "PUT", &path, &[JSON], body.as_bytes()).await;
+    assert_eq!(response.status, 200, "{response:?}");
 }
 
 #[tokio::test]
-async fn events_are_told_as_they_happen_and_again_to_who_was_away() {
+async fn events_stream_live_and_resume() {
     let node = TestNode::start().await;
-    assert_eq!(make(&node, "main").await.status, 201);
+    assert_eq!(create_cluster(&node, "main").await.status, 201);
     let mut reader = Reader::open(node.http, "").await;
     let (leader, _) = reader.next("leader").await;
     assert_eq!(leader["text"], "member 1 leads the center in term 1");
@@ -176,11 +176,11 @@ async fn events_are_told_as_they_happen_and_again_to_who_was_away() {
     limit(&node, "main", 4).await;
     let mut reader = Reader::open(node.http, &format!("last-event-id: {first}\r\n")).await;
     let (_, second) = reader.next("limits").await;
-    assert_ne!(first, second, "what was seen is not told again");
+    assert_ne!(first, second, "received events are not resent");
     let mut all = Reader::open(node.http, "last-event-id: 0\r\n").await;
     assert_eq!(all.next("limits").await.1, first);
-    let mut stranger = Reader::open(node.http, "last-event-id: 999999\r\n").await;
-    stranger.next("missed").await;
+    let mut ahead = Reader::open(node.http, "last-event-id: 999999\r\n").await;
+    ahead.next("missed").await;
 
     let wrong = send(node.http, "GET", "/v1/events", &["last-event-id: x"], b"").await;
     assert_eq!(
@@ -193,9 +193,9 @@ async fn events_are_told_as_they_happen_and_again_to_who_was_away() {
 }
 
 #[tokio::test]
-async fn the_leader_event_has_the_time_of_the_election() {
+async fn leader_event_has_election_time() {
     let node = TestNode::start().await;
-    make(&node, "main").await;
+    create_cluster(&node, "main").await;
     for moves in 1..=20 {
         limit(&node, "main", moves).await;
     }
@@ -213,7 +213,7 @@ async fn the_leader_event_has_the_time_of_the_election() {
 }
 
 #[tokio::test]
-async fn who_is_no_user_any_more_hears_no_more_events() {
+async fn stream_ends_when_reader_loses_access() {
     let node = TestNode::start().await;
     let reader = Reader::open(node.http, "").await;
     let steps = [
@@ -222,8 +222,8 @@ async fn who_is_no_user_any_more_hears_no_more_events() {
         ("PUT", "/v1/access", r#"{"restricted":true}"#),
     ];
     for (method, path, body) in steps {
-        let answer = send(node.http, method, path, &[JSON], body.as_bytes()).await;
-        assert!(answer.status < 300, "{answer:?}");
+        let response = send(node.http, method, path, &[JSON], body.as_bytes()).await;
+        assert!(response.status < 300, "{response:?}");
     }
     reader.end().await;
     let refused = node.get("/v1/events").await;

@@ -8,17 +8,17 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-fn assert_error(answer: &Answer, status: u16, code: &str) {
+fn assert_error(response: &Answer, status: u16, code: &str) {
     assert_eq!(
-        (answer.status, answer.error_code().as_str()),
+        (response.status, response.error_code().as_str()),
         (status, code),
-        "{answer:?}"
+        "{response:?}"
     );
 }
 
-fn revision(answer: &Answer) -> i64 {
-    assert_eq!(answer.status, 200, "{answer:?}");
-    answer.json()["revision"].as_i64().expect("a revision")
+fn revision(response: &Answer) -> i64 {
+    assert_eq!(response.status, 200, "{response:?}");
+    response.json()["revision"].as_i64().expect("a revision")
 }
 
 #[tokio::test]
@@ -31,9 +31,9 @@ async fn a_value_is_written_read_and_deleted() {
         "key": "a", "key_base64": "YQ==", "value": "two", "value_base64": "dHdv",
         "create_revision": first, "mod_revision": second, "version": 2,
     });
-    let answer = node.get("/v1/kv/a").await;
-    assert_eq!((answer.status, answer.json()), (200, expected.clone()));
-    assert_eq!(answer.header("etag"), Some(format!("\"{second}\"")));
+    let response = node.get("/v1/kv/a").await;
+    assert_eq!((response.status, response.json()), (200, expected.clone()));
+    assert_eq!(response.header("etag"), Some(format!("\"{second}\"")));
     assert_eq!(
         node.get("/v1/kv/a?consistency=serializable").await.json(),
         expected
@@ -50,15 +50,15 @@ async fn a_value_is_written_read_and_deleted() {
 }
 
 #[tokio::test]
-async fn a_session_gets_no_answer_from_before_what_it_has_seen() {
+async fn min_revision_prevents_stale_reads() {
     let configure =
         |config: &mut Config| config.limits.request_timeout = Duration::from_millis(300);
     let node = TestNode::with(configure, Arc::new(FacadeLevel)).await;
     let newest = revision(&node.put("/v1/kv/a", b"1").await);
     for path in ["/v1/kv/a?consistency=serializable", "/v1/kv?prefix=a"] {
         let ask = |seen: String| async move { send(node.http, "GET", path, &[&seen], b"").await };
-        let answer = ask(format!("min-revision: {newest}")).await;
-        assert_eq!(answer.status, 200, "{path}");
+        let response = ask(format!("min-revision: {newest}")).await;
+        assert_eq!(response.status, 200, "{path}");
         let ahead = ask(format!("min-revision: {}", newest + 1)).await;
         assert_error(&ahead, 503, "behind");
         assert_eq!(ahead.header("placement-leader").as_deref(), Some("1"));
@@ -147,7 +147,7 @@ async fn conditions_guard_writes_and_deletes() {
 }
 
 #[tokio::test]
-async fn wrong_requests_are_told_what_is_wrong() {
+async fn invalid_requests_return_specific_errors() {
     let node = TestNode::start().await;
     let bad = [
         "/v1/kv/",
@@ -274,7 +274,7 @@ async fn lists_come_in_pages_of_one_revision() {
 }
 
 #[tokio::test]
-async fn a_full_store_refuses_to_grow_and_says_so_everywhere() {
+async fn full_store_rejects_growth_and_raises_alarm() {
     let small = |config: &mut crate::config::Config| config.storage.quota_bytes = 1000;
     let node = TestNode::with(small, Arc::new(FacadeLevel)).await;
     assert_eq!(node.put("/v1/kv/q", &[b'x'; 2000]).await.status, 200);
@@ -306,7 +306,7 @@ async fn a_full_store_refuses_to_grow_and_says_so_everywhere() {
 }
 
 #[tokio::test]
-async fn a_prefix_is_deleted_and_the_whole_store_only_on_request() {
+async fn deleting_all_keys_requires_all_flag() {
     let node = TestNode::start().await;
     for key in ["a", "a/1", "a/2", "a0", "%FF%FF"] {
         node.put(&format!("/v1/kv/{key}"), b"1").await;

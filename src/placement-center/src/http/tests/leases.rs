@@ -68,8 +68,8 @@ async fn leases_are_listed_shown_and_revoked() {
     ] {
         assert_eq!(node.get(path).await.status, 400, "{path}");
     }
-    let figures = node.get("/metrics").await;
-    let text = String::from_utf8_lossy(&figures.body).into_owned();
+    let metrics = node.get("/metrics").await;
+    let text = String::from_utf8_lossy(&metrics.body).into_owned();
     for line in [
         "placement_leases 2",
         "etcd_debugging_lease_granted_total 3",

@@ -1,4 +1,4 @@
-//! The routes of administration, in front of an administration that answers what the test wants.
+//! Tests the administration routes against a fake [`Admin`].
 
 use super::client::{Answer, PATIENCE, send};
 use crate::admin::testing::{is_recorded, record};
@@ -20,31 +20,31 @@ use tokio_util::sync::CancellationToken;
 
 const JSON: &str = "content-type: application/json";
 
-/// Remembers what was asked, and fails with `failure` when there is one.
+/// Records its calls, and fails with `failure` if that is set.
 #[derive(Default)]
 struct Fake {
-    asked: Mutex<Vec<String>>,
+    calls: Mutex<Vec<String>>,
     failure: Mutex<Option<AdminError>>,
     no_leader: bool,
-    /// It never answers.
+    /// Never responds.
     is_stuck: bool,
 }
 
 impl Fake {
-    fn answer<T: Send + 'static>(&self, asked: String, answer: T) -> Told<T> {
-        self.asked.lock().push(asked);
+    fn response<T: Send + 'static>(&self, calls: String, response: T) -> AdminResult<T> {
+        self.calls.lock().push(calls);
         if self.is_stuck {
             return Box::pin(std::future::pending());
         }
-        let result = self.failure.lock().clone().map_or(Ok(answer), Err);
+        let result = self.failure.lock().clone().map_or(Ok(response), Err);
         Box::pin(std::future::ready(result))
     }
 }
 
-/// Method, path, headers, body; the status of the answer, and what the test compares besides.
+/// Method, path, headers, body, expected status, and the expected call or error code.
 type Request<'a> = (&'a str, &'a str, &'a [&'a str], &'a str, u16, &'a str);
 
-type Told<T> = crate::admin::Answer<'static, T>;
+type AdminResult<T> = crate::admin::Answer<'static, T>;
 
 fn member(id: u64) -> MemberView {
     MemberView {
@@ -71,59 +71,59 @@ fn member(id: u64) -> MemberView {
 }
 
 impl Admin for Fake {
-    fn audit_all(&self, count: usize) -> Told<AuditLogs> {
-        self.answer(format!("audit {count}"), Vec::new())
+    fn audit_all(&self, count: usize) -> AdminResult<AuditLogs> {
+        self.response(format!("audit {count}"), Vec::new())
     }
 
-    fn members(&self) -> Told<MembersView> {
+    fn members(&self) -> AdminResult<MembersView> {
         let view = MembersView {
             leader: (!self.no_leader).then_some(1),
             term: 4,
             members: vec![member(1), member(2)],
         };
-        self.answer("members".to_owned(), view)
+        self.response("members".to_owned(), view)
     }
 
-    fn add(&self, added: AddMember) -> Told<MemberView> {
+    fn add(&self, added: AddMember) -> AdminResult<MemberView> {
         let view = member(added.id);
-        self.answer(format!("{added:?}"), view)
+        self.response(format!("{added:?}"), view)
     }
 
-    fn remove(&self, member: MemberRef) -> Told<()> {
-        self.answer(format!("remove {member:?}"), ())
+    fn remove(&self, member: MemberRef) -> AdminResult<()> {
+        self.response(format!("remove {member:?}"), ())
     }
 
-    fn promote(&self, promoted: MemberRef) -> Told<MemberView> {
-        self.answer(format!("promote {promoted:?}"), member(2))
+    fn promote(&self, promoted: MemberRef) -> AdminResult<MemberView> {
+        self.response(format!("promote {promoted:?}"), member(2))
     }
 
-    fn demote(&self, demoted: MemberRef) -> Told<MemberView> {
-        self.answer(format!("demote {demoted:?}"), member(2))
+    fn demote(&self, demoted: MemberRef) -> AdminResult<MemberView> {
+        self.response(format!("demote {demoted:?}"), member(2))
     }
 
-    fn transfer(&self, to: Option<MemberRef>) -> Told<u64> {
-        self.answer(format!("transfer {to:?}"), 2)
+    fn transfer(&self, to: Option<MemberRef>) -> AdminResult<u64> {
+        self.response(format!("transfer {to:?}"), 2)
     }
 
-    fn check(&self, member: MemberRef) -> Told<RestartCheck> {
+    fn check(&self, member: MemberRef) -> AdminResult<RestartCheck> {
         let check = RestartCheck {
             member: 2,
             may_restart: false,
             reasons: vec!["node-3 is down".to_owned()],
         };
-        self.answer(format!("check {member:?}"), check)
+        self.response(format!("check {member:?}"), check)
     }
 
     fn links(&self) -> Vec<LinkStatus> {
-        unreachable!("these routes do not ask for it")
+        unreachable!("these routes do not call it")
     }
 
-    fn status(&self) -> Told<NodeStatus> {
-        unreachable!("these routes do not ask for it")
+    fn status(&self) -> AdminResult<NodeStatus> {
+        unreachable!("these routes do not call it")
     }
 
-    fn status_all(&self) -> Told<Vec<(MemberView, Result<NodeStatus, String>)>> {
-        unreachable!("these routes do not ask for it")
+    fn status_all(&self) -> AdminResult<Vec<(MemberView, Result<NodeStatus, String>)>> {
+        unreachable!("these routes do not call it")
     }
 }
 
@@ -170,9 +170,9 @@ impl Server {
         send(self.address, method, path, headers, body.as_bytes()).await
     }
 
-    /// What the administration was asked since the last look.
-    fn asked(&self) -> Vec<String> {
-        std::mem::take(&mut self.fake.asked.lock())
+    /// The calls made since this was last called.
+    fn calls(&self) -> Vec<String> {
+        std::mem::take(&mut self.fake.calls.lock())
     }
 }
 
@@ -194,14 +194,14 @@ async fn members_are_listed_and_shown_by_id_and_alias() {
         "/v1/members/node-2",
         "/v1/members/node%2D2",
     ] {
-        let answer = server.ask("GET", path, &[], "").await;
-        assert_eq!(answer.status, 200, "{path}");
-        assert_eq!(answer.json(), list["members"][1], "{path}");
+        let response = server.ask("GET", path, &[], "").await;
+        assert_eq!(response.status, 200, "{path}");
+        assert_eq!(response.json(), list["members"][1], "{path}");
     }
     for path in ["/v1/members/3", "/v1/members/node-3"] {
-        let answer = server.ask("GET", path, &[], "").await;
+        let response = server.ask("GET", path, &[], "").await;
         assert_eq!(
-            (answer.status, answer.error_code().as_str()),
+            (response.status, response.error_code().as_str()),
             (404, "member_not_found")
         );
     }
@@ -213,22 +213,22 @@ async fn members_are_listed_and_shown_by_id_and_alias() {
 }
 
 #[tokio::test]
-async fn without_a_leader_none_is_shown() {
+async fn leader_route_fails_without_leader() {
     let server = Server::start(Fake {
         no_leader: true,
         ..Fake::default()
     })
     .await;
-    let answer = server.ask("GET", "/v1/leader", &[], "").await;
+    let response = server.ask("GET", "/v1/leader", &[], "").await;
     assert_eq!(
-        (answer.status, answer.error_code().as_str()),
+        (response.status, response.error_code().as_str()),
         (503, "no_leader")
     );
 }
 
 #[rustfmt::skip]
 #[tokio::test]
-async fn every_change_reaches_the_administration_as_it_was_meant() {
+async fn routes_pass_parsed_arguments_to_admin() {
     let server = Server::start(Fake::default()).await;
     let table: &[Request<'_>] = &[
         ("POST", "/v1/members", &[JSON], r#"{"id":4,"alias":"four","peer_address":"h:1"}"#, 201, r#"AddMember { id: 4, alias: "four", peer_address: "h:1", stays_learner: false }"#),
@@ -244,10 +244,10 @@ async fn every_change_reaches_the_administration_as_it_was_meant() {
         ("POST", "/v1/leader/transfer", &[JSON], r#"{"to":"2"}"#, 200, "transfer Some(Id(2))"),
         ("POST", "/v1/leader/transfer", &[JSON], r#"{"to":"two"}"#, 200, r#"transfer Some(Alias("two"))"#),
     ];
-    for (method, path, headers, body, status, asked) in table {
-        let answer = server.ask(method, path, headers, body).await;
-        assert_eq!(answer.status, *status, "{method} {path} {answer:?}");
-        assert_eq!(server.asked(), [*asked], "{method} {path}");
+    for (method, path, headers, body, status, calls) in table {
+        let response = server.ask(method, path, headers, body).await;
+        assert_eq!(response.status, *status, "{method} {path} {response:?}");
+        assert_eq!(server.calls(), [*calls], "{method} {path}");
     }
     let check = server.ask("GET", "/v1/members/2/check", &[], "").await;
     assert_eq!(
@@ -258,7 +258,7 @@ async fn every_change_reaches_the_administration_as_it_was_meant() {
 
 #[rustfmt::skip]
 #[tokio::test]
-async fn wrong_input_is_refused_before_anything_is_asked() {
+async fn invalid_input_is_rejected_before_admin_call() {
     let server = Server::start(Fake::default()).await;
     let table: &[Request<'_>] = &[
         ("POST", "/v1/members", &[], "{}", 415, "unsupported_media_type"),
@@ -287,21 +287,21 @@ async fn wrong_input_is_refused_before_anything_is_asked() {
         ("POST", "/v1/leader/transfer", &[JSON], r#"{"too":2}"#, 400, "bad_request"),
     ];
     for (method, path, headers, body, status, code) in table {
-        let answer = server.ask(method, path, headers, body).await;
+        let response = server.ask(method, path, headers, body).await;
         assert_eq!(
-            (answer.status, answer.error_code().as_str()),
+            (response.status, response.error_code().as_str()),
             (*status, *code),
             "{method} {path} {body}"
         );
-        assert!(server.asked().is_empty(), "{method} {path} {body}");
+        assert!(server.calls().is_empty(), "{method} {path} {body}");
     }
     let long = format!("{{\"alias\":\"{}\"}}", "x".repeat(2000));
-    let answer = server.ask("POST", "/v1/members", &[JSON], &long).await;
-    assert_eq!(answer.status, 413);
+    let response = server.ask("POST", "/v1/members", &[JSON], &long).await;
+    assert_eq!(response.status, 413);
 }
 
 #[tokio::test]
-async fn a_change_whose_client_goes_away_is_in_the_audit_log() {
+async fn abandoned_change_is_audited() {
     record();
     let server = Server::start(Fake {
         is_stuck: true,
@@ -312,7 +312,7 @@ async fn a_change_whose_client_goes_away_is_in_the_audit_log() {
     let request = b"DELETE /v1/members/vanished HTTP/1.1\r\nhost: t\r\n\r\n";
     client.write_all(request).await.expect("sent");
     let logged = async {
-        while server.fake.asked.lock().is_empty() {
+        while server.fake.calls.lock().is_empty() {
             yield_now().await;
         }
         drop(client);
@@ -324,7 +324,7 @@ async fn a_change_whose_client_goes_away_is_in_the_audit_log() {
 }
 
 #[tokio::test]
-async fn a_refusal_says_what_became_of_the_change() {
+async fn admin_errors_map_to_status_and_outcome() {
     let server = Server::start(Fake::default()).await;
     let table = [
         (
@@ -356,18 +356,18 @@ async fn a_refusal_says_what_became_of_the_change() {
             ("DELETE", "/v1/members/9"),
             ("POST", "/v1/leader/transfer"),
         ] {
-            let answer = server.ask(method, path, &[], "").await;
+            let response = server.ask(method, path, &[], "").await;
             assert_eq!(
-                (answer.status, answer.error_code().as_str()),
+                (response.status, response.error_code().as_str()),
                 (status, code),
                 "{path}"
             );
             assert_eq!(
-                answer.header("placement-outcome").as_deref(),
+                response.header("placement-outcome").as_deref(),
                 Some(outcome),
                 "{path}"
             );
-            assert_eq!(answer.json()["message"], error.to_string());
+            assert_eq!(response.json()["message"], error.to_string());
         }
     }
 }

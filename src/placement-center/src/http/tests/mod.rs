@@ -1,5 +1,4 @@
-//! Tests over real sockets. `client` speaks HTTP/1.1 byte by byte, because half of what is tested is
-//! what a proper client would never send.
+//! Tests over real sockets. `client` writes raw HTTP/1.1, because many tests send malformed requests.
 #![allow(clippy::disallowed_methods, reason = "tests spawn what they wait for")]
 
 mod audit;

@@ -1,19 +1,19 @@
-//! Copies that administrators move, keys that brokers own without a shard, and what one more loss would bring.
+//! Tests manual replica moves, key owners and the forecast for one more lost broker.
 
 use super::clusters::Center;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_goes_where_an_administrator_wants_it() {
+async fn manual_move_starts_an_operator() {
     let center = Center::start(4).await;
-    let made = r#"{"name":"orders","shards":1}"#;
-    center.done("POST", "/main/groups", made).await;
+    let created = r#"{"name":"orders","shards":1}"#;
+    center.done("POST", "/main/groups", created).await;
     let shard = center.get("/main/shards/orders/0").await;
     let copies = shard["replicas"].as_array().expect("three copies");
     let free = (1..=4).find(|node| !copies.contains(&json!(node)));
     let (from, to) = (&copies[0], json!(free));
     let path = "/main/shards/orders/0/move";
-    let wish = json!({ "from": from, "to": to });
+    let request = json!({ "from": from, "to": to });
     let old = json!({ "from": from, "to": to, "expected_shard_epoch": 0 });
     let taken = json!({ "from": from, "to": copies[1] });
     for (body, code) in [(&old, "stale_epoch"), (&taken, "refused")] {
@@ -21,18 +21,18 @@ async fn a_copy_goes_where_an_administrator_wants_it() {
         assert_eq!(refused.status, 409, "{refused:?}");
         assert_eq!(refused.error_code(), code);
     }
-    let begun = center.done("POST", path, &wish.to_string()).await;
-    let operator = format!("/main/operators/{}", begun["operator"]);
+    let started = center.done("POST", path, &request.to_string()).await;
+    let operator = format!("/main/operators/{}", started["operator"]);
     let operator = center.get(&operator).await;
-    let told = json!([operator["kind"], operator["from"], operator["to"]]);
-    assert_eq!(told, json!(["manual", from, to]));
-    let again = center.ask("POST", path, &wish.to_string()).await;
+    let actual = json!([operator["kind"], operator["from"], operator["to"]]);
+    assert_eq!(actual, json!(["manual", from, to]));
+    let again = center.ask("POST", path, &request.to_string()).await;
     assert_eq!((again.status, again.error_code()), (409, "refused".into()));
     center.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_without_a_shard_has_owners() {
+async fn unsharded_key_has_owners() {
     let center = Center::start(3).await;
     let found = center.get("/main/owners?key=billing&count=2").await;
     let owners = found["owners"].as_array().expect("owners");
@@ -51,12 +51,12 @@ async fn a_key_without_a_shard_has_owners() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn health_tells_what_one_more_loss_would_bring() {
+async fn health_forecasts_one_more_loss() {
     let center = Center::start(3).await;
-    let made = r#"{"name":"orders","shards":3}"#;
-    center.done("POST", "/main/groups", made).await;
+    let created = r#"{"name":"orders","shards":3}"#;
+    center.done("POST", "/main/groups", created).await;
     let next = center.get("/main/health").await["one_more_lost"].clone();
-    // Each leads one shard. Of two that are left, one would lead two, and one and a half would be fair.
+    // Each broker leads one shard. After a loss, one would lead two, against a fair share of 1.5.
     let expected =
         json!({ "node": 1, "most_leaders": 2, "permille_of_fair": 1333, "leaderless": 0 });
     assert_eq!(next, expected);

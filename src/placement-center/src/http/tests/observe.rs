@@ -12,16 +12,16 @@ use std::sync::Arc;
 use tokio::time::timeout;
 
 #[tokio::test]
-async fn a_healthy_node_says_so_in_every_dialect() {
+async fn healthy_member_passes_all_probes() {
     let node = TestNode::start().await;
     for path in [
         "/health",
         "/health?serializable=true",
         "/health?exclude=NOSPACE&probe=x",
     ] {
-        let answer = node.get(path).await;
+        let response = node.get(path).await;
         assert_eq!(
-            (answer.status, answer.json()),
+            (response.status, response.json()),
             (200, json!({ "health": "true", "reason": "" })),
             "{path}"
         );
@@ -34,9 +34,9 @@ async fn a_healthy_node_says_so_in_every_dialect() {
         "/readyz/non_learner",
         "/readyz/data_corruption",
     ] {
-        let answer = node.get(path).await;
+        let response = node.get(path).await;
         assert_eq!(
-            (answer.status, answer.text().as_str()),
+            (response.status, response.text().as_str()),
             (200, "ok\n"),
             "{path}"
         );
@@ -64,7 +64,7 @@ async fn a_healthy_node_says_so_in_every_dialect() {
 }
 
 #[tokio::test]
-async fn what_is_read_only_takes_no_writes() {
+async fn read_only_routes_reject_writes() {
     let node = TestNode::start().await;
     for path in [
         "/health",
@@ -75,9 +75,9 @@ async fn what_is_read_only_takes_no_writes() {
         "/v1/status",
         "/v1/config",
     ] {
-        let answer = send(node.http, "POST", path, &[], b"{}").await;
+        let response = send(node.http, "POST", path, &[], b"{}").await;
         assert_eq!(
-            (answer.status, answer.error_code().as_str()),
+            (response.status, response.error_code().as_str()),
             (405, "method_not_allowed"),
             "{path}"
         );
@@ -120,7 +120,7 @@ async fn version_status_and_configuration_describe_the_node() {
         status["index"]["applied"].as_u64() > Some(0) && status["term"].as_u64() > Some(0),
         "{status}"
     );
-    // Known after the first look at the log, at the latest.
+    // May be null until the log is first sampled.
     assert!(
         status
             .get("oldest_entry_age_ms")
@@ -168,7 +168,7 @@ fn samples(page: &str) -> BTreeMap<String, f64> {
     parsed.collect()
 }
 
-/// Names that the page must have, whatever their figures.
+/// Metrics that must be present, whatever their values.
 const PRESENT: [&str; 14] = [
     "placement_disk_bytes",
     "placement_snapshots_installed_total{direction=\"sent\"}",
@@ -187,19 +187,19 @@ const PRESENT: [&str; 14] = [
 ];
 
 #[tokio::test]
-async fn the_metrics_page_moves_with_what_happens() {
+async fn metrics_reflect_requests() {
     let node = TestNode::start().await;
     let before = samples(&node.get("/metrics").await.text());
     for _ in 0..3 {
         assert_eq!(node.put("/v1/kv/m", b"1").await.status, 200);
     }
     assert_eq!(node.get("/v1/kv/none").await.status, 404);
-    let answer = node.get("/metrics").await;
+    let response = node.get("/metrics").await;
     assert_eq!(
-        answer.header("content-type").as_deref(),
+        response.header("content-type").as_deref(),
         Some("text/plain; version=0.0.4; charset=utf-8")
     );
-    let after = samples(&answer.text());
+    let after = samples(&response.text());
     let grown = |name: &str| {
         after.get(name).unwrap_or_else(|| panic!("no {name}")) - before.get(name).unwrap_or(&0.0)
     };
@@ -231,9 +231,9 @@ async fn the_metrics_page_moves_with_what_happens() {
     assert_eq!(
         after.get("etcd_mvcc_db_total_size_in_bytes"),
         after.get("etcd_mvcc_db_total_size_in_use_in_bytes"),
-        "alerts made for etcd hold it against the quota"
+        "etcd's alerts compare it with the quota"
     );
-    // Counted down a moment after the answer.
+    // Decremented shortly after the response.
     let settled = async {
         let pending = "etcd_server_proposals_pending";
         while samples(&node.get("/metrics").await.text()).get(pending) != Some(&0.0) {}
@@ -247,14 +247,14 @@ async fn the_metrics_page_moves_with_what_happens() {
     node.stop().await;
 }
 
-/// A logging system that notes what it is told, or refuses.
+/// A fake logging system that records its level, or fails.
 #[derive(Default)]
-struct Noted {
+struct FakeLogging {
     level: Mutex<Option<LevelFilter>>,
     refuses: bool,
 }
 
-impl AuditLog for Noted {
+impl AuditLog for FakeLogging {
     fn newest(&self, count: usize) -> Result<Vec<String>, String> {
         if self.refuses {
             return Err("the disk is full".to_owned());
@@ -271,7 +271,7 @@ impl AuditLog for Noted {
     }
 }
 
-impl LogLevel for Noted {
+impl LogLevel for FakeLogging {
     fn level(&self) -> LevelFilter {
         self.level.lock().unwrap_or(LevelFilter::Info)
     }
@@ -289,8 +289,8 @@ const JSON: &str = "content-type: application/json; charset=utf-8";
 
 #[tokio::test]
 async fn the_log_level_is_read_and_changed() {
-    let noted = Arc::new(Noted::default());
-    let node = TestNode::with(|_| (), noted.clone()).await;
+    let logging = Arc::new(FakeLogging::default());
+    let node = TestNode::with(|_| (), logging.clone()).await;
     let put = |headers: Vec<&'static str>, body: &'static [u8]| {
         let address = node.http;
         async move { send(address, "PUT", "/v1/log-level", &headers, body).await }
@@ -328,15 +328,15 @@ async fn the_log_level_is_read_and_changed() {
         br#"{"level":"loud"}"#,
         br#"{"level":"info","target":"x"}"#,
     ] {
-        let answer = put(vec![JSON], body).await;
+        let response = put(vec![JSON], body).await;
         assert_eq!(
-            (answer.status, answer.error_code().as_str()),
+            (response.status, response.error_code().as_str()),
             (400, "bad_request"),
             "{body:?}"
         );
     }
     assert_eq!(
-        noted.level(),
+        logging.level(),
         LevelFilter::Debug,
         "refused requests change nothing"
     );
@@ -344,16 +344,16 @@ async fn the_log_level_is_read_and_changed() {
 }
 
 #[tokio::test]
-async fn a_logging_system_that_refuses_is_reported() {
+async fn logging_system_failure_is_reported() {
     let node = TestNode::with(
         |_| (),
-        Arc::new(Noted {
+        Arc::new(FakeLogging {
             refuses: true,
-            ..Noted::default()
+            ..FakeLogging::default()
         }),
     )
     .await;
-    let answer = send(
+    let response = send(
         node.http,
         "PUT",
         "/v1/log-level",
@@ -362,17 +362,17 @@ async fn a_logging_system_that_refuses_is_reported() {
     )
     .await;
     assert_eq!(
-        (answer.status, answer.error_code().as_str()),
+        (response.status, response.error_code().as_str()),
         (500, "internal")
     );
-    assert!(answer.text().contains("the disk is full"));
+    assert!(response.text().contains("the disk is full"));
     node.stop().await;
 }
 
 #[tokio::test]
-async fn the_audit_log_is_read_by_entries() {
-    let node = TestNode::with(|_| (), Arc::new(Noted::default())).await;
-    let told = node.get("/v1/audit?limit=1").await.json();
+async fn audit_log_is_returned_as_entries() {
+    let node = TestNode::with(|_| (), Arc::new(FakeLogging::default())).await;
+    let response = node.get("/v1/audit?limit=1").await.json();
     let entry = json!({
         "time": "2026-12-18T15:43:37.001Z",
         "who": "somebody",
@@ -381,20 +381,20 @@ async fn the_audit_log_is_read_by_entries() {
         "done": false,
         "member": 1,
     });
-    assert_eq!(told, json!({ "entries": [entry], "missing": [] }));
+    assert_eq!(response, json!({ "entries": [entry], "missing": [] }));
     let all = node.get("/v1/audit").await.json();
     let who = [&all["entries"][0]["who"], &all["entries"][1]["who"]];
     assert_eq!(who, [&json!("somebody"), &json!("ann")], "the newest first");
     assert_eq!(node.get("/v1/audit?limit=1001").await.status, 400);
     node.stop().await;
 
-    let refuses = Noted {
+    let refuses = FakeLogging {
         refuses: true,
-        ..Noted::default()
+        ..FakeLogging::default()
     };
     let node = TestNode::with(|_| (), Arc::new(refuses)).await;
-    let told = node.get("/v1/audit").await.json();
+    let response = node.get("/v1/audit").await.json();
     let missing = json!([{ "member": 1, "reason": "the disk is full" }]);
-    assert_eq!(told, json!({ "entries": [], "missing": missing }));
+    assert_eq!(response, json!({ "entries": [], "missing": missing }));
     node.stop().await;
 }

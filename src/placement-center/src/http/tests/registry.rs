@@ -1,4 +1,4 @@
-//! What processes coordinate by, as people and scripts see it.
+//! Tests the REST API of the coordination registry.
 
 use super::client::send;
 use super::clusters::Center;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_is_taken_shown_and_taken_away() {
+async fn lock_is_acquired_shown_and_released() {
     let center = Center::start(2).await;
     let epoch = |node: &Value| node["epoch"].as_u64().expect("a number");
     let owners = [
@@ -54,21 +54,21 @@ async fn a_lock_is_taken_shown_and_taken_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_is_taken_from_the_holder_that_was_seen_and_from_no_other() {
+async fn conditional_release_affects_only_seen_holder() {
     let center = Center::start(2).await;
     let path = "/main/locks/jobs";
     let take = async |node: u64| {
         let epoch = center.get(&format!("/main/nodes/{node}")).await["epoch"].clone();
-        let wish = json!({ "owner": { "node": node, "epoch": epoch } });
-        center.done("PUT", path, &wish.to_string()).await;
+        let request = json!({ "owner": { "node": node, "epoch": epoch } });
+        center.done("PUT", path, &request.to_string()).await;
     };
     take(1).await;
     let shown = center.ask("GET", path, "").await;
     let condition = format!("if-match: {}", shown.header("etag").expect("a tag"));
     let take_away = async || {
         let path = format!("/v1/clusters{path}");
-        let answer = send(center.0.http, "DELETE", &path, &[&condition], b"").await;
-        answer.status
+        let response = send(center.0.http, "DELETE", &path, &[&condition], b"").await;
+        response.status
     };
     assert_eq!(take_away().await, 200);
     assert_eq!(take_away().await, 404, "nobody has it");
@@ -79,9 +79,10 @@ async fn a_lock_is_taken_from_the_holder_that_was_seen_and_from_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waits_for_a_lock_waits_as_long_as_it_said() {
-    let hasty = |config: &mut Config| config.limits.request_timeout = Duration::from_secs(1);
-    let center = Center::with(2, hasty).await;
+async fn lock_wait_may_exceed_request_timeout() {
+    let short_timeout =
+        |config: &mut Config| config.limits.request_timeout = Duration::from_secs(1);
+    let center = Center::with(2, short_timeout).await;
     let path = "/main/locks/jobs";
     let mut bids = Vec::new();
     for node in 1..=2 {
@@ -90,14 +91,14 @@ async fn who_waits_for_a_lock_waits_as_long_as_it_said() {
         bids.push(json!({ "owner": owner, "wait_ms": 4_000 }).to_string());
     }
     assert_eq!(center.done("PUT", path, &bids[0]).await["acquired"], true);
-    let begun = Instant::now();
+    let started = Instant::now();
     assert_eq!(center.done("PUT", path, &bids[1]).await["acquired"], false);
-    assert!(begun.elapsed() >= Duration::from_secs(4), "{begun:?}");
+    assert!(started.elapsed() >= Duration::from_secs(4), "{started:?}");
     center.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn services_counters_broadcasts_and_restarts_are_made_and_shown() {
+async fn services_counters_broadcasts_and_restarts_are_created_and_shown() {
     let center = Center::start(2).await;
     let web = "/main/services/web";
     let check = r#"{"check":{"http":"/health","interval_ms":60000},"protect_percent":30}"#;
@@ -118,7 +119,7 @@ async fn services_counters_broadcasts_and_restarts_are_made_and_shown() {
     assert_eq!(
         usable["instances"],
         json!([]),
-        "it was not found to be well yet"
+        "it has not passed a check yet"
     );
     center
         .done("DELETE", &format!("{web}/instances/i"), "")
@@ -146,8 +147,8 @@ async fn services_counters_broadcasts_and_restarts_are_made_and_shown() {
         .await;
     assert_eq!(broadcast["pending"], json!([1, 2]));
 
-    let begun = center.done("POST", "/main/restarts", "").await;
-    let restart = format!("/main/restarts/{}", begun["id"]);
+    let started = center.done("POST", "/main/restarts", "").await;
+    let restart = format!("/main/restarts/{}", started["id"]);
     assert_eq!(center.get(&restart).await["node"], 1);
     let again = center.ask("POST", "/main/restarts", "").await;
     assert_eq!(

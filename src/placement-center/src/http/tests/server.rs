@@ -1,4 +1,4 @@
-//! A whole node on a directory of its own, for the tests of routes.
+//! A complete server in a temporary directory, for route tests.
 
 use super::client::{Answer, PATIENCE, send};
 use crate::config::Config;
@@ -69,7 +69,7 @@ impl TestNode {
         send(self.http, "DELETE", path, &[], b"").await
     }
 
-    /// Forgets history below `revision`, over gRPC, which has the request for it.
+    /// Compacts history below `revision`, over gRPC because REST has no route for it.
     pub async fn compact(&self, revision: i64) {
         let mut client = KvClient::connect(format!("http://{}", self.grpc))
             .await
@@ -88,7 +88,7 @@ impl TestNode {
     }
 }
 
-/// Returns when the node has told its cluster where it is: from then on it writes nothing by itself.
+/// Waits until the member has announced its addresses, after which it makes no writes of its own.
 async fn announced(node: &Node) {
     let admin = node.admin();
     loop {

@@ -1,9 +1,9 @@
-//! The listener and the layers, without a store behind them: every bound is reached and answered.
+//! Tests every limit of the listener and the middleware, without a store.
 
 use super::client::{Answer, PATIENCE, get, parse, read_answer, send, send_raw};
 use crate::config::{TlsConfig, TlsFiles};
 use crate::http::layers::{Counters, read_body};
-use crate::http::overtime::Overtime;
+use crate::http::overtime::TimeoutExtension;
 use crate::http::{ApiError, Bounds, Limits, guarded, serve};
 use crate::tls::testing::{Authority, connect, write};
 use crate::tls::{Door, Tls};
@@ -30,8 +30,8 @@ struct Server {
     address: SocketAddr,
     limits: Limits,
     stop: CancellationToken,
-    /// Told each time `/wait` has begun.
-    begun: Arc<Notify>,
+    /// Notified each time `/wait` starts.
+    started: Arc<Notify>,
     /// Lets one `/wait` finish.
     finish: Arc<Notify>,
     serving: JoinHandle<()>,
@@ -40,19 +40,19 @@ struct Server {
 #[derive(Clone)]
 struct Fixture {
     limits: Limits,
-    begun: Arc<Notify>,
+    started: Arc<Notify>,
     finish: Arc<Notify>,
 }
 
 async fn wait(State(fixture): State<Fixture>) -> &'static str {
-    fixture.begun.notify_one();
+    fixture.started.notify_one();
     fixture.finish.notified().await;
     "done"
 }
 
-/// The same, in time that it was granted.
+/// Like `wait`, with a timeout extension.
 async fn wait_long(State(fixture): State<Fixture>, request: Request) -> &'static str {
-    Overtime::of(&request).grant(PATIENCE);
+    TimeoutExtension::of(&request).grant(PATIENCE);
     wait(State(fixture)).await
 }
 
@@ -62,7 +62,7 @@ async fn length(State(fixture): State<Fixture>, request: Request) -> Result<Stri
 }
 
 async fn panics() {
-    panic!("a planted bug");
+    panic!("deliberate panic");
 }
 
 /// More than the socket buffers of a loopback connection hold.
@@ -73,7 +73,7 @@ async fn flood() -> Vec<u8> {
 /// Breaks after its handler has returned, where no layer can catch it.
 async fn broken_body() -> Body {
     Body::from_stream(futures::stream::poll_fn(
-        |_| -> Poll<Option<Result<Bytes, Infallible>>> { panic!("a planted bug") },
+        |_| -> Poll<Option<Result<Bytes, Infallible>>> { panic!("deliberate panic") },
     ))
 }
 
@@ -92,7 +92,7 @@ async fn start_behind(door: Door, bounds: Bounds, request_timeout: Duration) -> 
     };
     let fixture = Fixture {
         limits: limits.clone(),
-        begun: Arc::default(),
+        started: Arc::default(),
         finish: Arc::default(),
     };
     let routes = Router::new()
@@ -115,18 +115,18 @@ async fn start_behind(door: Door, bounds: Bounds, request_timeout: Duration) -> 
         address,
         limits,
         stop,
-        begun: fixture.begun,
+        started: fixture.started,
         finish: fixture.finish,
         serving,
     }
 }
 
-async fn patient() -> Server {
+async fn start_default() -> Server {
     start(Bounds::with_connections(100), PATIENCE).await
 }
 
-/// Bounds short enough to be waited for.
-fn hasty() -> Bounds {
+/// Timeouts short enough to wait for.
+fn short_timeouts() -> Bounds {
     Bounds {
         head_timeout: Duration::from_millis(200),
         write_timeout: Duration::from_millis(200),
@@ -136,31 +136,31 @@ fn hasty() -> Bounds {
 
 #[tokio::test]
 async fn unknown_routes_and_methods_are_json_errors() {
-    let server = patient().await;
+    let server = start_default().await;
     for path in ["/", "/nothing", "/v1/%00", "//wait", "/wait/"] {
-        let answer = get(server.address, path).await;
+        let response = get(server.address, path).await;
         assert_eq!(
-            (answer.status, answer.error_code().as_str()),
+            (response.status, response.error_code().as_str()),
             (404, "route_not_found"),
             "{path}"
         );
     }
-    let answer = send(server.address, "DELETE", "/wait", &[], b"").await;
+    let response = send(server.address, "DELETE", "/wait", &[], b"").await;
     assert_eq!(
-        (answer.status, answer.error_code().as_str()),
+        (response.status, response.error_code().as_str()),
         (405, "method_not_allowed")
     );
-    let allow = answer.header("allow").expect("an Allow header");
+    let allow = response.header("allow").expect("an Allow header");
     assert!(allow.contains("GET") && allow.contains("PUT"), "{allow}");
 }
 
 #[tokio::test]
-async fn a_panic_is_an_answer_and_is_counted() {
-    let server = patient().await;
+async fn panic_returns_500_and_is_counted() {
+    let server = start_default().await;
     for round in 1..=2 {
-        let answer = get(server.address, "/panic").await;
+        let response = get(server.address, "/panic").await;
         assert_eq!(
-            (answer.status, answer.error_code().as_str()),
+            (response.status, response.error_code().as_str()),
             (500, "internal")
         );
         assert_eq!(server.limits.counters.panics(), round);
@@ -177,7 +177,7 @@ async fn a_panic_is_an_answer_and_is_counted() {
 
 #[tokio::test]
 async fn a_panic_outside_a_handler_ends_the_listener() {
-    let server = patient().await;
+    let server = start_default().await;
     send_raw(
         server.address,
         b"GET /broken-body HTTP/1.1\r\nhost: t\r\n\r\n",
@@ -191,7 +191,7 @@ async fn a_panic_outside_a_handler_ends_the_listener() {
 
 #[tokio::test]
 async fn long_bodies_are_refused_declared_or_not() {
-    let server = patient().await;
+    let server = start_default().await;
     let fits = send(server.address, "PUT", "/length", &[], &[0; BODY_MAX]).await;
     assert_eq!((fits.status, fits.text().as_str()), (200, "1000"));
     let declared = send(server.address, "PUT", "/length", &[], &[0; BODY_MAX + 1]).await;
@@ -221,37 +221,37 @@ async fn a_body_that_does_not_arrive_is_a_request_timeout() {
     let head =
         b"PUT /length HTTP/1.1\r\nhost: t\r\nconnection: close\r\ncontent-length: 9\r\n\r\nhalf";
     let (_, received) = send_raw(server.address, head).await;
-    let answer = parse(&received);
+    let response = parse(&received);
     assert_eq!(
-        (answer.status, answer.error_code().as_str()),
+        (response.status, response.error_code().as_str()),
         (408, "request_timeout")
     );
 }
 
 #[tokio::test]
-async fn a_body_that_breaks_off_is_a_bad_request() {
-    let server = patient().await;
+async fn truncated_body_is_a_bad_request() {
+    let server = start_default().await;
     let mut stream = TcpStream::connect(server.address).await.expect("connect");
     let head =
         b"PUT /length HTTP/1.1\r\nhost: t\r\nconnection: close\r\ncontent-length: 9\r\n\r\nhalf";
     stream.write_all(head).await.expect("sent");
     stream.shutdown().await.expect("half closed");
-    let answer = read_answer(&mut stream).await;
+    let response = read_answer(&mut stream).await;
     assert_eq!(
-        (answer.status, answer.error_code().as_str()),
+        (response.status, response.error_code().as_str()),
         (400, "bad_request")
     );
 }
 
 #[tokio::test]
-async fn a_handler_that_takes_too_long_is_given_up() {
+async fn slow_handler_times_out() {
     let server = start(Bounds::with_connections(100), Duration::from_millis(50)).await;
-    let answer = get(server.address, "/wait").await;
+    let response = get(server.address, "/wait").await;
     assert_eq!(
-        (answer.status, answer.error_code().as_str()),
+        (response.status, response.error_code().as_str()),
         (504, "timeout")
     );
-    assert_eq!(answer.header("placement-outcome"), None);
+    assert_eq!(response.header("placement-outcome"), None);
     let write = send(server.address, "PUT", "/wait", &[], b"").await;
     assert_eq!(write.status, 504);
     assert_eq!(
@@ -261,18 +261,22 @@ async fn a_handler_that_takes_too_long_is_given_up() {
 }
 
 #[tokio::test]
-async fn a_refused_change_says_that_it_was_not_made() {
+async fn rejected_write_reports_not_applied() {
     let server = start(Bounds::with_connections(100), Duration::from_millis(200)).await;
-    let outcome = |answer: &Answer| answer.header("placement-outcome");
+    let outcome = |response: &Answer| response.header("placement-outcome");
     let half =
         b"PUT /length HTTP/1.1\r\nhost: t\r\nconnection: close\r\ncontent-length: 9\r\n\r\nhalf";
     let late = parse(&send_raw(server.address, half).await.1);
     let long = send(server.address, "PUT", "/length", &[], &[0; BODY_MAX + 1]).await;
     let unknown = send(server.address, "POST", "/nothing", &[], b"").await;
     let wrong = send(server.address, "DELETE", "/length", &[], b"").await;
-    for (answer, status) in [(late, 408), (long, 413), (unknown, 404), (wrong, 405)] {
-        assert_eq!(answer.status, status);
-        assert_eq!(outcome(&answer).as_deref(), Some("not-applied"), "{status}");
+    for (response, status) in [(late, 408), (long, 413), (unknown, 404), (wrong, 405)] {
+        assert_eq!(response.status, status);
+        assert_eq!(
+            outcome(&response).as_deref(),
+            Some("not-applied"),
+            "{status}"
+        );
     }
     assert_eq!(outcome(&get(server.address, "/nothing").await), None);
     let done = send(server.address, "PUT", "/length", &[], b"").await;
@@ -280,11 +284,11 @@ async fn a_refused_change_says_that_it_was_not_made() {
 }
 
 #[tokio::test]
-async fn who_was_asked_to_wait_gets_the_time_for_it() {
+async fn timeout_extension_lets_request_wait() {
     let server = start(Bounds::with_connections(100), Duration::from_millis(50)).await;
     let address = server.address;
     let long = tokio::spawn(async move { send(address, "PUT", "/wait-long", &[], b"").await });
-    server.begun.notified().await;
+    server.started.notified().await;
     assert_eq!(get(address, "/wait").await.status, 504, "as ever");
     server.finish.notify_one();
     assert_eq!(long.await.expect("answered").status, 200);
@@ -292,7 +296,7 @@ async fn who_was_asked_to_wait_gets_the_time_for_it() {
 
 #[tokio::test]
 async fn oversized_and_malformed_heads_are_refused() {
-    let server = patient().await;
+    let server = start_default().await;
     let long_header = format!(
         "GET /none HTTP/1.1\r\nhost: t\r\nx: {}\r\n\r\n",
         "a".repeat(40_000)
@@ -325,7 +329,7 @@ async fn oversized_and_malformed_heads_are_refused() {
 
 #[tokio::test]
 async fn slow_and_silent_clients_are_closed() {
-    let server = start(hasty(), PATIENCE).await;
+    let server = start(short_timeouts(), PATIENCE).await;
     let silent = send_raw(server.address, b"");
     let slow = send_raw(server.address, b"GET /wait HTTP/1.1\r\nhost:");
     let idle = send_raw(server.address, b"GET /none HTTP/1.1\r\nhost: t\r\n\r\n");
@@ -343,7 +347,7 @@ async fn a_client_that_never_reads_loses_its_connection() {
     let server = start(
         Bounds {
             connections_max: 1,
-            ..hasty()
+            ..short_timeouts()
         },
         PATIENCE,
     )
@@ -362,11 +366,11 @@ async fn a_client_that_never_reads_loses_its_connection() {
 }
 
 #[tokio::test]
-async fn one_connection_too_many_is_told_so() {
+async fn excess_connection_gets_503() {
     let server = start(Bounds::with_connections(1), PATIENCE).await;
     let address = server.address;
     let first = tokio::spawn(async move { get(address, "/wait").await });
-    server.begun.notified().await;
+    server.started.notified().await;
     let refused = get(address, "/none").await;
     assert_eq!(
         (refused.status, refused.error_code().as_str()),
@@ -381,7 +385,7 @@ async fn one_connection_too_many_is_told_so() {
 }
 
 #[tokio::test]
-async fn one_address_cannot_take_the_places_of_others() {
+async fn per_address_limit_leaves_room_for_others() {
     let bounds = Bounds {
         connections_per_address_max: 1,
         ..Bounds::with_connections(10)
@@ -389,7 +393,7 @@ async fn one_address_cannot_take_the_places_of_others() {
     let server = start(bounds, PATIENCE).await;
     let address = server.address;
     let first = tokio::spawn(async move { get(address, "/wait").await });
-    server.begun.notified().await;
+    server.started.notified().await;
     let refused = get(address, "/none").await;
     assert_eq!(refused.error_code(), "too_many_connections");
     let socket = TcpSocket::new_v4().expect("a socket");
@@ -400,15 +404,15 @@ async fn one_address_cannot_take_the_places_of_others() {
         .write_all(b"GET /none HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n")
         .await
         .expect("sent");
-    let mut answer = Vec::new();
-    other.read_to_end(&mut answer).await.expect("answered");
-    assert_eq!(parse(&answer).status, 404);
+    let mut response = Vec::new();
+    other.read_to_end(&mut response).await.expect("answered");
+    assert_eq!(parse(&response).status, 404);
     server.finish.notify_one();
     assert_eq!(first.await.expect("answered").status, 200);
 }
 
 #[tokio::test]
-async fn whose_certificate_is_taken_back_is_cut_off() {
+async fn revoked_certificate_closes_connection() {
     let directory = TempDir::new().expect("a directory");
     let authority = Authority::new("clients");
     let issued = authority.issue("server", &["localhost"]);
@@ -435,30 +439,30 @@ async fn whose_certificate_is_taken_back_is_cut_off() {
         let request = b"GET /wait HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n";
         stream.write_all(request).await.expect("sent");
         stream.flush().await.expect("sent");
-        server.begun.notified().await;
+        server.started.notified().await;
         waiting.push(stream);
     }
     std::fs::write(&list, authority.revoke(&[&mallory])).expect("written");
-    // Looks at the files at once.
+    // Checks the files immediately.
     let keeping = tokio::spawn(tls.keep(server.stop.clone()));
-    let mut answer = Vec::new();
-    let ended = timeout(PATIENCE, waiting[1].read_to_end(&mut answer)).await;
-    // Cut off without a farewell, which TLS takes for an error.
-    assert!(ended.is_ok() && answer.is_empty(), "{ended:?}");
+    let mut response = Vec::new();
+    let ended = timeout(PATIENCE, waiting[1].read_to_end(&mut response)).await;
+    // Closed without close_notify, which TLS reports as an error.
+    assert!(ended.is_ok() && response.is_empty(), "{ended:?}");
     server.finish.notify_one();
-    let read = timeout(PATIENCE, waiting[0].read_to_end(&mut answer)).await;
+    let read = timeout(PATIENCE, waiting[0].read_to_end(&mut response)).await;
     read.expect("in time").expect("alice stays");
-    assert_eq!(parse(&answer).status, 200);
+    assert_eq!(parse(&response).status, 200);
     server.stop.cancel();
     keeping.await.expect("it stops").expect("it cannot fail");
 }
 
 #[tokio::test]
 async fn shutdown_lets_requests_finish_and_accepts_no_more() {
-    let mut server = patient().await;
+    let mut server = start_default().await;
     let address = server.address;
     let in_flight = tokio::spawn(async move { get(address, "/wait").await });
-    server.begun.notified().await;
+    server.started.notified().await;
     server.stop.cancel();
     let refused = async { while TcpStream::connect(address).await.is_ok() {} };
     timeout(PATIENCE, refused)
@@ -466,8 +470,8 @@ async fn shutdown_lets_requests_finish_and_accepts_no_more() {
         .expect("the listener closes");
     assert!(!server.serving.is_finished(), "a request is in flight");
     server.finish.notify_one();
-    let answer = in_flight.await.expect("answered");
-    assert_eq!((answer.status, answer.text().as_str()), (200, "done"));
+    let response = in_flight.await.expect("answered");
+    assert_eq!((response.status, response.text().as_str()), (200, "done"));
     timeout(PATIENCE, &mut server.serving)
         .await
         .expect("ends")
@@ -475,20 +479,20 @@ async fn shutdown_lets_requests_finish_and_accepts_no_more() {
 }
 
 #[tokio::test]
-async fn the_cut_answers_what_is_still_in_flight() {
-    let server = patient().await;
+async fn shutdown_deadline_fails_requests_in_flight() {
+    let server = start_default().await;
     let address = server.address;
     let in_flight = tokio::spawn(async move { send(address, "PUT", "/wait", &[], b"").await });
-    server.begun.notified().await;
+    server.started.notified().await;
     server.stop.cancel();
     server.limits.cut.cancel();
-    let answer = in_flight.await.expect("answered");
+    let response = in_flight.await.expect("answered");
     assert_eq!(
-        (answer.status, answer.error_code().as_str()),
+        (response.status, response.error_code().as_str()),
         (503, "stopping")
     );
     assert_eq!(
-        answer.header("placement-outcome").as_deref(),
+        response.header("placement-outcome").as_deref(),
         Some("unknown")
     );
     timeout(PATIENCE, server.serving)
@@ -506,8 +510,8 @@ async fn shutdown_does_not_wait_for_unfinished_heads() {
     };
     let server = start(bounds, PATIENCE).await;
     let mut unused = TcpStream::connect(server.address).await.expect("connect");
-    let mut begun = TcpStream::connect(server.address).await.expect("connect");
-    begun.write_all(b"GET /no").await.expect("sent");
+    let mut started = TcpStream::connect(server.address).await.expect("connect");
+    started.write_all(b"GET /no").await.expect("sent");
     let mut kept = TcpStream::connect(server.address).await.expect("connect");
     kept.write_all(b"GET /none HTTP/1.1\r\nhost: t\r\n\r\n")
         .await
@@ -521,5 +525,5 @@ async fn shutdown_does_not_wait_for_unfinished_heads() {
         .expect("ends at once")
         .expect("without a panic");
     assert_eq!(unused.read(&mut first).await.unwrap_or(0), 0);
-    assert_eq!(begun.read(&mut first).await.unwrap_or(0), 0);
+    assert_eq!(started.read(&mut first).await.unwrap_or(0), 0);
 }

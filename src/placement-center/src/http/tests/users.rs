@@ -1,4 +1,4 @@
-//! `/v1/users`, `/v1/roles`, and that the other routes obey them.
+//! Tests `/v1/users` and `/v1/roles`, and that the other routes enforce them.
 
 use super::client::{Answer, PATIENCE, read_answer, send};
 use super::server::TestNode;
@@ -14,13 +14,13 @@ pub(super) const ROOT: &str = "authorization: Basic cm9vdDpyb290";
 pub(super) const ANN: &str = "authorization: Basic YW5uOmFubg==";
 const WRONG: &str = "authorization: Basic YW5uOmJvYg==";
 
-pub(super) async fn ask(node: &TestNode, line: &str, who: &[&str], body: &str) -> Answer {
+pub(super) async fn ask(node: &TestNode, line: &str, credentials: &[&str], body: &str) -> Answer {
     let (method, path) = line.split_once(' ').expect("method and path");
-    let headers = [who, &[JSON]].concat();
+    let headers = [credentials, &[JSON]].concat();
     send(node.http, method, path, &headers, body.as_bytes()).await
 }
 
-/// Adds root and ann, each with its name as password; ann may write and read `ann/`. Then restricts access.
+/// Adds root and ann, each with its name as password, lets ann read and write `ann/`, and enables authentication.
 pub(super) async fn restricted() -> TestNode {
     let node = TestNode::start().await;
     let steps = [
@@ -42,16 +42,16 @@ pub(super) async fn restricted() -> TestNode {
         ("PUT /v1/access", r#"{"restricted":true}"#, 200),
     ];
     for (line, body, status) in steps {
-        let answer = ask(&node, line, &[], body).await;
-        assert_eq!(answer.status, status, "{line}: {answer:?}");
+        let response = ask(&node, line, &[], body).await;
+        assert_eq!(response.status, status, "{line}: {response:?}");
     }
     node
 }
 
 #[tokio::test]
-async fn every_route_asks_who_it_is() {
+async fn every_route_enforces_its_access_rule() {
     let node = restricted().await;
-    // Route, body, and the status for nobody, for ann, and for root.
+    // Route, body, and the status for an anonymous client, for ann and for root.
     let cases = [
         ("GET /health", "", [200, 200, 200]),
         ("GET /readyz", "", [200, 200, 200]),
@@ -91,15 +91,21 @@ async fn every_route_asks_who_it_is() {
     ];
     for (line, body, statuses) in cases {
         let callers: [&[&str]; 3] = [&[], &[ANN], &[ROOT]];
-        for (who, status) in callers.into_iter().zip(statuses) {
-            let answer = ask(&node, line, who, body).await;
-            assert_eq!(answer.status, status, "{line} {who:?}: {answer:?}");
+        for (credentials, status) in callers.into_iter().zip(statuses) {
+            let response = ask(&node, line, credentials, body).await;
+            assert_eq!(
+                response.status, status,
+                "{line} {credentials:?}: {response:?}"
+            );
         }
     }
     let unknown = ask(&node, "GET /v1/status", &[], "").await;
     assert_eq!(unknown.error_code(), "user_missing");
-    let asks = unknown.header("www-authenticate");
-    assert_eq!(asks.as_deref(), Some("Basic realm=\"placement-center\""));
+    let challenge = unknown.header("www-authenticate");
+    assert_eq!(
+        challenge.as_deref(),
+        Some("Basic realm=\"placement-center\"")
+    );
     let wrong = ask(&node, "GET /v1/status", &[WRONG], "").await;
     assert_eq!(
         (wrong.status, wrong.error_code().as_str()),
@@ -109,7 +115,7 @@ async fn every_route_asks_who_it_is() {
 }
 
 #[tokio::test]
-async fn a_lease_is_of_no_use_without_permission_on_its_keys() {
+async fn lease_use_requires_permission_on_its_keys() {
     let node = restricted().await;
     let put = ask(&node, "PUT /v1/kv/bob?ttl=600", &[ROOT], "v")
         .await
@@ -136,15 +142,15 @@ async fn begin(node: &TestNode, line: &str, body: &str) -> TcpStream {
          content-length: {length}\r\nexpect: 100-continue\r\n\r\n"
     );
     stream.write_all(head.as_bytes()).await.expect("sent");
-    let mut told = [0; b"HTTP/1.1 100 Continue\r\n\r\n".len()];
-    let read = timeout(PATIENCE, stream.read_exact(&mut told)).await;
+    let mut interim = [0; b"HTTP/1.1 100 Continue\r\n\r\n".len()];
+    let read = timeout(PATIENCE, stream.read_exact(&mut interim)).await;
     read.expect("in time").expect("the server goes on");
-    assert!(told.starts_with(b"HTTP/1.1 100"), "{told:?}");
+    assert!(interim.starts_with(b"HTTP/1.1 100"), "{interim:?}");
     stream
 }
 
 #[tokio::test]
-async fn who_is_no_administrator_any_more_when_the_body_comes_is_refused() {
+async fn request_is_reauthorized_after_its_body() {
     let node = restricted().await;
     let role = "/v1/users/ann/roles/root";
     let granted = ask(&node, &format!("PUT {role}"), &[ROOT], "").await;
@@ -154,13 +160,13 @@ async fn who_is_no_administrator_any_more_when_the_body_comes_is_refused() {
         ("PUT /v1/log-level", r#"{"level":"info"}"#),
         ("POST /v1/leader/transfer", r#"{"to":1}"#),
     ];
-    let mut begun = Vec::new();
+    let mut pending = Vec::new();
     for (line, body) in cases {
-        begun.push((line, begin(&node, line, body).await, body));
+        pending.push((line, begin(&node, line, body).await, body));
     }
     let revoked = ask(&node, &format!("DELETE {role}"), &[ROOT], "").await;
     assert_eq!(revoked.status, 200);
-    for (line, mut stream, body) in begun {
+    for (line, mut stream, body) in pending {
         stream.write_all(body.as_bytes()).await.expect("sent");
         let refused = read_answer(&mut stream).await;
         assert_eq!(refused.status, 403, "{line}: {refused:?}");
@@ -169,19 +175,19 @@ async fn who_is_no_administrator_any_more_when_the_body_comes_is_refused() {
 }
 
 #[tokio::test]
-async fn who_may_not_look_does_not_fill_the_audit_log() {
+async fn denied_reads_are_not_audited() {
     record();
     let node = restricted().await;
     for (line, is_change) in [("GET /v1/config", false), ("DELETE /v1/roles/none", true)] {
         assert_eq!(ask(&node, line, &[ANN], "").await.status, 403, "{line}");
-        let words = format!("{line}: permission denied");
-        assert_eq!(is_recorded(&words), is_change, "{line}");
+        let text = format!("{line}: permission denied");
+        assert_eq!(is_recorded(&text), is_change, "{line}");
     }
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_token_stands_for_name_and_password() {
+async fn token_authenticates_like_password() {
     let node = restricted().await;
     let login = ask(
         &node,
@@ -195,10 +201,10 @@ async fn a_token_stands_for_name_and_password() {
         format!("authorization: Bearer {token}"),
         format!("token: {token}"),
     ] {
-        let answer = ask(&node, "GET /v1/users/ann", &[&header], "").await;
-        assert_eq!(answer.status, 403, "{answer:?}");
-        let answer = ask(&node, "PUT /v1/kv/ann%2Fa", &[&header], "v").await;
-        assert_eq!(answer.status, 200, "{answer:?}");
+        let response = ask(&node, "GET /v1/users/ann", &[&header], "").await;
+        assert_eq!(response.status, 403, "{response:?}");
+        let response = ask(&node, "PUT /v1/kv/ann%2Fa", &[&header], "v").await;
+        assert_eq!(response.status, 200, "{response:?}");
         // The same on the port of gRPC, and for the gateway there.
         let page = send(node.grpc, "GET", "/health", &[&header], b"").await;
         assert_eq!(page.status, 200);
@@ -227,7 +233,7 @@ async fn a_token_stands_for_name_and_password() {
 }
 
 #[tokio::test]
-async fn users_and_roles_have_a_shape() {
+async fn users_and_roles_are_shown_and_changed() {
     let node = restricted().await;
     let get = |path: &'static str| ask(&node, path, &[ROOT], "");
     assert_eq!(
@@ -268,14 +274,14 @@ async fn users_and_roles_have_a_shape() {
         ("DELETE /v1/users/root", "", 400),
     ];
     for (line, body, status) in steps {
-        let answer = ask(&node, line, &[ROOT], body).await;
-        assert_eq!(answer.status, status, "{line}: {answer:?}");
+        let response = ask(&node, line, &[ROOT], body).await;
+        assert_eq!(response.status, status, "{line}: {response:?}");
     }
     node.stop().await;
 }
 
 #[tokio::test]
-async fn wrong_requests_are_explained() {
+async fn invalid_requests_are_rejected() {
     let node = restricted().await;
     let long = format!(r#"{{"name":"{}"}}"#, "n".repeat(257));
     let cases = [
@@ -317,9 +323,9 @@ async fn wrong_requests_are_explained() {
         ("PATCH /v1/users", "", 405),
     ];
     for (line, body, status) in cases {
-        let answer = ask(&node, line, &[ROOT], body).await;
-        assert_eq!(answer.status, status, "{line} {body}: {answer:?}");
-        answer.error_code();
+        let response = ask(&node, line, &[ROOT], body).await;
+        assert_eq!(response.status, status, "{line} {body}: {response:?}");
+        response.error_code();
     }
     node.stop().await;
 }

@@ -55,7 +55,7 @@ async fn changes_are_streamed_and_a_stream_resumes_without_a_gap() {
 }
 
 #[tokio::test]
-async fn a_watch_needs_the_read_permission_for_as_long_as_it_lasts() {
+async fn watch_ends_when_read_permission_is_revoked() {
     let node = restricted().await;
     assert_eq!(node.get("/v1/watch?key=ann/a").await.status, 401);
     for query in ["", "key=bob", "prefix=ann"] {

@@ -1,4 +1,4 @@
-//! A member that does not hear the others: because it has just started, or because they are gone.
+//! Tests a member that cannot reach the others, because it has just started or they are down.
 
 use super::cluster::{Member, leader, member_config, read, three, three_with, until, write};
 use super::*;
@@ -17,8 +17,8 @@ fn grpc(member: &Member) -> String {
     format!("http://{}", member.node.addresses().grpc)
 }
 
-/// Restricts access to the user root.
-async fn restrict(member: &Member) {
+/// Adds the user root and enables authentication.
+async fn enable_auth(member: &Member) {
     let mut auth = AuthClient::connect(grpc(member)).await.expect("it listens");
     let root = || "root".to_owned();
     let user = AuthUserAddRequest {
@@ -36,15 +36,15 @@ async fn restrict(member: &Member) {
     auth.auth_enable(enable).await.expect("restricted");
 }
 
-/// Asks a node that has just started for what only administrators may see, until it knows that too.
-async fn lets_nobody_in(node: &Node) {
+/// Polls a root-only route of a starting member until it returns 401; it must never succeed.
+async fn assert_never_open(node: &Node) {
     let knows = async {
         loop {
-            let answer = get(node.addresses().http, "/v1/config").await;
-            match answer.status {
+            let response = get(node.addresses().http, "/v1/config").await;
+            match response.status {
                 401 => return,
                 503 => {}
-                _ => panic!("{answer:?}"),
+                _ => panic!("{response:?}"),
             }
         }
     };
@@ -52,8 +52,8 @@ async fn lets_nobody_in(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_lets_nobody_in_before_it_knows_that_access_is_restricted() {
-    // It waits for the others as long as some elections may take.
+async fn starting_member_rejects_clients_until_auth_state_is_known() {
+    // A starting member waits a few election timeouts for the others.
     let mut members = three_with(|mut config| {
         config.raft.election = Duration::from_secs(3);
         config
@@ -61,27 +61,27 @@ async fn a_member_lets_nobody_in_before_it_knows_that_access_is_restricted() {
     .await;
     let away = (leader(&members).await + 1) % 3;
     let (config, directory) = members.remove(away).stop().await;
-    restrict(&members[0]).await;
+    enable_auth(&members[0]).await;
     let mut others = Vec::new();
     for member in members {
         others.push(member.stop().await);
     }
-    let back = Member::again(config, directory).await;
+    let back = Member::restart(config, directory).await;
     let starting = async {
         let mut members = Vec::new();
         for (config, directory) in others {
-            members.push(Member::again(config, directory).await);
+            members.push(Member::restart(config, directory).await);
         }
         members
     };
-    let ((), mut members) = tokio::join!(lets_nobody_in(&back.node), starting);
+    let ((), mut members) = tokio::join!(assert_never_open(&back.node), starting);
     let directory = tempfile::tempdir().expect("a directory");
     let joining = Config {
         join: vec![format!("127.0.0.1:{}", members[0].config.peer_port)],
         ..member_config(4, &directory)
     };
-    let node = start(joining).await.expect("taken in");
-    lets_nobody_in(&node).await;
+    let node = start(joining).await.expect("joined");
+    assert_never_open(&node).await;
     node.shutdown(PATIENCE).await.expect("a clean stop");
     members.push(back);
     for member in members {
@@ -90,17 +90,17 @@ async fn a_member_lets_nobody_in_before_it_knows_that_access_is_restricted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_starts_alone_answers_from_what_it_has() {
+async fn lone_member_serves_serializable_reads() {
     let members = three().await;
     write(&members[0], "kept", "value").await;
-    // Another one may have answered the write; this one has to know of it before it stops.
+    // The write may be acknowledged before this member applies it.
     read(&members[0], "kept").await.expect("it is there");
     let mut stopped = Vec::new();
     for member in members {
         stopped.push(member.stop().await);
     }
     let (config, directory) = stopped.remove(0);
-    let member = Member::again(config, directory).await;
+    let member = Member::restart(config, directory).await;
     let request = RangeRequest {
         key: "kept".into(),
         serializable: true,
@@ -108,13 +108,13 @@ async fn a_member_that_starts_alone_answers_from_what_it_has() {
     };
     let mut kv = KvClient::connect(grpc(&member)).await.expect("it listens");
     until("it has given up waiting for the others", async || {
-        let answer = kv.range(request.clone()).await;
-        answer.is_ok_and(|answer| answer.into_inner().count == 1)
+        let response = kv.range(request.clone()).await;
+        response.is_ok_and(|response| response.into_inner().count == 1)
     })
     .await;
-    let begun = Instant::now();
+    let start = Instant::now();
     kv.range(request).await.expect("it waits no more");
-    assert!(begun.elapsed() < member.config.raft.election);
+    assert!(start.elapsed() < member.config.raft.election);
     member.stop().await;
 }
 
@@ -126,11 +126,11 @@ fn cluster() -> Option<ClusterName> {
 }
 
 /// The error with which a watch ends.
-async fn end<T>(mut told: Streaming<T>) -> Status {
+async fn end<T>(mut stream: Streaming<T>) -> Status {
     let ending = async {
         loop {
-            match told.message().await {
-                Ok(message) => drop(message.expect("it does not end without a word")),
+            match stream.message().await {
+                Ok(message) => drop(message.expect("it ends with a status")),
                 Err(status) => return status,
             }
         }
@@ -139,7 +139,7 @@ async fn end<T>(mut told: Streaming<T>) -> Status {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_of_a_cluster_outlives_an_election_and_ends_when_its_member_is_alone() {
+async fn cluster_watch_survives_election_and_ends_without_quorum() {
     let mut members = three().await;
     let old = leader(&members).await;
     let watched = members.remove((old + 1) % 3);
@@ -149,19 +149,19 @@ async fn a_watch_of_a_cluster_outlives_an_election_and_ends_when_its_member_is_a
         .expect("it listens");
     let create = CreateClusterRequest { cluster: cluster() };
     placement.create_cluster(create).await.expect("created");
-    let wish = WatchClusterRequest {
+    let request = WatchClusterRequest {
         cluster: cluster(),
         ..WatchClusterRequest::default()
     };
-    let mut news = placement.watch_cluster(wish).await.expect("a stream");
-    let wish = WatchRegistryRequest {
+    let mut changes = placement.watch_cluster(request).await.expect("a stream");
+    let request = WatchRegistryRequest {
         cluster: cluster(),
         ..WatchRegistryRequest::default()
     };
     let mut registry = CoordinationServiceClient::connect(address)
         .await
         .expect("it listens");
-    let registry = registry.watch_registry(wish).await.expect("a stream");
+    let registry = registry.watch_registry(request).await.expect("a stream");
 
     let admin = members[0].admin();
     admin.transfer(None).await.expect("another one leads");
@@ -172,22 +172,26 @@ async fn a_watch_of_a_cluster_outlives_an_election_and_ends_when_its_member_is_a
         ..RegisterNodeRequest::default()
     };
     placement.register_node(broker).await.expect("registered");
-    let told = async {
+    let stream = async {
         loop {
-            let told = news.get_mut().message().await.expect("the watch goes on");
-            if !told.expect("it goes on").changes.is_empty() {
+            let stream = changes
+                .get_mut()
+                .message()
+                .await
+                .expect("the watch goes on");
+            if !stream.expect("it goes on").changes.is_empty() {
                 return;
             }
         }
     };
-    timeout(PATIENCE, told).await.expect("told of the broker");
+    timeout(PATIENCE, stream).await.expect("told of the broker");
 
     for member in members {
         member.stop().await;
     }
-    let ends = (end(news.into_inner()), end(registry.into_inner()));
-    let (news, registry) = tokio::join!(ends.0, ends.1);
-    assert_eq!(news.code(), Code::Unavailable, "{news:?}");
+    let ends = (end(changes.into_inner()), end(registry.into_inner()));
+    let (changes, registry) = tokio::join!(ends.0, ends.1);
+    assert_eq!(changes.code(), Code::Unavailable, "{changes:?}");
     assert_eq!(registry.code(), Code::Unavailable, "{registry:?}");
     watched.stop().await;
 }

@@ -34,8 +34,8 @@ impl Member {
         (self.config, self.directory)
     }
 
-    /// The same node on the same directory and the same ports.
-    pub(super) async fn again(config: Config, directory: TempDir) -> Member {
+    /// Restarts a member on the same directory and ports.
+    pub(super) async fn restart(config: Config, directory: TempDir) -> Member {
         let node = start(config.clone()).await.expect("start again");
         Member {
             node,
@@ -96,7 +96,7 @@ pub(super) async fn three_with(change: impl Fn(Config) -> Config) -> Vec<Member>
             }
         }
     });
-    // Side by side, as processes do.
+    // Concurrently, like separate processes.
     let members = join_all(starting).await;
     for member in &members {
         member.node.ready(PATIENCE).await.expect("ready");
@@ -127,7 +127,7 @@ pub(super) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) 
     timeout(PATIENCE, wait).await.expect(what);
 }
 
-/// Waits until every member knows on which data directory each of them runs.
+/// Waits until every member has applied every announcement.
 pub(super) async fn all_announced(members: &[Member]) {
     until("all have announced themselves", async || {
         members.iter().all(|member| {
@@ -149,8 +149,8 @@ fn wiped(config: Config) -> (Config, TempDir) {
     (config, directory)
 }
 
-/// Why a node that must not take part ends, at its start or by itself soon after.
-async fn end_of(starting: impl Future<Output = Result<Node, StartError>>) -> String {
+/// The error with which a rejected server exits, during or soon after its start.
+async fn exit_error(starting: impl Future<Output = Result<Node, StartError>>) -> String {
     let node = match starting.await {
         Ok(node) => node,
         Err(error) => return format!("{error:?}"),
@@ -162,8 +162,8 @@ async fn end_of(starting: impl Future<Output = Result<Node, StartError>>) -> Str
 
 pub(super) async fn write(member: &Member, key: &str, value: &str) -> i64 {
     let request = put(key.to_owned(), value.to_owned());
-    let answer = member.kv().await.put(request).await.expect("written");
-    answer.into_inner().header.expect("a header").revision
+    let response = member.kv().await.put(request).await.expect("written");
+    response.into_inner().header.expect("a header").revision
 }
 
 pub(super) async fn read(member: &Member, key: &str) -> Option<Vec<u8>> {
@@ -171,13 +171,13 @@ pub(super) async fn read(member: &Member, key: &str) -> Option<Vec<u8>> {
         key: key.to_owned().into(),
         ..RangeRequest::default()
     };
-    let answer = member.kv().await.range(request).await.expect("read");
-    let kv = answer.into_inner().kvs.into_iter().next();
+    let response = member.kv().await.range(request).await.expect("read");
+    let kv = response.into_inner().kvs.into_iter().next();
     kv.map(|kv| kv.value.to_vec())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_nodes_write_and_read_through_any_of_them() {
+async fn any_member_serves_writes_and_reads() {
     let members = three().await;
     for (number, member) in members.iter().enumerate() {
         let key = format!("key-{number}");
@@ -195,7 +195,7 @@ async fn three_nodes_write_and_read_through_any_of_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_others_serve_when_the_leader_stops_and_it_catches_up_when_it_is_back() {
+async fn cluster_survives_leader_restart() {
     let mut members = three().await;
     write(&members[0], "before", "1").await;
     let (config, directory) = members.remove(leader(&members).await).stop().await;
@@ -204,7 +204,7 @@ async fn the_others_serve_when_the_leader_stops_and_it_catches_up_when_it_is_bac
         read(&members[1], "meanwhile").await.as_deref(),
         Some(&b"2"[..])
     );
-    let back = Member::again(config, directory).await;
+    let back = Member::restart(config, directory).await;
     back.node.ready(PATIENCE).await.expect("it follows");
     assert_eq!(read(&back, "meanwhile").await.as_deref(), Some(&b"2"[..]));
     members.push(back);
@@ -215,7 +215,7 @@ async fn the_others_serve_when_the_leader_stops_and_it_catches_up_when_it_is_bac
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_read_on_a_follower_sees_the_write() {
-    // The node's own deadline: with one of the client, the client itself would stop waiting first.
+    // Use the server's timeout: with a client deadline, the client would give up first.
     let members = three_with(|config| Config {
         limits: crate::config::LimitsConfig {
             request_timeout: Duration::from_secs(3),
@@ -236,8 +236,8 @@ async fn a_session_read_on_a_follower_sees_the_write() {
         });
         let demanded = revision.to_string().parse().expect("ascii");
         request.metadata_mut().insert("min-revision", demanded);
-        let answer = members[follower].kv().await.range(request).await;
-        let kvs = answer.expect("it gets there").into_inner().kvs;
+        let response = members[follower].kv().await.range(request).await;
+        let kvs = response.expect("it gets there").into_inner().kvs;
         assert_eq!(kvs[0].value, value);
     }
     let mut future = Request::new(RangeRequest {
@@ -262,7 +262,7 @@ async fn a_session_read_on_a_follower_sees_the_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fourth_node_joins_by_any_member_votes_and_is_removed() {
+async fn fourth_member_joins_is_promoted_and_removed() {
     let mut members = three().await;
     write(&members[0], "before", "1").await;
     let follower = (leader(&members).await + 1) % 3;
@@ -275,7 +275,7 @@ async fn a_fourth_node_joins_by_any_member_votes_and_is_removed() {
     let joining = bound(joining, &listeners);
     let node = Node::start(joining.clone(), listeners, Arc::new(FacadeLevel)).await;
     let fourth = Member {
-        node: node.expect("taken in"),
+        node: node.expect("joined"),
         config: joining,
         directory,
     };
@@ -291,7 +291,7 @@ async fn a_fourth_node_joins_by_any_member_votes_and_is_removed() {
     })
     .await;
     let (config, directory) = fourth.stop().await;
-    let back = Member::again(config, directory).await;
+    let back = Member::restart(config, directory).await;
     back.node
         .ready(PATIENCE)
         .await
@@ -318,14 +318,14 @@ async fn a_fourth_node_joins_by_any_member_votes_and_is_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_missed_its_removal_is_told_and_ends() {
+async fn member_removed_while_down_exits() {
     let mut members = three().await;
     let absent = (leader(&members).await + 1) % 3;
     let absent = members.remove(absent);
     let id = MemberRef::Id(absent.config.node_id);
     let (config, directory) = absent.stop().await;
     members[0].admin().remove(id).await.expect("removed");
-    let back = Member::again(config, directory).await;
+    let back = Member::restart(config, directory).await;
     let ended = timeout(PATIENCE, back.node.run_until(std::future::pending())).await;
     let error = ended.expect("it is told").expect_err("it is no member");
     assert!(format!("{error:?}").contains("Removed"), "{error:?}");
@@ -339,30 +339,29 @@ async fn a_member_that_missed_its_removal_is_told_and_ends() {
 async fn leadership_moves_on_request_and_a_leader_is_removed() {
     let members = three().await;
     let old = leader(&members).await;
-    let heir = (old + 1) % 3;
-    let heir_id = members[heir].config.node_id;
-    let asked = &members[(old + 2) % 3];
-    let moved = asked.admin().transfer(Some(MemberRef::Id(heir_id))).await;
-    assert_eq!(moved, Ok(heir_id));
-    asked
-        .admin()
-        .remove(MemberRef::Id(heir_id))
+    let target = (old + 1) % 3;
+    let target_id = members[target].config.node_id;
+    let via = &members[(old + 2) % 3];
+    let moved = via.admin().transfer(Some(MemberRef::Id(target_id))).await;
+    assert_eq!(moved, Ok(target_id));
+    via.admin()
+        .remove(MemberRef::Id(target_id))
         .await
         .expect("it hands over first");
-    let view = asked.admin().members().await.expect("a leader");
+    let view = via.admin().members().await.expect("a leader");
     assert_eq!(view.members.len(), 2);
-    assert_ne!(view.leader, Some(heir_id));
-    write(asked, "after", "1").await;
-    let check = asked
+    assert_ne!(view.leader, Some(target_id));
+    write(via, "after", "1").await;
+    let check = via
         .admin()
-        .check(MemberRef::Id(asked.config.node_id))
+        .check(MemberRef::Id(via.config.node_id))
         .await
         .expect("a leader");
     assert!(!check.may_restart, "two voters need both: {check:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_voter_made_a_learner_stays_one() {
+async fn demoted_voter_stays_learner() {
     let members = three().await;
     all_announced(&members).await;
     let old = leader(&members).await;
@@ -383,14 +382,14 @@ async fn a_voter_made_a_learner_stays_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wiped_disk_under_the_old_number_gets_no_word() {
+async fn wiped_disk_with_old_id_is_rejected() {
     let mut members = three().await;
     write(&members[0], "key", "1").await;
     all_announced(&members).await;
     let victim = (leader(&members).await + 1) % 3;
     let (config, _old) = members.remove(victim).stop().await;
     let (config, _new) = wiped(config);
-    let end = end_of(start(config)).await;
+    let end = exit_error(start(config)).await;
     assert!(end.contains("OtherInstance"), "{end}");
     write(&members[0], "key", "2").await;
     for member in members {
@@ -399,16 +398,16 @@ async fn a_wiped_disk_under_the_old_number_gets_no_word() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wiped_founders_do_not_found_an_empty_cluster_beside_a_member() {
+async fn wiped_members_do_not_bootstrap_beside_survivor() {
     let mut members = three().await;
     write(&members[0], "key", "1").await;
     all_announced(&members).await;
     let (third, _old_third) = members.remove(2).stop().await;
     let (second, _old_second) = members.remove(1).stop().await;
-    // Together they are a majority of those that found the cluster.
+    // Together they are a majority of the initial members.
     let (second, _new_second) = wiped(second);
     let (third, _new_third) = wiped(third);
-    let (second, third) = tokio::join!(end_of(start(second)), end_of(start(third)));
+    let (second, third) = tokio::join!(exit_error(start(second)), exit_error(start(third)));
     for end in [second, third] {
         assert!(end.contains("OtherInstance"), "{end}");
     }
@@ -416,7 +415,7 @@ async fn wiped_founders_do_not_found_an_empty_cluster_beside_a_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wiped_founder_that_had_nobody_to_ask_ends_when_a_member_is_back() {
+async fn wiped_member_exits_when_survivor_returns() {
     let members = three().await;
     all_announced(&members).await;
     let mut stopped = Vec::new();
@@ -426,8 +425,8 @@ async fn a_wiped_founder_that_had_nobody_to_ask_ends_when_a_member_is_back() {
     let (config, directory) = stopped.remove(0);
     let (second, _new) = wiped(stopped.remove(0).0);
     let node = start(second).await.expect("nobody knows better");
-    let back = Member::again(config, directory).await;
-    let end = end_of(std::future::ready(Ok(node))).await;
+    let back = Member::restart(config, directory).await;
+    let end = exit_error(std::future::ready(Ok(node))).await;
     assert!(end.contains("OtherInstance"), "{end}");
     back.stop().await;
 }
@@ -436,12 +435,12 @@ async fn a_wiped_founder_that_had_nobody_to_ask_ends_when_a_member_is_back() {
 async fn a_wrong_token_is_refused() {
     let members = three().await;
     let directory = tempfile::tempdir().expect("a directory");
-    let stranger = Config {
+    let outsider = Config {
         join: vec![format!("127.0.0.1:{}", members[0].config.peer_port)],
         cluster_token: ClusterToken::new("quite-another-token").expect("a token"),
         ..member_config(4, &directory)
     };
-    let error = start(stranger).await.err().expect("refused");
+    let error = start(outsider).await.err().expect("refused");
     let StartError::Join(error) = error else {
         panic!("{error:?}")
     };
@@ -451,8 +450,8 @@ async fn a_wrong_token_is_refused() {
     }
 }
 
-/// Writes until the leader has flushed its state and cut its log.
-async fn write_until_the_log_is_cut(members: &[Member]) {
+/// Writes until the leader has flushed its state and compacted its log.
+async fn write_until_log_is_compacted(members: &[Member]) {
     let leader = &members[leader(members).await];
     let mut kv = leader.kv().await;
     let value = vec![7; 1 << 20];
@@ -468,7 +467,7 @@ async fn write_until_the_log_is_cut(members: &[Member]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_lacks_what_the_log_has_forgotten_gets_a_snapshot() {
+async fn member_behind_compacted_log_gets_snapshot() {
     let short_log = |config: Config| Config {
         raft: crate::config::RaftConfig {
             log_retention_entries: 5,
@@ -480,9 +479,9 @@ async fn a_member_that_lacks_what_the_log_has_forgotten_gets_a_snapshot() {
     write(&members[0], "before", "1").await;
     let follower = (leader(&members).await + 1) % 3;
     let (config, directory) = members.remove(follower).stop().await;
-    write_until_the_log_is_cut(&members).await;
+    write_until_log_is_compacted(&members).await;
     write(&members[0], "meanwhile", "2").await;
-    let back = Member::again(config, directory).await;
+    let back = Member::restart(config, directory).await;
     back.node.ready(PATIENCE).await.expect("it catches up");
     assert!(back.node.status().first_index > 10, "by a snapshot");
     assert_eq!(read(&back, "before").await.as_deref(), Some(&b"1"[..]));
@@ -495,13 +494,13 @@ async fn a_member_that_lacks_what_the_log_has_forgotten_gets_a_snapshot() {
         join: vec![format!("127.0.0.1:{}", back.config.peer_port)],
         ..short_log(member_config(4, &directory))
     };
-    let node = start(joining).await.expect("taken in");
+    let node = start(joining).await.expect("joined");
     node.ready(PATIENCE)
         .await
         .expect("it catches up by a snapshot");
     until("it votes", async || node.status().voters.len() == 4).await;
     let (config, directory) = back.stop().await;
-    let back = Member::again(config, directory).await;
+    let back = Member::restart(config, directory).await;
     back.node
         .ready(PATIENCE)
         .await

@@ -1,11 +1,11 @@
-//! History that goes by itself, on whichever node leads.
+//! Tests auto-compaction across a leader change.
 
 use super::cluster::{Member, leader, three_with, until, write};
 use crate::config::{Config, StorageConfig};
 use protocol::etcdserverpb::HashKvRequest;
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 
-/// Revisions that stay. A tenth more may.
+/// Retained revisions; up to a tenth more may remain.
 const KEPT: i64 = 20;
 
 async fn compacted(member: &Member) -> i64 {
@@ -18,12 +18,12 @@ async fn compacted(member: &Member) -> i64 {
     reply.expect("a hash").into_inner().compact_revision
 }
 
-async fn is_forgotten_after_writes(members: &[Member]) {
+async fn write_and_await_compaction(members: &[Member]) {
     let mut newest = 0;
     for _ in 0..2 * KEPT {
         newest = write(&members[0], "k", "v").await;
     }
-    until("every member has forgotten", async || {
+    until("every member has compacted", async || {
         for member in members {
             let compacted = compacted(member).await;
             assert!(compacted <= newest - KEPT, "too much is gone");
@@ -37,7 +37,7 @@ async fn is_forgotten_after_writes(members: &[Member]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_leader_forgets_for_all_and_the_next_one_goes_on() {
+async fn auto_compaction_continues_after_leader_change() {
     let mut members = three_with(|config| Config {
         storage: StorageConfig {
             auto_compaction_revisions: KEPT as u64,
@@ -46,11 +46,11 @@ async fn the_leader_forgets_for_all_and_the_next_one_goes_on() {
         ..config
     })
     .await;
-    is_forgotten_after_writes(&members).await;
+    write_and_await_compaction(&members).await;
     let leading = leader(&members).await;
     members.remove(leading).stop().await;
     leader(&members).await;
-    is_forgotten_after_writes(&members).await;
+    write_and_await_compaction(&members).await;
     for member in members {
         member.stop().await;
     }

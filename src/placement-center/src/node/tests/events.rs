@@ -1,4 +1,4 @@
-//! Events for readers who go from one member to another.
+//! Tests event readers that switch members.
 
 use super::cluster::{leader, three};
 use crate::http::tests::client::send;
@@ -7,18 +7,18 @@ use std::net::SocketAddr;
 
 const JSON: &str = "content-type: application/json";
 
-/// Changes how much may move at once, and returns the revision of that.
+/// Changes the cluster's move limit and returns the revision.
 async fn limit(member: SocketAddr, moves: u32) -> u64 {
     let limits = format!(
         r#"{{"node_in":4,"node_out":8,"rack_in":32,"cluster":{moves},"replace_after_ms":600000,"operator_timeout_ms":3600000}}"#
     );
     let path = "/v1/clusters/main/limits";
-    let answer = send(member, "PUT", path, &[JSON], limits.as_bytes()).await;
-    answer.json()["revision"].as_u64().expect("a revision")
+    let response = send(member, "PUT", path, &[JSON], limits.as_bytes()).await;
+    response.json()["revision"].as_u64().expect("a revision")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_goes_on_at_a_member_that_lags_behind_misses_nothing() {
+async fn resuming_on_lagging_member_misses_no_event() {
     let members = three().await;
     let leads = leader(&members).await;
     let near = members[leads].node.addresses().http;

@@ -1,4 +1,4 @@
-//! Leases on three nodes: asked for anywhere, kept by whoever leads.
+//! Tests leases on three members: any member serves requests, and the leader tracks expiry.
 
 use super::cluster::{Member, leader, three, until};
 use super::*;
@@ -27,21 +27,21 @@ async fn renew(member: &Member, ids: &[i64]) -> Vec<i64> {
         .collect();
     let mut client = leases(member).await;
     let renewing = async {
-        let answers = client.lease_keep_alive(iter(requests)).await;
-        let answers: Vec<_> = answers.expect("a stream").into_inner().collect().await;
-        answers
+        let responses = client.lease_keep_alive(iter(requests)).await;
+        let responses: Vec<_> = responses.expect("a stream").into_inner().collect().await;
+        responses
             .into_iter()
-            .map(|answer| answer.expect("an answer").ttl)
+            .map(|response| response.expect("an answer").ttl)
             .collect()
     };
     timeout(PATIENCE, renewing).await.expect("in time")
 }
 
-async fn left(member: &Member, id: i64) -> LeaseTimeToLiveResponse {
+async fn time_to_live(member: &Member, id: i64) -> LeaseTimeToLiveResponse {
     let mut client = leases(member).await;
     let asking = client.lease_time_to_live(LeaseTimeToLiveRequest { id, keys: true });
-    let answer = timeout(PATIENCE, asking).await.expect("in time");
-    answer.expect("an answer").into_inner()
+    let response = timeout(PATIENCE, asking).await.expect("in time");
+    response.expect("an answer").into_inner()
 }
 
 async fn attach(member: &Member, key: &str, id: i64) {
@@ -63,7 +63,7 @@ async fn stop(members: Vec<Member>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_member_grants_renews_and_tells_of_leases() {
+async fn every_member_serves_lease_requests() {
     let members = three().await;
     for (number, member) in members.iter().enumerate() {
         let id = 10 + number as i64;
@@ -72,10 +72,10 @@ async fn every_member_grants_renews_and_tells_of_leases() {
     }
     for member in &members {
         assert_eq!(renew(member, &[10, 11, 99, 12]).await, [60, 60, 0, 60]);
-        let told = left(member, 11).await;
-        assert_eq!((told.granted_ttl, told.keys.len()), (60, 1));
-        assert!((50..=60).contains(&told.ttl), "{}", told.ttl);
-        assert_eq!(left(member, 99).await.ttl, -1);
+        let response = time_to_live(member, 11).await;
+        assert_eq!((response.granted_ttl, response.keys.len()), (60, 1));
+        assert!((50..=60).contains(&response.ttl), "{}", response.ttl);
+        assert_eq!(time_to_live(member, 99).await.ttl, -1);
     }
     for member in &members {
         let refused = leases(member)
@@ -99,9 +99,9 @@ async fn every_member_grants_renews_and_tells_of_leases() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leases_end_on_all_members_also_after_their_leader_is_gone() {
+async fn leases_expire_after_leader_change() {
     let mut members = three().await;
-    // Longer than an election, shorter than patience.
+    // Longer than an election, shorter than the test's timeout.
     grant(&members[0], 1, 3).await;
     grant(&members[0], 2, 3600).await;
     attach(&members[0], "short", 1).await;
@@ -114,7 +114,7 @@ async fn leases_end_on_all_members_also_after_their_leader_is_gone() {
     })
     .await;
     for member in &members {
-        assert_eq!(left(member, 1).await.ttl, -1);
+        assert_eq!(time_to_live(member, 1).await.ttl, -1);
         assert_eq!(renew(member, &[1, 2]).await, [0, 3600]);
         assert!(cluster::read(member, "long").await.is_some());
     }

@@ -1,4 +1,4 @@
-//! Changes of membership by etcd's RPCs, through a member that does not lead.
+//! Tests membership changes through etcd's RPCs on a follower.
 
 use super::cluster::*;
 use super::*;
@@ -29,7 +29,7 @@ fn is_learner(members: &[Shown], id: u64) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_added_by_its_url_starts_and_votes_by_itself() {
+async fn member_added_by_url_is_promoted_automatically() {
     let members = three().await;
     let follower = &members[(leader(&members).await + 1) % 3];
     let directory = tempfile::tempdir().expect("a directory");
@@ -115,19 +115,19 @@ async fn a_member_added_as_a_learner_waits_to_be_promoted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_leader_hands_over() {
+async fn move_leader_works_only_on_leader() {
     let members = three().await;
     let old = leader(&members).await;
-    let heir = members[(old + 1) % 3].config.node_id;
+    let target = members[(old + 1) % 3].config.node_id;
     let mut moved = Vec::new();
-    for asked in [(old + 1) % 3, old] {
-        let address = format!("http://{}", members[asked].node.addresses().grpc);
+    for via in [(old + 1) % 3, old] {
+        let address = format!("http://{}", members[via].node.addresses().grpc);
         let mut client = MaintenanceClient::connect(address)
             .await
             .expect("it listens");
         moved.push(
             client
-                .move_leader(MoveLeaderRequest { target_id: heir })
+                .move_leader(MoveLeaderRequest { target_id: target })
                 .await,
         );
     }
@@ -137,8 +137,8 @@ async fn only_the_leader_hands_over() {
         (Code::FailedPrecondition, "etcdserver: not leader")
     );
     moved.remove(0).expect("it leads and hands over");
-    until("the heir leads", async || {
-        members[old].node.status().leader == Some(heir)
+    until("the target leads", async || {
+        members[old].node.status().leader == Some(target)
     })
     .await;
     for member in members {

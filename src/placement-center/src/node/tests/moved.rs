@@ -1,4 +1,4 @@
-//! Members that are reached at another address than before, and new ones that nobody could reach.
+//! Tests members whose peer address changed, and new members that were unreachable.
 
 use super::cluster::*;
 use super::*;
@@ -6,7 +6,7 @@ use crate::config::AdvertiseConfig;
 use std::net::TcpListener;
 use tempfile::TempDir;
 
-/// Has a node tell the others that they reach it at this port.
+/// Makes a member advertise this peer port.
 fn advertising(config: Config, peer_port: u16) -> Config {
     Config {
         advertise: AdvertiseConfig {
@@ -17,7 +17,7 @@ fn advertising(config: Config, peer_port: u16) -> Config {
     }
 }
 
-/// The same node on the same directory, which the others now reach at another port.
+/// Restarts a member on the same directory with a new peer port.
 async fn moved(config: Config, directory: TempDir) -> Member {
     let anywhere = Config {
         peer_port: 0,
@@ -41,7 +41,7 @@ async fn stop_all(members: Vec<Member>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_moved_to_another_port_is_let_in_again() {
+async fn member_rejoins_on_new_port() {
     let mut members = three().await;
     let follower = (leader(&members).await + 1) % 3;
     let (config, directory) = members.remove(follower).stop().await;
@@ -53,8 +53,8 @@ async fn a_member_that_moved_to_another_port_is_let_in_again() {
     stop_all(members).await;
 }
 
-/// A fourth node that was taken in, at an address where nobody answers.
-async fn taken_in(members: &[Member], silent: &TcpListener) -> Member {
+/// A fourth member that joined with an address that never responds.
+async fn unreachable_joiner(members: &[Member], silent: &TcpListener) -> Member {
     let directory = tempfile::tempdir().expect("a directory");
     let config = Config {
         join: vec![format!("127.0.0.1:{}", members[0].config.peer_port)],
@@ -63,20 +63,20 @@ async fn taken_in(members: &[Member], silent: &TcpListener) -> Member {
     let port = silent.local_addr().expect("bound").port();
     let config = advertising(config, port);
     Member {
-        node: start(config.clone()).await.expect("taken in"),
+        node: start(config.clone()).await.expect("joined"),
         config,
         directory,
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_node_that_ended_before_the_leader_reached_it_joins_at_its_next_start() {
+async fn joiner_stopped_before_first_contact_rejoins() {
     let mut members = three().await;
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let (config, directory) = taken_in(&members, &silent).await.stop().await;
+    let (config, directory) = unreachable_joiner(&members, &silent).await.stop().await;
     let peer_port = silent.local_addr().expect("bound").port();
     drop(silent);
-    let back = Member::again(
+    let back = Member::restart(
         Config {
             peer_port,
             ..config
@@ -90,10 +90,10 @@ async fn a_new_node_that_ended_before_the_leader_reached_it_joins_at_its_next_st
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_node_that_named_a_wrong_address_is_reached_once_it_names_the_right_one() {
+async fn joiner_recovers_from_wrong_address() {
     let mut members = three().await;
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let new = taken_in(&members, &silent).await;
+    let new = unreachable_joiner(&members, &silent).await;
     until("it has announced itself", async || {
         let view = members[0].admin().members().await.expect("a leader");
         let mut known = view.members.iter();
@@ -108,7 +108,7 @@ async fn a_new_node_that_named_a_wrong_address_is_reached_once_it_names_the_righ
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_stops_does_not_wait_long_for_an_heir_that_is_gone() {
+async fn shutdown_does_not_wait_for_dead_transfer_target() {
     let election = Duration::from_secs(4);
     let mut members = three_with(|config| Config {
         raft: crate::config::RaftConfig {
@@ -120,8 +120,8 @@ async fn a_leader_that_stops_does_not_wait_long_for_an_heir_that_is_gone() {
     .await;
     let last = members.remove(leader(&members).await);
     stop_all(members).await;
-    let begun = Instant::now();
+    let start = Instant::now();
     let stopped = last.node.shutdown(Duration::from_secs(1)).await;
     stopped.expect("a clean stop");
-    assert!(begun.elapsed() < election, "{:?}", begun.elapsed());
+    assert!(start.elapsed() < election, "{:?}", start.elapsed());
 }

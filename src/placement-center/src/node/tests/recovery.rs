@@ -1,11 +1,11 @@
-//! A majority is lost for good, and one member is told to go on without it.
+//! Tests `--force-new-cluster` after the permanent loss of a majority.
 
 use super::cluster::{Member, all_announced, leader, member_config, read, three, until, write};
 use super::*;
 use crate::peer::LinkState;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_survivor_goes_on_alone_and_takes_new_members_in() {
+async fn survivor_runs_alone_and_accepts_new_members() {
     let members = three().await;
     all_announced(&members).await;
     write(&members[leader(&members).await], "kept", "value").await;
@@ -23,7 +23,7 @@ async fn a_survivor_goes_on_alone_and_takes_new_members_in() {
         force_new_cluster: true,
         ..config.clone()
     };
-    let survivor = Member::again(forced, directory).await;
+    let survivor = Member::restart(forced, directory).await;
     survivor
         .node
         .ready(PATIENCE)
@@ -41,8 +41,8 @@ async fn a_survivor_goes_on_alone_and_takes_new_members_in() {
     assert_eq!(ids(&survivor).await, [1]);
     let (_, directory) = survivor.stop().await;
 
-    // Without the flag it stays what it became, and the lost ones are strangers to it.
-    let survivor = Member::again(config.clone(), directory).await;
+    // Without the flag it remains the only member, and rejects the lost ones.
+    let survivor = Member::restart(config.clone(), directory).await;
     survivor
         .node
         .ready(PATIENCE)
@@ -50,9 +50,9 @@ async fn a_survivor_goes_on_alone_and_takes_new_members_in() {
         .expect("alone, it leads");
     assert_eq!(ids(&survivor).await, [1]);
     let (lost_config, lost_directory) = lost.pop().expect("two are lost");
-    let back = Member::again(lost_config, lost_directory).await;
+    let back = Member::restart(lost_config, lost_directory).await;
     assert_eq!(read(&survivor, "new").await.as_deref(), Some(&b"value"[..]));
-    // The survivor may have been wrong about them, so it does not end them: a clean stop shows it.
+    // The lost members may hold the true state, so the survivor does not make them exit; a clean stop shows that.
     until("it is refused", async || {
         let mut links = back.admin().links().into_iter();
         links.any(|link| {
@@ -68,7 +68,7 @@ async fn a_survivor_goes_on_alone_and_takes_new_members_in() {
         join: vec![format!("127.0.0.1:{}", config.peer_port)],
         ..member_config(4, &directory)
     };
-    let node = start(joining.clone()).await.expect("taken in");
+    let node = start(joining.clone()).await.expect("joined");
     let joined = Member {
         node,
         config: joining,

@@ -1,4 +1,4 @@
-//! New clusters that go on with the backup of an old one.
+//! Tests new clusters restored from a backup.
 
 use super::cluster::{Member, leader, three_with, write};
 use super::*;
@@ -33,13 +33,13 @@ async fn hash(node: &Node) -> (u32, i64, u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_founders_go_on_with_the_backup_of_one() {
+async fn three_members_restore_from_single_member_backup() {
     let directory = tempfile::tempdir().expect("a directory");
     let old = start_ready(config(directory.path())).await;
     for number in 0..20 {
         let path = format!("/v1/kv/k{number}");
-        let answer = send(old.addresses().http, "PUT", &path, &[], b"kept").await;
-        assert_eq!(answer.status, 200);
+        let response = send(old.addresses().http, "PUT", &path, &[], b"kept").await;
+        assert_eq!(response.status, 200);
     }
     let file = backup(&old).await;
     let (old_hash, revision, old_cluster) = hash(&old).await;
@@ -64,8 +64,8 @@ async fn three_founders_go_on_with_the_backup_of_one() {
     leader(&members).await;
     let mut clusters = BTreeSet::new();
     for member in &members {
-        let answer = get(member.node.addresses().http, "/v1/kv/k7?raw").await;
-        assert_eq!(answer.body, b"kept");
+        let response = get(member.node.addresses().http, "/v1/kv/k7?raw").await;
+        assert_eq!(response.body, b"kept");
         let (hash, at, cluster) = hash(&member.node).await;
         assert_eq!((hash, at), (old_hash, revision));
         clusters.insert(cluster);
@@ -76,7 +76,7 @@ async fn three_founders_go_on_with_the_backup_of_one() {
     let mut again = Vec::new();
     for member in members {
         let (config, directory) = member.stop().await;
-        again.push(Member::again(config, directory).await);
+        again.push(Member::restart(config, directory).await);
     }
     for member in &again {
         member.node.ready(PATIENCE).await.expect("ready");

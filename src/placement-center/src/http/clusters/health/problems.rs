@@ -1,4 +1,4 @@
-//! Turns the figures of a cluster into the problems that the CLI, `doctor` and the console show.
+//! Derives the problems that the CLI, `doctor` and the console show from a cluster's statistics.
 
 use super::Outages;
 use scheduler::entity::NodeId;
@@ -6,7 +6,7 @@ use scheduler::{Intent, IntentKind, IntentState, ShardCounts};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// Brokers that a message names.
+/// Maximum brokers listed in one message.
 const NAMED_MAX: usize = 10;
 
 /// Something that makes a cluster unhealthy.
@@ -14,8 +14,8 @@ const NAMED_MAX: usize = 10;
 #[schema(as = ClusterProblem)]
 pub(super) struct Problem {
     severity: Severity,
-    /// A stable word: `unavailable`, `under_min_isr`, `stalled`, `fencing_frozen`, `brokers_down`, `under_replicated`
-    /// or `blocked`.
+    /// A stable identifier: `unavailable`, `under_min_isr`, `stalled`, `fencing_frozen`, `brokers_down`,
+    /// `under_replicated` or `blocked`.
     code: &'static str,
     message: String,
     remedy: String,

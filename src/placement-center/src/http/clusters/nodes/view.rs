@@ -16,7 +16,7 @@ pub(in crate::http::clusters) enum NodeStatus {
     Registered,
     /// Holds a valid lease.
     Serving,
-    /// Serves, and is being emptied.
+    /// Serves, and is being drained.
     Draining,
     /// Serves, and has asked to shut down.
     Stopping,
@@ -24,7 +24,7 @@ pub(in crate::http::clusters) enum NodeStatus {
     Stopped,
     /// Its lease has expired, and it is not fenced yet.
     Unresponsive,
-    /// Has crashed or is cut off.
+    /// Has crashed or is unreachable.
     Fenced,
     /// Was removed, and still has replicas to be replaced.
     Removed,
@@ -47,7 +47,7 @@ impl NodeStatus {
     }
 }
 
-/// A broker, what it carries, and what the leader of the center heard of it last.
+/// A broker, its load, and its last heartbeat as seen by the center's leader.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Node)]
 pub(super) struct NodeView {
@@ -64,31 +64,31 @@ pub(super) struct NodeView {
     durable: bool,
     /// The user that it presented when it registered.
     user: Option<String>,
-    /// The work that concerns it.
+    /// The intents that concern it.
     intents: Vec<Intent>,
-    /// Looks and watches, and never serves.
+    /// An observer: it reads and watches, but never serves.
     hidden: bool,
     addresses: Vec<String>,
     labels: Labels,
     weight: u32,
     caps: Caps,
-    /// Gets no new copies.
+    /// Gets no new replicas.
     cordoned: bool,
-    /// Is being emptied for good.
+    /// Is being drained permanently.
     draining: bool,
     /// Has asked to shut down.
     stopping: bool,
-    /// Milliseconds since 1970.
+    /// End of the maintenance window, in Unix milliseconds.
     maintenance_until_ms: Option<Millis>,
-    /// Copies that it has.
+    /// Number of replicas.
     replicas: u32,
-    /// Shards that it leads.
+    /// Number of shards that it leads.
     leaders: u32,
-    /// Copies of it that are in sync.
+    /// Number of in-sync replicas.
     in_sync: u32,
-    /// Its registration.
+    /// Epoch of its registration.
     epoch: NodeEpoch,
-    /// Since its last heartbeat.
+    /// Milliseconds since its last heartbeat.
     last_contact_ms: Option<u64>,
     load: Option<Load>,
 }

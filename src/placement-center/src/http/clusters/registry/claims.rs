@@ -1,4 +1,4 @@
-//! Names, locks and elections: taken, and taken away. Counters, too.
+//! Routes that acquire and force-release names, locks and elections, and add to counters.
 
 use super::view::{ClaimView, OwnerView};
 use crate::http::ApiError;
@@ -7,7 +7,7 @@ use crate::http::clusters::{Shared, audited};
 use crate::http::condition::{IF_TAG, changed, version_number};
 use crate::http::decode::Query;
 use crate::http::json_body;
-use crate::http::overtime::Overtime;
+use crate::http::overtime::TimeoutExtension;
 use crate::http::reference::{Api, about};
 use crate::service::Deadline;
 use axum::Json;
@@ -25,55 +25,55 @@ const CLAIMS: [(Kind, &str, &str); 3] = [
 
 const HINT_ACQUIRE: &str = "send {\"owner\": {\"lease\": \"7587\"}, \"value\": \"10.0.0.1:80\", \"wait_ms\": 1000}; an \
                             owner can be {\"node\": 1, \"epoch\": 17}, too";
-const HINT_ADD: &str = "send {\"add\": 1}; \"expected\" guards it";
+const HINT_ADD: &str = "send {\"add\": 1}; \"expected\" is an optional precondition";
 
 pub(super) fn routes() -> Api<Shared> {
     let begin = Api::section("coordination");
-    let claims = CLAIMS.into_iter().fold(begin, |api, (kind, path, word)| {
+    let claims = CLAIMS.into_iter().fold(begin, |api, (kind, path, kind_name)| {
         let take = move |shared, name, request| acquire(shared, name, request, kind);
         let take_away = move |shared, name, request| release(shared, name, request, kind);
-        let taking = format!("Takes the {word} for an owner, who has it until the owner ends. If somebody else has it, the answer says who.");
+        let taking = format!("Acquires the {kind_name} until its owner ends. If it is already held, the response names the holder.");
         let taking_away = format!(
-            "Takes the {word} away from whoever has it. Who waits for it is next, and loses it if this is repeated without \
+            "Force-releases the {kind_name}. The next waiter acquires it, and loses it if the request is repeated without \
              `if-match`."
         );
         let path = format!("/v1/clusters/{{cluster}}/{path}/{{name}}");
         api.put(
             &path,
             take,
-            about(format!("take_{word}"), taking)
+            about(format!("take_{kind_name}"), taking)
                 .takes::<Acquisition>(HINT_ACQUIRE)
-                .answers::<Acquired>(200),
+                .returns::<Acquired>(200),
         )
         .delete(
             &path,
             take_away,
-            about(format!("free_{word}"), taking_away)
+            about(format!("free_{kind_name}"), taking_away)
                 .headers(&[IF_TAG])
-                .answers::<Released>(200),
+                .returns::<Released>(200),
         )
     });
     claims.post(
         "/v1/clusters/{cluster}/counters/{name}",
         add,
-        about("add_to_counter", "Adds to a counter, which begins at 0.")
+        about("add_to_counter", "Adds to a counter, which starts at 0.")
             .takes::<Addition>(HINT_ADD)
-            .answers::<Added>(200),
+            .returns::<Added>(200),
     )
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 struct Acquired {
-    /// Whether the owner has it now.
+    /// Whether the owner now holds it.
     acquired: bool,
-    /// Who has it, and who waits.
+    /// The holder and the waiters.
     claim: Option<ClaimView>,
     revision: u64,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 struct Released {
-    /// No: it changed hands meanwhile.
+    /// False if the holder changed concurrently.
     released: bool,
     revision: u64,
 }
@@ -82,16 +82,16 @@ struct Released {
 #[serde(deny_unknown_fields)]
 struct Acquisition {
     owner: OwnerView,
-    /// Tells those of one owner apart.
+    /// Distinguishes holders that share an owner.
     #[serde(default)]
     id: String,
-    /// What the holder says of itself.
+    /// An arbitrary value that the holder publishes.
     #[serde(default)]
     value: String,
-    /// How long to wait for it, a day at most; 0: not at all.
+    /// How long to wait, at most one day; 0 does not wait.
     #[serde(default)]
     wait_ms: u64,
-    /// How long to have it at most; 0: until the owner ends.
+    /// Maximum time to hold it; 0 holds it until the owner ends.
     #[serde(default)]
     hold_ms: u64,
 }
@@ -104,11 +104,11 @@ async fn acquire(
 ) -> Result<Json<Acquired>, ApiError> {
     Query::parse(request.uri(), &[])?;
     let (cluster, name) = named(name)?;
-    let overtime = Overtime::of(&request);
+    let overtime = TimeoutExtension::of(&request);
     let body = json_body::read(request, &shared.limits).await?;
     let wanted: Acquisition = json_body::parse(&body, HINT_ACQUIRE)?;
     let wait = overtime.grant(Duration::from_millis(wanted.wait_ms));
-    let what = format!("take {} {name:?} of cluster {cluster:?}", word(kind));
+    let what = format!("take {} {name:?} of cluster {cluster:?}", kind_name(kind));
     let request = AcquireRequest {
         cluster: Some(shared.cluster_name(&cluster).await?),
         kind: kind.into(),
@@ -132,8 +132,8 @@ async fn acquire(
     }))
 }
 
-/// Takes it from whoever has it, or from the holder alone whose token the request names. If that changes meanwhile,
-/// nothing is done.
+/// Releases the claim of the current holder, or only of the holder whose token is in `If-Match`. Does nothing if the
+/// holder changes concurrently.
 async fn release(
     State(shared): State<Shared>,
     name: Named<(String, String)>,
@@ -143,7 +143,10 @@ async fn release(
     Query::parse(request.uri(), &[])?;
     let seen = version_number(request.headers())?;
     let (cluster, name) = named(name)?;
-    let what = format!("take {} {name:?} of cluster {cluster:?} away", word(kind));
+    let what = format!(
+        "take {} {name:?} of cluster {cluster:?} away",
+        kind_name(kind)
+    );
     let cluster = shared.cluster_name(&cluster).await?;
     let held = match shared.entry(cluster.clone(), kind, &name).await?.entry {
         Some(entry::Entry::Claim(held)) => held,
@@ -170,7 +173,7 @@ async fn release(
     }))
 }
 
-fn word(kind: Kind) -> String {
+fn kind_name(kind: Kind) -> String {
     kind.as_str_name().to_lowercase()
 }
 
@@ -178,13 +181,13 @@ fn word(kind: Kind) -> String {
 #[serde(deny_unknown_fields)]
 struct Addition {
     add: i64,
-    /// Nothing changes unless this is the value.
+    /// Precondition: the current value.
     expected: Option<i64>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 struct Added {
-    /// Of the counter now.
+    /// The counter's new value.
     value: i64,
     revision: u64,
 }

@@ -1,4 +1,4 @@
-//! What concerns all brokers of a cluster: broadcasts and restarts.
+//! Routes that concern all brokers of a cluster: broadcasts and rolling restarts.
 
 use crate::http::ApiError;
 use crate::http::clusters::names::{Named, named};
@@ -17,13 +17,13 @@ use utoipa::ToSchema;
 const HINT_PUBLISH: &str =
     "send {\"subject\": \"reload\", \"payload\": \"certificates\", \"timeout_ms\": 30000}";
 const HINT_START: &str =
-    "send {\"nodes\": [1, 2], \"node_timeout_ms\": 600000}, or no body for all that serve";
+    "send {\"nodes\": [1, 2], \"node_timeout_ms\": 600000}, or no body for all serving brokers";
 const HINT_STOP: &str = "send {\"reason\": \"later\"}, or no body";
 
 const ID: Parameter = Parameter::new(
     "name",
     Values::Number(0, u64::MAX),
-    "The number of a restart.",
+    "The id of a rolling restart.",
 );
 
 pub(super) fn routes() -> Api<Shared> {
@@ -33,38 +33,38 @@ pub(super) fn routes() -> Api<Shared> {
             publish,
             about(
                 "publish",
-                "Tells all brokers something, and gathers who has done it.",
+                "Broadcasts a message to all brokers and collects their acknowledgements.",
             )
             .takes::<Message>(HINT_PUBLISH)
-            .answers::<Made>(201),
+            .returns::<Started>(201),
         )
         .post(
             "/v1/clusters/{cluster}/restarts",
             start,
             about(
                 "start_restart",
-                "Restarts brokers one after the other, without an interruption.",
+                "Starts a rolling restart of brokers, without downtime.",
             )
             .may_take::<Start>(HINT_START)
-            .answers::<Made>(201),
+            .returns::<Started>(201),
         )
         .post(
             "/v1/clusters/{cluster}/restarts/{name}/stop",
             stop,
             about(
                 "stop_restart",
-                "Ends a restart before the next broker has its turn.",
+                "Stops a rolling restart before the next broker.",
             )
             .path(ID, "1")
             .may_take::<Stop>(HINT_STOP)
-            .answers::<Changed>(200),
+            .returns::<Changed>(200),
         )
 }
 
-/// What was begun.
+/// The broadcast or rolling restart that was started.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Begun)]
-struct Made {
+struct Started {
     id: u64,
     revision: u64,
 }
@@ -75,7 +75,7 @@ struct Message {
     subject: String,
     #[serde(default)]
     payload: String,
-    /// How long brokers may take; 0: as long as is usual.
+    /// How long brokers may take to acknowledge; 0 uses the default.
     #[serde(default)]
     timeout_ms: u64,
 }
@@ -84,12 +84,12 @@ async fn publish(
     State(shared): State<Shared>,
     name: Named<String>,
     request: Request,
-) -> Result<(StatusCode, Json<Made>), ApiError> {
+) -> Result<(StatusCode, Json<Started>), ApiError> {
     Query::parse(request.uri(), &[])?;
     let cluster = named(name)?;
     let body = json_body::read(request, &shared.limits).await?;
     let message: Message = json_body::parse(&body, HINT_PUBLISH)?;
-    // What it says may be a secret of the brokers.
+    // The payload may be secret, so it is not audited.
     let what = format!("publish {:?} to cluster {cluster:?}", message.subject);
     let request = PublishRequest {
         cluster: Some(shared.cluster_name(&cluster).await?),
@@ -98,21 +98,21 @@ async fn publish(
         timeout_ms: message.timeout_ms,
     };
     let context = &shared.parts.context;
-    let made = audited(&what, context.publish(request, shared.deadline())).await?;
-    let told = Made {
-        id: made.id,
-        revision: made.revision,
+    let started = audited(&what, context.publish(request, shared.deadline())).await?;
+    let response = Started {
+        id: started.id,
+        revision: started.revision,
     };
-    Ok((StatusCode::CREATED, Json(told)))
+    Ok((StatusCode::CREATED, Json(response)))
 }
 
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[schema(as = NewRestart)]
 #[serde(default, deny_unknown_fields)]
 struct Start {
-    /// In this order; all that serve if none is named.
+    /// Brokers to restart, in order; by default all serving brokers.
     nodes: Vec<u32>,
-    /// How long one may take; 0: as long as is usual.
+    /// Timeout per broker; 0 uses the default.
     node_timeout_ms: u64,
 }
 
@@ -120,7 +120,7 @@ async fn start(
     State(shared): State<Shared>,
     name: Named<String>,
     request: Request,
-) -> Result<(StatusCode, Json<Made>), ApiError> {
+) -> Result<(StatusCode, Json<Started>), ApiError> {
     Query::parse(request.uri(), &[])?;
     let cluster = named(name)?;
     let body = json_body::read_optional(request, &shared.limits).await?;
@@ -138,12 +138,12 @@ async fn start(
     };
     let context = &shared.parts.context;
     let starting = context.start_restart(request, shared.deadline());
-    let made = audited(&what, starting).await?;
-    let told = Made {
-        id: made.id,
-        revision: made.revision,
+    let started = audited(&what, starting).await?;
+    let response = Started {
+        id: started.id,
+        revision: started.revision,
     };
-    Ok((StatusCode::CREATED, Json(told)))
+    Ok((StatusCode::CREATED, Json(response)))
 }
 
 #[derive(Debug, Default, Deserialize, ToSchema)]

@@ -1,5 +1,5 @@
-//! What processes coordinate by, for people and scripts: names, locks, elections, services, counters, broadcasts and
-//! restarts. Each request is one of `placement.v1.CoordinationService`; here it is only written otherwise.
+//! The REST form of `placement.v1.CoordinationService`: names, locks, elections, services, counters, broadcasts and
+//! rolling restarts.
 
 mod claims;
 mod fleet;
@@ -12,7 +12,7 @@ use super::next_page;
 use crate::http::ApiError;
 use crate::http::condition::etag;
 use crate::http::decode::{AFTER, LIMIT, Query};
-use crate::http::reference::{About, Api, Parameter, Values, about};
+use crate::http::reference::{Api, Parameter, RouteDoc, Values, about};
 use crate::service::Failure;
 use axum::Json;
 use axum::extract::State;
@@ -23,7 +23,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use view::EntryView;
 
-/// What there is a list of, the last part of its path, and one of them.
+/// Each listable kind with its path segment and its singular name.
 const LISTS: [(Kind, &str, &str); 7] = [
     (Kind::Name, "names", "name"),
     (Kind::Lock, "locks", "lock"),
@@ -34,7 +34,7 @@ const LISTS: [(Kind, &str, &str); 7] = [
     (Kind::Restart, "restarts", "restart"),
 ];
 
-const PREFIX: Parameter = Parameter::new("prefix", Values::Text, "Only names that begin so.");
+const PREFIX: Parameter = Parameter::new("prefix", Values::Text, "Only names with this prefix.");
 
 pub(super) fn routes() -> Api<Shared> {
     let begin = Api::section("coordination");
@@ -45,19 +45,16 @@ pub(super) fn routes() -> Api<Shared> {
             format!("list_{path}"),
             format!("Lists the {path} of a cluster."),
         );
-        let ones = about(
-            format!("get_{word}"),
-            format!("Shows the {word} of a name."),
-        );
+        let ones = about(format!("get_{word}"), format!("Shows one {word}."));
         api.get(
             &format!("/v1/clusters/{{cluster}}/{path}"),
             list,
-            told(kind, lists.query(&[PREFIX, LIMIT, AFTER]), Some(path)),
+            with_schema(kind, lists.query(&[PREFIX, LIMIT, AFTER]), Some(path)),
         )
         .get(
             &format!("/v1/clusters/{{cluster}}/{path}/{{name}}"),
             one,
-            told(kind, ones, None),
+            with_schema(kind, ones, None),
         )
     });
     lists
@@ -66,28 +63,28 @@ pub(super) fn routes() -> Api<Shared> {
         .merge(fleet::routes())
 }
 
-/// What entries of a kind look like, alone or in the list of this name.
-fn told(kind: Kind, about: About, list: Option<&'static str>) -> About {
+/// Documents the response schema of a kind: one entry, or a list in the field `list`.
+fn with_schema(kind: Kind, about: RouteDoc, list: Option<&'static str>) -> RouteDoc {
     match kind {
-        Kind::Service => about.answers_with::<view::ServiceView>(list),
-        Kind::Counter => about.answers_with::<view::CounterView>(list),
-        Kind::Broadcast => about.answers_with::<view::BroadcastView>(list),
-        Kind::Restart => about.answers_with::<view::RestartView>(list),
-        _ => about.answers_with::<view::ClaimView>(list),
+        Kind::Service => about.returns_one_or_page::<view::ServiceView>(list),
+        Kind::Counter => about.returns_one_or_page::<view::CounterView>(list),
+        Kind::Broadcast => about.returns_one_or_page::<view::BroadcastView>(list),
+        Kind::Restart => about.returns_one_or_page::<view::RestartView>(list),
+        _ => about.returns_one_or_page::<view::ClaimView>(list),
     }
 }
 
 impl Shared {
-    /// The cluster that a path names, as other members know it.
+    /// Resolves a name in a path to the cluster's kind and name.
     pub(super) async fn cluster_name(&self, name: &str) -> Result<ClusterName, ApiError> {
-        let look = |state: &scheduler::State| {
+        let read = |state: &scheduler::State| {
             let cluster = find_cluster(state, name)?;
             Ok(ClusterName {
                 kind: cluster.kind.clone(),
                 name: cluster.name.clone(),
             })
         };
-        self.model(look).await
+        self.read_state(read).await
     }
 
     async fn registry(
@@ -106,7 +103,7 @@ impl Shared {
         Ok(context.list_registry(request, self.deadline()).await?)
     }
 
-    /// The one entry of a kind and a name.
+    /// The entry with the given kind and name.
     async fn entry(&self, cluster: ClusterName, kind: Kind, name: &str) -> Result<Entry, ApiError> {
         let filter = Filter {
             kinds: vec![kind.into()],
@@ -124,7 +121,7 @@ impl Shared {
     }
 }
 
-/// Entries under the name of what they are.
+/// A page of entries, in a field named after their kind.
 #[derive(Debug, Serialize)]
 struct Page {
     #[serde(flatten)]
@@ -177,7 +174,7 @@ async fn one(
     let (cluster, name) = named(name)?;
     let cluster = shared.cluster_name(&cluster).await?;
     let found = shared.entry(cluster, kind, &name).await?;
-    // By its token, a claim can be taken from this holder and no other.
+    // The token as ETag lets a client release the claim of this holder only.
     let tag = match &found.entry {
         Some(entry::Entry::Claim(claim)) => Some(etag(claim.token)),
         _ => None,

@@ -1,4 +1,4 @@
-//! Services: how their health is found out, and their instances.
+//! Routes for services: their health checks and instances.
 
 use super::view::{EntryView, InstanceView, OwnerView};
 use crate::http::ApiError;
@@ -18,19 +18,19 @@ use std::collections::HashMap;
 use utoipa::ToSchema;
 
 const HINT_SET: &str = "send {\"check\": {\"http\": \"/health\", \"interval_ms\": 5000}, \"protect_percent\": 30}; a \
-                        check can be {\"tcp\": {}} or {\"grpc\": \"\"}, too; {} ends the checks";
+                        check can be {\"tcp\": {}} or {\"grpc\": \"\"}, too; {} disables the checks";
 const HINT_REGISTER: &str = "send {\"address\": \"10.0.0.1:80\", \"weight\": 100, \"owner\": {\"lease\": \"7587\"}}; \
                              without an owner it stays until it is deleted";
 
 const USABLE: Parameter = Parameter::new(
     "usable",
     Values::Flag,
-    "Only those that are to be used: the healthy ones, or all if those are too few.",
+    "Only usable instances: the healthy ones, or all if too few are healthy.",
 );
 const EPOCH: Parameter = Parameter::new(
     "epoch",
     Values::Number(0, u64::MAX),
-    "Only if this is its registration; 0: any.",
+    "Precondition: the epoch of the registration. 0 matches any.",
 );
 
 pub(super) fn routes() -> Api<Shared> {
@@ -39,36 +39,36 @@ pub(super) fn routes() -> Api<Shared> {
         .put(
             "/v1/clusters/{cluster}/services/{name}",
             set,
-            about(
-                "set_service",
-                "Says how the health of the instances of a service is found out.",
-            )
-            .takes::<Setting>(HINT_SET)
-            .answers::<Changed>(200),
+            about("set_service", "Configures the health check of a service.")
+                .takes::<Setting>(HINT_SET)
+                .returns::<Changed>(200),
         )
         .get(
             "/v1/clusters/{cluster}/services/{name}/instances",
             instances,
             about("list_instances", "Lists the instances of a service.")
                 .query(&[USABLE, LIMIT, AFTER])
-                .answers::<Instances>(200),
+                .returns::<Instances>(200),
         )
         .put(
             instance,
             register,
             about(
                 "register_instance",
-                "Registers an instance of a service, or says anew how it is.",
+                "Registers or updates an instance of a service.",
             )
             .takes::<InstanceBody>(HINT_REGISTER)
-            .answers::<Registered>(200),
+            .returns::<Registered>(200),
         )
         .delete(
             instance,
             unregister,
-            about("unregister_instance", "Takes an instance out of a service.")
-                .query(&[EPOCH])
-                .answers::<Changed>(200),
+            about(
+                "unregister_instance",
+                "Unregisters an instance of a service.",
+            )
+            .query(&[EPOCH])
+            .returns::<Changed>(200),
         )
 }
 
@@ -76,21 +76,21 @@ pub(super) fn routes() -> Api<Shared> {
 struct Instances {
     #[schema(value_type = Vec<InstanceView>)]
     instances: Vec<EntryView>,
-    /// Too few are healthy: all are to be used.
+    /// Too few instances are healthy, so all count as usable.
     protecting: bool,
-    /// Where the next page is.
+    /// URL of the next page.
     next: Option<String>,
     revision: u64,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 struct Registered {
-    /// Names this registration.
+    /// Identifies this registration.
     epoch: u64,
     revision: u64,
 }
 
-/// A check: one of `tcp`, `http` and `grpc`, and what is not as usual.
+/// A health check: exactly one of `tcp`, `http` and `grpc`, with optional overrides of the defaults.
 #[derive(Debug, Default, Deserialize, Serialize, ToSchema)]
 #[schema(as = NewCheck)]
 #[serde(default, deny_unknown_fields)]
@@ -218,7 +218,7 @@ struct InstanceBody {
     metadata: HashMap<String, String>,
     process_id: u32,
     started_ms: u64,
-    /// Which run of the process it is: 32 hexadecimal digits, drawn at random when it started.
+    /// Identifies one run of the process: 32 hexadecimal digits, chosen at random at its start.
     incarnation: Option<String>,
 }
 
@@ -258,7 +258,7 @@ async fn register(
     }))
 }
 
-/// The bytes of an incarnation; none: nobody says which run it is.
+/// Parses an incarnation; empty if none is given.
 fn incarnation(text: Option<&str>) -> Result<Bytes, ApiError> {
     let Some(text) = text else {
         return Ok(Bytes::new());

@@ -1,4 +1,4 @@
-//! Entries of a registry as JSON. Fields are called as in the .proto file; what says nothing there is null here.
+//! Registry entries as JSON. Fields have their proto names; unset proto values become null.
 
 use crate::http::ApiError;
 use crate::http::leases;
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
-/// Whose something is: a broker's under a registration, or a lease's.
+/// The owner of an entry: a broker registration or a lease.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = Owner)]
 #[serde(untagged, deny_unknown_fields)]
@@ -41,7 +41,7 @@ impl OwnerView {
     }
 }
 
-/// One entry, whatever it is.
+/// An entry of any kind.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub(super) enum EntryView {
@@ -74,12 +74,12 @@ impl EntryView {
     }
 }
 
-/// Zero stands for nothing in times and numbers.
-fn some(number: u64) -> Option<u64> {
+/// Maps the proto's zero, which means unset, to `None`.
+fn non_zero(number: u64) -> Option<u64> {
     (number != 0).then_some(number)
 }
 
-/// A broker, as far as the registry knows it.
+/// A broker's presence in the registry.
 #[derive(Debug, Serialize)]
 pub(super) struct PresenceView {
     node: u32,
@@ -99,13 +99,13 @@ impl PresenceView {
     }
 }
 
-/// What tells one process from another in the same place.
+/// Distinguishes processes that use the same address.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Identity)]
 struct IdentityView {
     address: String,
     process_id: Option<u64>,
-    /// In milliseconds since 1970.
+    /// Start time, in Unix milliseconds.
     started_ms: Option<u64>,
     /// Hexadecimal.
     incarnation: Option<String>,
@@ -115,8 +115,8 @@ impl IdentityView {
     fn of(identity: wire::Identity) -> IdentityView {
         IdentityView {
             address: identity.address,
-            process_id: some(identity.process_id.into()),
-            started_ms: some(identity.started_ms),
+            process_id: non_zero(identity.process_id.into()),
+            started_ms: non_zero(identity.started_ms),
             incarnation: incarnation(&identity.incarnation),
         }
     }
@@ -127,16 +127,16 @@ fn incarnation(bytes: &[u8]) -> Option<String> {
     (!bytes.is_empty()).then(|| hex.collect())
 }
 
-/// Who has a name, a lock or a lead, or waits for it.
+/// A holder of, or waiter for, a name, lock or election.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Holder)]
 struct HolderView {
     owner: Option<OwnerView>,
-    /// Tells those of one owner apart.
+    /// Distinguishes holders that share an owner.
     id: String,
-    /// What it says of itself.
+    /// An arbitrary value that the holder publishes.
     value: String,
-    /// Which process it is, if it said so.
+    /// The holder's process, if it declared one.
     identity: Option<IdentityView>,
 }
 
@@ -151,17 +151,17 @@ impl HolderView {
     }
 }
 
-/// A name, a lock or a lead.
+/// A name, lock or election.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Claim)]
 pub(super) struct ClaimView {
     name: String,
     holder: Option<HolderView>,
-    /// Greater for each holder: what is written under an older one can be refused.
+    /// Fencing token. It increases with each holder, so writes with an older token can be rejected.
     token: u64,
-    /// When it is taken away, in milliseconds since 1970.
+    /// When the claim expires, in Unix milliseconds.
     until_ms: Option<u64>,
-    /// Who has it next.
+    /// The waiters, in order.
     waiting: Vec<HolderView>,
 }
 
@@ -171,18 +171,18 @@ impl ClaimView {
             name: claim.name,
             holder: claim.holder.map(HolderView::of),
             token: claim.token,
-            until_ms: some(claim.until_ms),
+            until_ms: non_zero(claim.until_ms),
             waiting: claim.waiting.into_iter().map(HolderView::of).collect(),
         }
     }
 }
 
-/// What is asked of an instance to find out how it is.
+/// How an instance's health is probed.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Probe)]
 #[serde(untagged)]
 enum ProbeView {
-    /// `tcp`: whether it can be connected to.
+    /// `tcp`: healthy if it accepts a connection.
     Tcp(&'static str),
     Http {
         http: String,
@@ -199,9 +199,9 @@ struct CheckView {
     probe: Option<ProbeView>,
     interval_ms: u32,
     timeout_ms: u32,
-    /// Failures in a row.
+    /// Consecutive failures after which an instance is unhealthy.
     unhealthy_after: u32,
-    /// Successes in a row.
+    /// Consecutive successes after which an instance is healthy.
     healthy_after: u32,
 }
 
@@ -231,13 +231,13 @@ impl CheckView {
 pub(super) struct ServiceView {
     name: String,
     check: Option<CheckView>,
-    /// If fewer are healthy, all are named.
+    /// If a smaller percentage is healthy, all instances count as usable.
     protect_percent: u32,
-    /// How many there are.
+    /// Number of instances.
     instances: u32,
-    /// How many of them are healthy.
+    /// Number of healthy instances.
     healthy: u32,
-    /// Too few are healthy.
+    /// Too few instances are healthy, so all count as usable.
     protecting: bool,
     gathered: Option<u64>,
 }
@@ -251,7 +251,7 @@ impl ServiceView {
             instances: service.instances,
             healthy: service.healthy,
             protecting: service.protecting,
-            gathered: some(service.gathered),
+            gathered: non_zero(service.gathered),
         }
     }
 }
@@ -261,22 +261,22 @@ impl ServiceView {
 pub(super) struct InstanceView {
     service: String,
     id: String,
-    /// Its registration.
+    /// Epoch of its registration.
     epoch: u64,
-    /// With whom it goes; none: it stays until it is deleted.
+    /// The instance is removed when its owner ends. Without an owner, it stays until it is deleted.
     owner: Option<OwnerView>,
     address: String,
     weight: u32,
     metadata: BTreeMap<String, String>,
     process_id: Option<u64>,
     started_ms: Option<u64>,
-    /// Hexadecimal: another one is another process.
+    /// Identifies one run of the process, in hexadecimal.
     incarnation: Option<String>,
     /// `initial`, `healthy` or `unhealthy`.
     health: String,
-    /// What the last check found.
+    /// Result of the last check.
     seen: String,
-    /// Since when it is so.
+    /// When its health last changed, in Unix milliseconds.
     since_ms: u64,
 }
 
@@ -291,8 +291,8 @@ impl InstanceView {
             address: instance.address,
             weight: instance.weight,
             metadata: instance.metadata.into_iter().collect(),
-            process_id: some(instance.process_id.into()),
-            started_ms: some(instance.started_ms),
+            process_id: non_zero(instance.process_id.into()),
+            started_ms: non_zero(instance.started_ms),
             incarnation: incarnation(&instance.incarnation),
             health: health.as_str_name().to_lowercase(),
             seen: instance.seen,
@@ -308,7 +308,7 @@ pub(super) struct CounterView {
     value: i64,
 }
 
-/// Something that all brokers were told.
+/// A message broadcast to all brokers.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Broadcast)]
 pub(super) struct BroadcastView {
@@ -316,18 +316,18 @@ pub(super) struct BroadcastView {
     subject: String,
     payload: String,
     published_ms: u64,
-    /// Until when brokers may answer.
+    /// Deadline for acknowledgements, in Unix milliseconds.
     until_ms: u64,
-    /// Nobody is waited for any more.
+    /// No more acknowledgements are awaited.
     closed: bool,
-    /// Brokers that have done it.
+    /// Brokers that have applied it.
     applied: Vec<u32>,
-    /// Brokers that have not said.
+    /// Brokers that have not responded.
     pending: Vec<u32>,
     failed: Vec<FailureView>,
 }
 
-/// A broker that could not do it.
+/// A broker that failed to apply the broadcast.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = FailedBroadcast)]
 struct FailureView {
@@ -364,7 +364,7 @@ impl BroadcastView {
     }
 }
 
-/// A restart of brokers, one after the other.
+/// A rolling restart of brokers.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Restart)]
 pub(super) struct RestartView {
@@ -373,9 +373,9 @@ pub(super) struct RestartView {
     state: String,
     /// Why it was stopped.
     reason: Option<String>,
-    /// Whose turn it is.
+    /// The broker being restarted.
     node: Option<u64>,
-    /// Since when.
+    /// When that broker's restart began, in Unix milliseconds.
     since_ms: Option<u64>,
     done: Vec<u32>,
     waiting: Vec<u32>,
@@ -388,8 +388,8 @@ impl RestartView {
             id: restart.id,
             state: restart.state().as_str_name().to_lowercase(),
             reason: Some(restart.reason).filter(|reason| !reason.is_empty()),
-            node: some(restart.node.into()),
-            since_ms: some(restart.since_ms),
+            node: non_zero(restart.node.into()),
+            since_ms: non_zero(restart.since_ms),
             done: restart.done,
             waiting: restart.waiting,
             node_timeout_ms: restart.node_timeout_ms,
