@@ -2,12 +2,12 @@
 #
 # ${log_path} is log.log_path of placement-center.toml: to move the logs, set it there, not here.
 # ${log_level} is log.level of placement-center.toml, until PUT /v1/log-level changes it. A logger
-# with a fixed level keeps it whatever these say.
+# with a fixed level is not affected by either.
 #
 # Appender kinds: console, file, rolling_file. Triggers of a rolling_file: size, time, onstartup (as
 # log4rs has them) and size_or_time, which rolls at whichever comes first; its intervals are counted
 # in UTC and continue across restarts. Rolled files are renamed, not compressed: compressing would
-# hold up whoever logs.
+# block the logging thread.
 
 appenders:
   # Warnings and errors, to the standard error output.
@@ -54,7 +54,7 @@ appenders:
         base: 1
         count: 10
 
-  # Who changed what in the administration of the cluster.
+  # The audit log: administrative changes and who made them.
   audit:
     kind: rolling_file
     path: "${log_path}/audit.log"

@@ -1,12 +1,12 @@
-# Checks of alerts.yaml: promtool test rules config/monitoring/alerts.test.yaml
-# Each rule fires on what it is for, and none fires on a healthy cluster.
+# Tests of alerts.yaml: promtool test rules config/monitoring/alerts.test.yaml
+# Each rule fires on its condition, and none fires on a healthy cluster.
 
 rule_files:
   - alerts.yaml
 evaluation_interval: 1m
 
 tests:
-  - name: a healthy cluster alarms nobody
+  - name: a healthy cluster fires no alert
     interval: 1m
     input_series:
       - series: 'up{job="placement-center", instance="a"}'
@@ -44,7 +44,7 @@ tests:
           - labels: "{}"
             value: 0
 
-  - name: an ailing etcd beside it is not ours
+  - name: an unhealthy etcd in another job fires no alert
     interval: 1m
     input_series:
       - series: 'up{job="etcd", instance="e"}'
@@ -76,7 +76,7 @@ tests:
           - labels: "{}"
             value: 0
 
-  - name: each alert fires on what it is for
+  - name: each alert fires on its condition
     interval: 1m
     input_series:
       - series: 'up{job="placement-center", instance="a"}'

@@ -1,7 +1,7 @@
-# Alerting rules of Prometheus for placement centers. In prometheus.yml:
+# Prometheus alerting rules for placement centers. In prometheus.yml:
 #   rule_files: ["/etc/prometheus/placement-center.yaml"]
-# Members are told from those of a real etcd by their job, whose name has to contain "placement".
-# `severity: page` means that somebody should look now, `ticket` that it can wait until morning.
+# The job name must contain "placement", which distinguishes the members from a real etcd.
+# `severity: page` needs attention now; `ticket` can wait until morning.
 # docs/troubleshooting.md says more about each.
 
 groups:
@@ -13,8 +13,8 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "Start it. The others go on while a majority of them runs."
+          summary: "{{ $labels.instance }} is down"
+          description: "Start it. The cluster stays available while a majority of the members runs."
 
       - alert: PlacementNoLeader
         expr: etcd_server_has_leader{job=~".*placement.*"} == 0
@@ -22,8 +22,8 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.instance }} knows no leader"
-          description: "It can neither write nor read what is newest. A majority of the members must run and reach each other's peer ports."
+          summary: "{{ $labels.instance }} has no leader"
+          description: "It cannot serve writes or linearizable reads. A majority of the members must run and reach each other's peer ports."
 
       - alert: PlacementLeaderChanges
         expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*placement.*"}[15m])) > 3
@@ -31,7 +31,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The leader changes often"
-          description: "The network between members or a disk is slow. Look at the sync time, then at raft.election_ms."
+          description: "The network between members or a disk is slow. Check the log sync latency, then raft.election_ms."
 
       - alert: PlacementMemberSilent
         expr: placement_peer_silent_seconds > 30
@@ -39,23 +39,23 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "Member {{ $labels.peer }} has been silent for {{ $value | humanizeDuration }}"
-          description: "It is down or cut off. With three members, the next failure stops all writes."
+          summary: "Member {{ $labels.peer }} has been unresponsive for {{ $value | humanizeDuration }}"
+          description: "It is down or partitioned. With three members, the next failure stops all writes."
 
       - alert: PlacementMemberLags
         expr: min_over_time(placement_peer_lag_entries[10m]) > 10000
         labels:
           severity: ticket
         annotations:
-          summary: "Member {{ $labels.peer }} lacks {{ $value }} entries and does not catch up"
-          description: "Its disk or its network is slower than what is written."
+          summary: "Member {{ $labels.peer }} lags by {{ $value }} entries and is not catching up"
+          description: "Its disk or its network cannot keep up with the write rate."
 
       - alert: PlacementMembershipChangePending
         expr: min_over_time(placement_membership_change_pending[10m]) == 1
         labels:
           severity: page
         annotations:
-          summary: "A change of members has been waiting for 10 minutes"
+          summary: "A membership change has been pending for 10 minutes"
           description: "A majority of the old or of the new voters is missing: start them."
 
       - alert: PlacementSnapshotsFail
@@ -65,8 +65,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }}: snapshots fail ({{ $labels.direction }})"
-          description: "A member cannot be brought back. The logs of both sides say why."
+          summary: "{{ $labels.instance }}: snapshots are failing ({{ $labels.direction }})"
+          description: "A member cannot catch up. See the logs of the sender and the receiver."
 
       - alert: PlacementDiskSlow
         expr: >-
@@ -76,8 +76,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }}: one sync in a hundred takes {{ $value | humanizeDuration }}"
-          description: "Every write waits for it. Give data_path a local SSD that nothing else keeps busy."
+          summary: "{{ $labels.instance }}: p99 log sync latency is {{ $value | humanizeDuration }}"
+          description: "Every write waits for it. Put data_path on a dedicated local SSD."
 
       - alert: PlacementAlarm
         expr: placement_alarm{job=~".*placement.*"} == 1
@@ -104,8 +104,8 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value | humanize }} writes fail each second"
-          description: "The log of the leader says why; slow.log shows what took long."
+          summary: "{{ $labels.instance }}: {{ $value | humanize }} writes fail per second"
+          description: "See the leader's log for the cause, and slow.log for slow operations."
 
       - alert: PlacementFileDescriptorsLow
         expr: process_open_fds{job=~".*placement.*"} / process_max_fds{job=~".*placement.*"} > 0.8
@@ -114,22 +114,22 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the file descriptors are open"
-          description: "Connections are about to be refused. Raise LimitNOFILE, or see who opens so many."
+          description: "Connections are about to be refused. Raise LimitNOFILE, or find the client that opens so many."
 
       - alert: PlacementCertificateExpires
         expr: placement_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }}: a certificate ends in {{ $value | humanizeDuration }}"
-          description: "Put the new one in place; it is taken within ten seconds, without a restart."
+          summary: "{{ $labels.instance }}: a certificate expires in {{ $value | humanizeDuration }}"
+          description: "Replace the file; it is reloaded within ten seconds, without a restart."
 
       - alert: PlacementPanics
         expr: increase(placement_grpc_panics_total[1h]) + increase(placement_http_panics_total[1h]) > 0
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }}: a request ended in a panic"
+          summary: "{{ $labels.instance }}: a request handler panicked"
           description: "That is a bug: please report it, with server.log."
 
       - alert: PlacementShardsUnavailable
@@ -156,5 +156,5 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $value }} brokers are silent and not fenced"
-          description: "Too many were fenced lately, so the network of the center is as likely to be at fault: look there first."
+          summary: "{{ $value }} brokers are unresponsive and not fenced"
+          description: "Too many were fenced recently, so the center's network is as likely to be at fault. Check it first."
