@@ -2,7 +2,7 @@
 //! Also reads bodies within these limits.
 
 use super::error::ApiError;
-use super::overtime::TimeoutExtension;
+use super::timeout_extension::TimeoutExtension;
 use crate::service::Outcome;
 use crate::service::errors::OUTCOME_METADATA;
 use axum::body::Body;

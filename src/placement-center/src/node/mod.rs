@@ -4,10 +4,10 @@
 //! and handles signals.
 
 mod announce;
+mod bootstrap;
 mod compaction;
 mod controllers;
 mod error;
-mod founding;
 mod listeners;
 pub(crate) mod peers;
 mod probes;

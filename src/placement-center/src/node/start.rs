@@ -1,10 +1,10 @@
 //! The startup sequence. Every step that can fail runs before the first listener accepts.
 
 use super::announce::announce;
+use super::bootstrap::{self, ClusterOrigin};
 use super::compaction::compact;
 use super::controllers::spawn_controllers;
 use super::error::StartError;
-use super::founding::{self, ClusterOrigin};
 use super::listeners::into_tokio;
 use super::peers::{NodeHost, Requester, follow_members, watch_transport};
 use super::promotion::promote;
@@ -135,7 +135,7 @@ async fn open(
     })
     .await?;
     let is_blank = stores.log.last_index() == 0 && stores.state.applied().index == 0;
-    let founding = founding::find(
+    let founding = bootstrap::find(
         config,
         (directory.identity(), is_blank),
         &record.peer_address,
@@ -143,7 +143,7 @@ async fn open(
     )
     .await?;
     if directory.identity().is_none() && !founding.joining {
-        founding::introduce(config, &founding, tls.peers(), listener).await?;
+        bootstrap::introduce(config, &founding, tls.peers(), listener).await?;
     }
     let group_config = group_config(config, &founding)?;
     let runtime = tokio::runtime::Handle::current();

@@ -3,10 +3,10 @@
 mod problems;
 
 use super::Shared;
-use super::ailments::{ProblemChecker, ShardProblem};
 use super::names::{Named, named};
 use super::nodes::NodeStatus;
 use super::planning::WorstLoss;
+use super::shard_problems::{ProblemChecker, ShardProblem};
 use crate::http::ApiError;
 use crate::http::decode::Query;
 use crate::http::reference::{Api, about};

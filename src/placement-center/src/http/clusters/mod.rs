@@ -1,13 +1,12 @@
 //! `/v1/clusters`: the REST API of placement, for operators and scripts; brokers use gRPC. This module defines routes,
 //! naming and response types. The scheduler defines the semantics.
 
-mod ailments;
 mod bulk_recovery;
 mod explain;
 mod groups;
 mod health;
 mod intents;
-mod moving;
+mod moves;
 mod names;
 mod nodes;
 mod operators;
@@ -17,6 +16,7 @@ mod plans;
 mod recovery;
 mod registry;
 mod settings;
+mod shard_problems;
 mod shards;
 
 use super::Shared;
@@ -110,7 +110,7 @@ pub(super) fn routes() -> Api<Shared> {
         .merge(shards::routes())
         .merge(recovery::routes())
         .merge(bulk_recovery::routes())
-        .merge(moving::routes())
+        .merge(moves::routes())
         .merge(operators::routes())
         .merge(plans::routes())
         .merge(registry::routes())

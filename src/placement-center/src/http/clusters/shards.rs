@@ -1,8 +1,8 @@
 //! Routes that list, show and explain shards, and transfer their leadership.
 
-use super::ailments::{PROBLEM_NAMES, ProblemChecker, ShardProblem};
 use super::explain::{ExplanationView, explain};
 use super::names::{Named, find_group, find_shard, named, shard_name, shard_parts};
+use super::shard_problems::{PROBLEM_NAMES, ProblemChecker, ShardProblem};
 use super::{Shared, audited, next_page, page};
 use crate::http::ApiError;
 use crate::http::condition::{IF_TAG, etag, merge_versions, version_number};

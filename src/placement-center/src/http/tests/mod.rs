@@ -8,7 +8,7 @@ pub(crate) mod console;
 mod keys;
 mod leases;
 mod members;
-mod moving;
+mod moves;
 mod observe;
 mod registry;
 pub(crate) mod server;

@@ -3,7 +3,7 @@
 use super::client::{Answer, PATIENCE, get, parse, read_answer, send, send_raw};
 use crate::config::{TlsConfig, TlsFiles};
 use crate::http::layers::{Counters, read_body};
-use crate::http::overtime::TimeoutExtension;
+use crate::http::timeout_extension::TimeoutExtension;
 use crate::http::{ApiError, Bounds, Limits, guarded, serve};
 use crate::tls::testing::{Authority, connect, write};
 use crate::tls::{Door, Tls};
