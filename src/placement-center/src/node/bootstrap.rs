@@ -67,12 +67,12 @@ pub(super) async fn find(
 /// If one of them does, or the listener is unusable. Unreachable members are ignored.
 pub(super) async fn introduce(
     config: &Config,
-    founding: &ClusterOrigin,
+    origin: &ClusterOrigin,
     tls: Option<Arc<dyn Encryption>>,
     listener: &TcpListener,
 ) -> Result<(), StartError> {
-    let settings = settings(config, founding.cluster_id, tls);
-    let rejection = peer::introduce(&settings, &founding.addresses, listener).await;
+    let settings = settings(config, origin.cluster_id, tls);
+    let rejection = peer::introduce(&settings, &origin.addresses, listener).await;
     let rejection = rejection.map_err(|source| StartError::Listener {
         listener: "peer",
         source,

@@ -84,21 +84,16 @@ pub(super) async fn start(
         jwt,
     };
     let record = record(&config, addresses);
-    let (founding, opened) = open(&config, &record, &tls, &listeners.peer).await?;
+    let (origin, opened) = open(&config, &record, &tls, &listeners.peer).await?;
     let auth = &opened.published.auth;
     auth.tokens().set_life(config.auth.token_ttl);
     // Authentication may have been enabled while this member was down.
     auth.doubt();
     let requester = Requester::default();
     let audit_log: Arc<dyn AuditLog> = sockets.log_level.clone();
-    let cluster = Arc::new(cluster(
-        &config,
-        &founding,
-        &opened,
-        (&requester, audit_log),
-    ));
+    let cluster = Arc::new(cluster(&config, &origin, &opened, (&requester, audit_log)));
     let record = connect(&config, record, (listeners.peer, &tls), &opened, &cluster)?;
-    Ok(serve(config, sockets, founding, opened, (cluster, record)))
+    Ok(serve(config, sockets, origin, opened, (cluster, record)))
 }
 
 /// The client listeners and their settings.
@@ -135,17 +130,17 @@ async fn open(
     })
     .await?;
     let is_blank = stores.log.last_index() == 0 && stores.state.applied().index == 0;
-    let founding = bootstrap::find(
+    let origin = bootstrap::find(
         config,
         (directory.identity(), is_blank),
         &record.peer_address,
         tls.peers(),
     )
     .await?;
-    if directory.identity().is_none() && !founding.joining {
-        bootstrap::introduce(config, &founding, tls.peers(), listener).await?;
+    if directory.identity().is_none() && !origin.joining {
+        bootstrap::introduce(config, &origin, tls.peers(), listener).await?;
     }
-    let group_config = group_config(config, &founding)?;
+    let group_config = group_config(config, &origin)?;
     let runtime = tokio::runtime::Handle::current();
     let placement = config.placement.clone();
     let opened = blocking(group_config, move |config| {
@@ -153,14 +148,14 @@ async fn open(
         start_group(config, &placement, directory, stores)
     })
     .await?;
-    Ok((founding, opened))
+    Ok((origin, opened))
 }
 
 /// Starts everything that serves on top of the group. Nothing here can fail.
 fn serve(
     config: Config,
     mut sockets: Sockets,
-    founding: ClusterOrigin,
+    origin: ClusterOrigin,
     opened: Opened,
     (cluster, record): (Arc<Cluster>, MemberRecord),
 ) -> Node {
@@ -177,7 +172,7 @@ fn serve(
     let members = opened.published.members;
     let following = follow_members(
         record.clone(),
-        (founding.addresses, config.join.clone()),
+        (origin.addresses, config.join.clone()),
         Arc::clone(&cluster),
         stop.clone(),
     );
@@ -348,13 +343,13 @@ fn scheme(files: &TlsFiles) -> &'static str {
 
 fn cluster(
     config: &Config,
-    founding: &ClusterOrigin,
+    origin: &ClusterOrigin,
     opened: &Opened,
     (requester, audit_log): (&Requester, Arc<dyn AuditLog>),
 ) -> Cluster {
     Cluster {
         node_id: config.node_id,
-        cluster_id: founding.cluster_id,
+        cluster_id: origin.cluster_id,
         cluster_name: config.cluster_name.clone(),
         handle: opened.handle.clone(),
         state: opened.state.clone(),
@@ -473,21 +468,18 @@ fn start_group(
     })
 }
 
-fn group_config(
-    config: &Config,
-    founding: &ClusterOrigin,
-) -> Result<consensus::Config, StartError> {
+fn group_config(config: &Config, origin: &ClusterOrigin) -> Result<consensus::Config, StartError> {
     let new_instance = peer::random().map_err(StartError::Random)?;
     Ok(consensus::Config {
         node_id: config.node_id,
-        founding_voters: founding.founders.clone(),
-        joining: founding.joining,
+        founding_voters: origin.founders.clone(),
+        joining: origin.joining,
         new_instance: u128::from_be_bytes(new_instance),
-        cluster_id: founding.cluster_id,
+        cluster_id: origin.cluster_id,
         heartbeat: config.raft.heartbeat,
         election: config.raft.election,
         // Keeps clusters that run side by side from holding their elections in step.
-        seed: founding.cluster_id,
+        seed: origin.cluster_id,
         proposals_count_max: config.limits.proposals_count_max,
         proposals_bytes_max: config.limits.proposals_bytes_max,
         command_bytes_max: config.limits.request_bytes_max,

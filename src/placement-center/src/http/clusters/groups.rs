@@ -374,9 +374,9 @@ mod tests {
         );
         let patch: PolicyPatch =
             serde_json::from_str(r#"{"strictness":"strict"}"#).expect("a patch");
-        let applied_to = patch.applied_to(&made);
+        let changed = patch.applied_to(&made);
         assert_eq!(
-            applied_to,
+            changed,
             Policy {
                 strictness: Strictness::Strict,
                 ..made
