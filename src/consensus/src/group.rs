@@ -11,8 +11,8 @@ use crate::error::{FatalError, StartError, panic_message};
 use crate::forced;
 use crate::handle::{Handle, Shared};
 use crate::identity::{self, Keeper};
-use crate::keeper::{self, KeeperThread, Save};
 use crate::machine::StateMachine;
+use crate::maintenance::{self, KeeperThread, Save};
 use crate::peers::Links;
 use crate::writer::{self, Writer};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -241,7 +241,7 @@ impl Rest {
             flush: true,
             watermark: end.watermark,
         };
-        keeper::perform(save, &self.state, &self.identity).map(|_| ())
+        maintenance::perform(save, &self.state, &self.identity).map(|_| ())
     }
 }
 
@@ -275,7 +275,7 @@ fn spawn_threads<S: StateMachine>(
     let (applied_tx, applied_rx) = mpsc::channel(APPLIED_MAX);
     let (jobs_tx, jobs_rx) = crossbeam_channel::bounded(writer::JOBS_MAX);
     let (work_tx, work_rx) = crossbeam_channel::bounded(apply::QUEUE_MAX);
-    let (duties_tx, duties_rx) = crossbeam_channel::bounded(keeper::DUTIES_MAX);
+    let (duties_tx, duties_rx) = crossbeam_channel::bounded(maintenance::DUTIES_MAX);
     let (stop_tx, stop_rx) = oneshot::channel();
     let writer = Writer {
         log: stores.log.clone(),

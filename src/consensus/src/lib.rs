@@ -90,9 +90,10 @@ mod driver;
 mod log;
 
 mod apply;
-mod keeper;
+mod maintenance;
 mod writer;
 
+mod bootstrap;
 mod clock;
 mod forced;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -102,9 +103,9 @@ mod idle;
 mod log_time;
 pub mod payload;
 mod peers;
-mod refound;
 pub mod simulation;
 
+pub use bootstrap::{NewGroup, RefoundError, refound};
 pub use config::{Config, Tuning};
 pub use control::{ChangeError, TransferError};
 pub use core::{ChangeRefused, MemberChange, Message, MessageError, Position};
@@ -114,7 +115,6 @@ pub use group::Group;
 pub use handle::{Handle, PendingReply, Priority};
 pub use machine::{ApplyContext, MachineError, Membership, StateMachine};
 pub use peers::{Ended, InstallError, Links, Nobody, PeerHandle, PeerInbox, Peers, peer_channel};
-pub use refound::{NewGroup, RefoundError, refound};
 pub use status::{
     Counters, PeerProgress, Replication, Role, SnapshotCounters, SnapshotDirection,
     SnapshotTransfer, Status, SyncHistogram, SyncHistogramSnapshot,

@@ -2,7 +2,7 @@
 //! run on RocksDB or on the in-memory twin, so tests on the twin speak for production.
 
 mod conformance {
-    pub mod damage;
+    pub mod corruption;
     pub mod durability;
     pub mod log;
     pub mod model;

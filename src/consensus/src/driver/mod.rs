@@ -2,17 +2,17 @@
 //! of the threads) into inputs of the core and performs the effects. It never blocks and never
 //! touches the disk; those who wait for a command wait here until its entry commits.
 
+mod batch_delay;
+mod batching;
 mod control;
-mod duties;
-mod gathering;
-mod hold;
+mod health;
 mod inbound;
+mod maintenance;
 mod outbox;
 mod pending;
+mod publish;
 mod readers;
-mod show;
 mod snapshots;
-mod strain;
 
 use crate::apply::{AppliedBatch, Item, Work};
 use crate::clock::{self, Stopwatch};
@@ -21,25 +21,25 @@ use crate::control::Control;
 use crate::core::{Core, Effects, Persist, ReadOutcome};
 use crate::error::{FatalError, ProposeError, ReadError};
 use crate::handle::{Inbox, Proposal, ReadTx, Shared};
-use crate::keeper::Duty;
+use crate::maintenance::Duty;
 use crate::peers::{Inbound, Links, Peers};
 use crate::status::{PeerProgress, Role};
 use crate::writer::Job;
+use batching::{Gathering, PROPOSALS_PER_TURN_MAX, READS_PER_TURN_MAX};
 use control::Controls;
-use duties::Duties;
-use gathering::{Gathering, PROPOSALS_PER_TURN_MAX, READS_PER_TURN_MAX};
+use health::{Figures, Strain};
 use inbound::Refusals;
+use maintenance::Duties;
 use outbox::Outbox;
 use pending::Pending;
+pub(crate) use publish::status;
 use readers::Readers;
-pub(crate) use show::status;
 use snapshots::Snapshots;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::Snapshot;
-use strain::{Figures, Strain};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Interval;
 

@@ -4,7 +4,7 @@
 use crate::clock::Stopwatch;
 use crate::core::{Core, Message};
 use crate::handle::Shared;
-use crate::keeper::Duty;
+use crate::maintenance::Duty;
 use crate::peers::{Arrival, InstallTx, Peers};
 use crate::status::{SnapshotDirection, SnapshotTransfer};
 use crossbeam_channel::Sender;

@@ -4,21 +4,21 @@
 
 mod batch;
 mod chunk;
-mod home;
 mod overlay;
 mod sequence;
 mod snapshot;
 mod stage;
+mod state_dir;
 mod view;
 
 pub use batch::{ApplyBatch, StateWriter};
 pub use chunk::{CHUNK_BYTES, CHUNK_BYTES_MAX, is_last_chunk};
-pub(crate) use home::Home;
 pub use sequence::SnapshotSequence;
 pub use snapshot::{Snapshot, SnapshotChunks};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use stage::fuzz_chunks;
 pub use stage::{SnapshotStage, StagedSnapshot};
+pub(crate) use state_dir::Home;
 pub use view::View;
 
 use crate::engine::{Engine, EngineView};

@@ -57,7 +57,7 @@ fn duties() -> (Duties, Receiver<Duty>) {
         log_retention_bytes: 1000,
         tuning: crate::Tuning::default(),
     };
-    let (tx, rx) = crossbeam_channel::bounded(crate::keeper::DUTIES_MAX);
+    let (tx, rx) = crossbeam_channel::bounded(crate::maintenance::DUTIES_MAX);
     (Duties::new(&config, tx, 0), rx)
 }
 

@@ -4,7 +4,7 @@
 //! clients there is one on its way at a time, and whatever arrives meanwhile shares the next.
 
 use super::Driver;
-use super::hold::Hold;
+use super::batch_delay::Hold;
 use crate::clock::Stopwatch;
 use crate::core::Message;
 use crate::status::Role;

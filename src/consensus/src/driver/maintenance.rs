@@ -3,7 +3,7 @@
 
 use crate::config::Config;
 use crate::core::Core;
-use crate::keeper::{Duty, Save};
+use crate::maintenance::{Duty, Save};
 use crate::status::Counters;
 use crate::writer::Job;
 use crossbeam_channel::Sender;
