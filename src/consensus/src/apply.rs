@@ -1,6 +1,7 @@
-//! The apply thread: committed entries in log order through the state machine into the state store.
-//! One batch for all that is queued; its replies go to the driver after it is committed and published.
-//! It never waits for a client, and never for the disk (the state is not synced).
+//! The apply thread: runs committed entries through the state machine in log order and writes the state store.
+//!
+//! Queued entries are applied as one batch, whose replies go to the driver once it is committed and published. The
+//! thread never waits for a client or for fsync (the state store is not synced).
 
 use crate::clock::Stopwatch;
 use crate::core::{Committed, CommittedKind, Position};
@@ -18,57 +19,56 @@ use storage::{Applied, ApplyBatch, LogStore, StagedSnapshot, StateWriter};
 use tokio::sync::mpsc;
 use xxhash_rust::xxh3::Xxh3;
 
-/// Entries on their way to the apply thread; what is beyond waits in the driver.
+/// Capacity of the apply queue, in entries. Further entries wait in the driver.
 pub(crate) const QUEUE_MAX: usize = 256;
-/// Payload bytes after which a batch is committed: bounds its memory and the wait of its first client.
+/// Payload bytes that end a batch. Bounds its memory use and the latency of its first command.
 const BATCH_BYTES_MAX: usize = 2 << 20;
-/// The same for what the commands wrote: a few bytes may delete or replace a great deal.
+/// Written bytes that end a batch. A small command can delete or replace a lot of data.
 const WRITTEN_BYTES_MAX: usize = 16 << 20;
 /// A batch slower than this is counted and logged.
 const SLOW_APPLY: Duration = Duration::from_millis(100);
-/// Batches after which housekeeping gets one step even under load, so that it cannot starve.
+/// Under load, run one housekeeping step after this many batches so that it does not starve.
 const HOUSEKEEP_EVERY_BATCHES: u32 = 32;
 
-/// A committed entry and those who wait for its commands (none on replay or on a follower).
+/// A committed entry and the waiters for its commands (none on replay or on a follower).
 pub(crate) struct Item<R> {
     pub(crate) committed: Committed,
     pub(crate) waiters: Vec<Waiter<R>>,
 }
 
 impl<R> Item<R> {
-    /// It is part of a snapshot; what its commands answered is not known here.
-    fn swallowed(self) {
+    /// Fails the waiters of an entry covered by an installed snapshot: its replies are unknown here.
+    fn fail_unknown(self) {
         for waiter in self.waiters {
             waiter.answer(Err(ProposeError::OutcomeUnknown { leader: None }));
         }
     }
 }
 
-/// What the apply thread is given.
+/// Input of the apply thread.
 pub(crate) enum Work<R> {
     Entry(Item<R>),
     Install(Install),
 }
 
-/// A snapshot to put in the place of log and state.
+/// A request to replace the log and state with a snapshot.
 pub(crate) struct Install {
     pub(crate) staged: StagedSnapshot,
-    /// What the log says of it.
+    /// Named log values to store with the snapshot.
     pub(crate) values: Vec<(&'static str, Bytes)>,
-    /// Told when it is done, and durable.
+    /// Signalled once the installation is durable.
     pub(crate) done_tx: Sender<()>,
 }
 
-/// A batch that is applied, committed and published, with the replies it owes.
+/// An applied, committed and published batch with its unsent replies.
 pub(crate) struct AppliedBatch<R> {
     pub(crate) index: u64,
     replies: Vec<(Waiter<R>, R)>,
 }
 
 impl<R> AppliedBatch<R> {
-    /// Answers all who wait. The driver does so rather than the apply thread: from within the
-    /// runtime a wake-up is cheap, and the tasks of one connection are all awake before any of them
-    /// runs, so that their answers leave in one write.
+    /// Sends all replies. Called by the driver rather than the apply thread: wake-ups are cheap inside the runtime, and
+    /// all tasks of a connection are woken before any runs, so their responses go out in one write.
     pub(crate) fn answer(self) {
         for (waiter, reply) in self.replies {
             waiter.answer(Ok(reply));
@@ -76,14 +76,14 @@ impl<R> AppliedBatch<R> {
     }
 }
 
-/// The apply thread and what it works on.
+/// State of the apply thread.
 pub(crate) struct Apply<S: StateMachine> {
     pub(crate) machine: S,
     pub(crate) writer: StateWriter,
     pub(crate) applied: Applied,
     pub(crate) shared: Arc<Shared>,
     pub(crate) work_rx: Receiver<Work<S::Reply>>,
-    /// Emptied by the installation of a snapshot, and not otherwise touched.
+    /// Only used to clear the log when a snapshot is installed.
     pub(crate) log: LogStore,
     pub(crate) applied_tx: mpsc::Sender<AppliedBatch<S::Reply>>,
 }
@@ -99,9 +99,9 @@ pub fn chain_hash(previous: u64, position: Position, payload: &[u8]) -> u64 {
 }
 
 impl<S: StateMachine> Apply<S> {
-    /// Works until the driver is gone and the queue is empty.
+    /// Runs until the driver is gone and the queue is empty.
     pub(crate) fn run(mut self) -> Result<(), FatalError> {
-        // A machine that was stopped amid its housekeeping goes on with it.
+        // Resume any housekeeping that a shutdown interrupted.
         let mut housekeeping_left = true;
         let mut batches = 0_u32;
         loop {
@@ -138,7 +138,7 @@ impl<S: StateMachine> Apply<S> {
         }
     }
 
-    /// Applies `first` and what is queued behind it as one batch, up to a snapshot, which is returned.
+    /// Applies `first` and the entries queued behind it as one batch. Stops at a snapshot and returns it.
     fn apply_queued(&mut self, first: Item<S::Reply>) -> Result<Option<Install>, FatalError> {
         let watch = Stopwatch::start();
         let mut batch = self.writer.begin();
@@ -156,8 +156,8 @@ impl<S: StateMachine> Apply<S> {
                 }
             };
             if item.committed.position.index <= applied.index {
-                // A snapshot that holds it was installed meanwhile.
-                item.swallowed();
+                // Covered by a snapshot that was installed in the meantime.
+                item.fail_unknown();
                 continue;
             }
             bytes += item.committed.payload.len();
@@ -185,18 +185,18 @@ impl<S: StateMachine> Apply<S> {
         self.shared.counters.commit_duration.observe(commit_time);
         self.applied = applied;
         self.machine.committed(applied);
-        self.count(commands, bytes, watch.elapsed());
+        self.record_metrics(commands, bytes, watch.elapsed());
         if let Err(refused) = self
             .applied_tx
             .blocking_send(AppliedBatch { index, replies })
         {
-            // The driver ended; what is applied is applied, and those who wait learn it from here.
+            // The driver has stopped. The batch is applied regardless, so reply from here.
             refused.0.answer();
         }
         Ok(install)
     }
 
-    /// Puts a snapshot in the place of log and state.
+    /// Replaces the log and state with a snapshot.
     fn install(&mut self, install: Install) -> Result<(), FatalError> {
         let applied = install.staged.applied();
         let index = applied.index;
@@ -208,12 +208,12 @@ impl<S: StateMachine> Apply<S> {
         self.machine
             .restored(self.writer.store())
             .map_err(|source| FatalError::Restore { index, source })?;
-        // The writer waits for this; if it died, its own report ends the group.
+        // The log writer waits for this. If it has died, its own error stops the group.
         let _ = install.done_tx.send(());
         Ok(())
     }
 
-    fn count(&self, commands: usize, bytes: usize, took: Duration) {
+    fn record_metrics(&self, commands: usize, bytes: usize, took: Duration) {
         let counters = &self.shared.counters;
         counters
             .proposals_applied
@@ -229,7 +229,7 @@ impl<S: StateMachine> Apply<S> {
         }
     }
 
-    /// One step of housekeeping; returns whether more is left.
+    /// Runs one housekeeping step and returns whether more work remains.
     fn housekeep(&mut self) -> Result<bool, FatalError> {
         let mut batch = self.writer.begin();
         let more = self
@@ -246,7 +246,7 @@ impl<S: StateMachine> Apply<S> {
     }
 }
 
-/// Position after one more entry.
+/// The applied position after `committed`.
 fn next_applied(applied: Applied, committed: &Committed) -> Applied {
     let position = committed.position;
     assert_eq!(
@@ -261,7 +261,7 @@ fn next_applied(applied: Applied, committed: &Committed) -> Applied {
     }
 }
 
-/// What applying an entry works on.
+/// Borrowed state needed to apply one entry.
 struct EntryContext<'a, 'b, S: StateMachine> {
     machine: &'a mut S,
     batch: &'a mut ApplyBatch<'b>,

@@ -1,8 +1,8 @@
-//! Founds a new group on the state that another group had: what restoring a backup comes to. Every founder does it
-//! with the same snapshot and the same members, and gets the same log and the same state.
+//! Bootstraps a new group from another group's state, which is how a backup is restored. Every initial member does this
+//! with the same snapshot and member list, and ends up with the same log and state.
 //!
-//! The new log begins where the snapshot ends, with one entry without effect. The membership of the new group, and
-//! whatever else of the old one must not live on, is written with the position of that entry.
+//! The new log starts right after the snapshot, with one no-op entry. The new membership, and the removal of data
+//! specific to the old group, are committed at that entry's position.
 
 use crate::apply::chain_hash;
 use crate::core::Position;
@@ -12,31 +12,31 @@ use storage::{
     Applied, ApplyBatch, DataDir, Identity, LogWrite, StagedSnapshot, Stores, Watermark,
 };
 
-/// The group to be founded, as one of its founders sees it.
+/// The group to bootstrap, from the view of one initial member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewGroup {
-    /// The group's id. Must be that of no other group.
+    /// The new cluster ID. Must be unique.
     pub cluster_id: u64,
-    /// This member.
+    /// ID of this member.
     pub node_id: u64,
-    /// All founders.
+    /// The initial voters.
     pub voters: Vec<u64>,
-    /// Random number of this data directory.
+    /// Random instance ID of this data directory.
     pub instance: u128,
 }
 
-/// Why no group was founded.
+/// Why bootstrapping failed.
 #[derive(Debug, thiserror::Error)]
-pub enum RefoundError {
-    /// The directory is in use, or was.
+pub enum BootstrapError {
+    /// The directory has been used before.
     #[error("the data directory is not new")]
     NotNew,
-    /// The founders do not include this member.
+    /// This member is not an initial voter.
     #[error("node {node_id} is not among the founding members {voters:?}")]
     NotAFounder {
-        /// This member.
+        /// ID of this member.
         node_id: u64,
-        /// The founders.
+        /// The initial voters.
         voters: Vec<u64>,
     },
     /// The stores failed.
@@ -44,22 +44,22 @@ pub enum RefoundError {
     Store(#[from] storage::Error),
 }
 
-/// Makes `group` out of a new directory and the state of another group. `change` takes out of the state what was
-/// the old group's alone. Blocks on the disk. A crash meanwhile leaves a directory that no group can be started on.
+/// Initializes a new directory for `group` from another group's snapshot. `change` removes the old group's own data
+/// from the state. Blocks on disk I/O. A crash leaves a directory on which no group can start.
 ///
 /// # Errors
-/// [`RefoundError`]; the directory is of no use then.
-pub fn refound(
+/// [`BootstrapError`]; the directory is then unusable.
+pub fn bootstrap_from_snapshot(
     group: &NewGroup,
     (mut directory, mut stores): (DataDir, Stores),
     snapshot: StagedSnapshot,
     change: impl FnOnce(&mut ApplyBatch<'_>) -> Result<(), storage::Error>,
-) -> Result<(), RefoundError> {
+) -> Result<(), BootstrapError> {
     if directory.identity().is_some() || stores.log.last_index() > 0 {
-        return Err(RefoundError::NotNew);
+        return Err(BootstrapError::NotNew);
     }
     if !group.voters.contains(&group.node_id) {
-        return Err(RefoundError::NotAFounder {
+        return Err(BootstrapError::NotAFounder {
             node_id: group.node_id,
             voters: group.voters.clone(),
         });

@@ -1,12 +1,12 @@
-//! The only place of this crate that looks at a clock. The core counts ticks; the state machine sees
-//! the stamp the leader put into the log.
+//! The only module of this crate that reads a clock. The core counts ticks, and the state machine sees the timestamp
+//! that the leader wrote into the log.
 
-use crate::log_time::{LogTime, Moment};
+use crate::log_time::{ClockReading, LogTime};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::time::{Interval, MissedTickBehavior};
 
-/// Wall clock in ms since 1970; 0 if the machine's clock stands before that.
+/// Wall clock in ms since the Unix epoch; 0 if the system clock is earlier.
 #[allow(clippy::disallowed_methods)] // this is the clock module
 pub(crate) fn wall_ms() -> u64 {
     SystemTime::now()
@@ -33,7 +33,7 @@ impl Stopwatch {
     }
 }
 
-/// The time of the log, for the driver and all handles.
+/// Log time, shared by the driver and all handles.
 pub(crate) struct LogClock {
     started: Stopwatch,
     time: Mutex<LogTime>,
@@ -57,18 +57,18 @@ impl LogClock {
         self.with(|time, now| time.follow(stamp_ms, leads_in, now));
     }
 
-    fn with<T>(&self, act: impl FnOnce(&mut LogTime, Moment) -> T) -> T {
-        let now = Moment {
+    fn with<T>(&self, act: impl FnOnce(&mut LogTime, ClockReading) -> T) -> T {
+        let now = ClockReading {
             wall: Duration::from_millis(wall_ms()),
             steady: self.started.elapsed(),
         };
-        // Plain numbers: a panic cannot leave them half written.
+        // Plain numbers: a panic cannot leave them inconsistent.
         let mut time = self.time.lock().unwrap_or_else(PoisonError::into_inner);
         act(&mut time, now)
     }
 }
 
-/// Resolves when the time given at a start is over; never without one. Cancel-safe.
+/// Resolves once the duration has elapsed on the stopwatch; never for `None`. Cancel-safe.
 pub(crate) async fn passed(deadline: Option<(Stopwatch, Duration)>) {
     match deadline {
         Some((since, time)) => tokio::time::sleep(time.saturating_sub(since.elapsed())).await,
@@ -76,8 +76,8 @@ pub(crate) async fn passed(deadline: Option<(Stopwatch, Duration)>) {
     }
 }
 
-/// The driver's tick, the first after one period. A late tick is not made up for: a burst of ticks after
-/// a stall would look like elapsed election timeouts and start needless elections.
+/// The driver's tick interval; the first tick comes after one period. Missed ticks are not replayed: a burst after a
+/// stall would look like an elapsed election timeout and start a needless election.
 pub(crate) fn ticker(period: Duration) -> Interval {
     let mut interval = tokio::time::interval_at(tokio::time::Instant::now() + period, period);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -1,49 +1,47 @@
-//! What the group must be told, and the sizes it picks itself. Where values come from is the
-//! business of the caller.
+//! Configuration of a Raft group. The caller decides where the values come from.
 
 use std::time::Duration;
 
 /// Configuration of one Raft group on one node.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// This node; never zero.
+    /// ID of this member; never zero.
     pub node_id: u64,
-    /// Founding voters of the cluster, the same on all its members; used only when the data directory is new.
+    /// Initial voters, identical on all members. Only used when the data directory is new.
     pub founding_voters: Vec<u64>,
-    /// This node is no founder and joins a cluster that exists; used only when the data directory is new.
+    /// Join an existing cluster instead of bootstrapping one. Only used when the data directory is new.
     pub joining: bool,
-    /// Random number for the data directory, if it is new.
+    /// Random instance ID for the data directory, if it is new.
     pub new_instance: u128,
     /// The cluster the data directory must belong to.
     pub cluster_id: u64,
     /// Heartbeat interval, which is also the length of a tick.
     pub heartbeat: Duration,
-    /// Time without a leader after which an election may start; the longest wait for one is half as much again
-    /// with up to five voters.
+    /// Minimum election timeout. With up to five voters, the maximum is 1.5 times this.
     pub election: Duration,
     /// Seed of the deterministic election timeouts.
     pub seed: u64,
-    /// Proposals admitted and not yet answered.
+    /// Maximum number of proposals in flight.
     pub proposals_count_max: usize,
-    /// Bytes of the proposals admitted and not yet answered.
+    /// Maximum total size of the proposals in flight.
     pub proposals_bytes_max: usize,
-    /// Largest command.
+    /// Maximum size of one command.
     pub command_bytes_max: usize,
     /// Log entries kept behind the flushed applied index for slow followers.
     pub log_retention_entries: u64,
-    /// Bytes of log kept behind the flushed applied index, whichever bound is reached first.
+    /// Log bytes kept behind the flushed applied index. The limit that is reached first applies.
     pub log_retention_bytes: u64,
-    /// When the group acts by itself.
+    /// Timing of background actions.
     pub tuning: Tuning,
 }
 
-/// When the group acts without being asked. The defaults suit any cluster; tests shorten them.
+/// Timing of background actions. The defaults suit any cluster; tests shorten them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tuning {
-    /// How long a snapshot may be on its way to a member.
+    /// Maximum duration of a snapshot transfer.
     pub snapshot_timeout: Duration,
-    /// How often a leader asks itself whether its disk and its state machine let it lead; eight bad answers out
-    /// of ten move leadership.
+    /// How often a leader checks the health of its disk and state machine. It transfers leadership when eight of ten
+    /// checks fail.
     pub fitness_interval: Duration,
 }
 
@@ -57,9 +55,9 @@ impl Default for Tuning {
 }
 
 impl Config {
-    /// A member of a new group of these founders, with times and bounds that suit machines on one network: heartbeats
-    /// of 100 ms, elections after 1 s, 8192 commands in flight of at most 1.5 MiB each. Give `cluster_id`, the same on
-    /// all members, and `new_instance`, a random number, to a group that talks to others.
+    /// Configuration for a member of a new group, with defaults for a local network: 100 ms heartbeats, a 1 s election
+    /// timeout, and 8192 commands in flight of at most 1.5 MiB each. For a group with peers, also set `cluster_id`
+    /// (identical on all members) and `new_instance` (a random number).
     pub fn new(node_id: u64, founding_voters: Vec<u64>) -> Config {
         Config {
             node_id,
@@ -79,13 +77,13 @@ impl Config {
         }
     }
 
-    /// Checks the values against each other; the message names the value at fault.
+    /// Validates the configuration. The error names the offending field.
     pub(crate) fn validate(&self) -> Result<(), String> {
         if self.node_id == 0 {
             return Err("node_id must not be 0".into());
         }
         if self.founding_voters.contains(&0) {
-            return Err("a founding voter has id 0".into());
+            return Err("founding_voters must not contain 0".into());
         }
         if self.heartbeat.is_zero() {
             return Err("heartbeat must not be zero".into());
@@ -113,13 +111,13 @@ impl Config {
     /// Ticks of the shortest election timeout.
     pub(crate) fn election_ticks(&self) -> usize {
         let ticks = self.election.as_nanos().div_ceil(self.heartbeat.as_nanos());
-        // raft-rs wants more election ticks than heartbeat ticks (one).
+        // raft-rs requires more election ticks than heartbeat ticks (one).
         usize::try_from(ticks)
             .unwrap_or(usize::MAX / 4)
             .clamp(2, usize::MAX / 4)
     }
 }
 
-/// Upper bound of `command_bytes_max`: a command travels in one entry, and an entry must stay far
-/// below what one message and one log record may hold.
+/// Upper bound of `command_bytes_max`. A command is stored in one entry, which must stay well below the size limits of
+/// a message and a log record.
 const COMMAND_BYTES_LIMIT: usize = 64 << 20;

@@ -1,62 +1,62 @@
-//! What is asked of the group beyond commands and reads: changes of membership, and handing leadership over.
+//! Control requests: membership changes and leadership transfers.
 
 use crate::core::{ChangeRefused, MemberChange, Position};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-/// Requests of this kind that wait for the driver. They are rare; more means that somebody loops.
+/// Capacity of the control queue. These requests are rare, so a full queue means that a caller is looping.
 pub(crate) const CONTROLS_MAX: usize = 64;
 
-/// Why a membership change has no ordinary end.
+/// Why a membership change failed or has an unknown outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    /// Nothing happened.
+    /// The change was not proposed.
     #[error(transparent)]
     Refused(#[from] ChangeRefused),
-    /// Nothing happened, and nothing will: another entry took the place of the change.
+    /// Another entry overwrote the change; it will never take effect.
     #[error("leadership lost before the change was committed")]
     Superseded {
-        /// The leader as far as this node knows.
+        /// The current leader, if known.
         leader: Option<u64>,
     },
-    /// The change may have been made, or may still be.
-    #[error("leadership lost while the change was under way")]
+    /// The change may have been committed, or may still be.
+    #[error("leadership lost while the change was in progress")]
     OutcomeUnknown,
-    /// Nothing happened; retry later here.
+    /// The change was not proposed; retry later on this member.
     #[error("too many requests in flight")]
     Overloaded,
-    /// The node stops; the change may have been made.
+    /// The member is shutting down; the change may have been committed.
     #[error("the node is stopping")]
     Stopping,
 }
 
-/// Why leadership was not handed over. It may still move afterwards; nothing is lost either way.
+/// Why a leadership transfer failed. Leadership may still move afterwards; no data is lost either way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
-    /// Ask the leader.
-    #[error("this node does not lead")]
+    /// Retry on the leader.
+    #[error("this node is not the leader")]
     NotLeader {
-        /// The leader as far as this node knows.
+        /// The current leader, if known.
         leader: Option<u64>,
     },
-    /// The member is no voter, or is this node.
-    #[error("node {0} cannot take leadership over")]
+    /// The target is not a voter, or is this member.
+    #[error("node {0} cannot become leader")]
     CannotLead(u64),
-    /// No other voter was heard of lately.
+    /// No other voter has responded recently.
     #[error("no other voter is reachable")]
     NoSuccessor,
-    /// The member did not take over within an election timeout; this node leads on.
+    /// The target did not become leader within an election timeout; this member remains leader.
     #[error("node {0} did not take over in time")]
     TimedOut(u64),
-    /// Another member leads now.
-    #[error("node {0} leads instead")]
+    /// A member other than the target became leader.
+    #[error("node {0} became leader instead")]
     Another(u64),
-    /// Too many requests in flight, or the node stops.
-    #[error("the node takes no such requests now")]
+    /// Too many requests are in flight, or the member is shutting down.
+    #[error("the node is overloaded or stopping")]
     Unavailable,
 }
 
-/// One request.
+/// A control request.
 #[derive(Debug)]
 pub(crate) enum Control {
     Change {

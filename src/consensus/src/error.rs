@@ -1,21 +1,21 @@
-//! The errors of this crate's boundary. Those of a request say whether the command was applied;
-//! those of the group say which operation stopped it.
+//! Public errors of this crate. Request errors state whether the command was applied; group errors name the operation
+//! that failed.
 
 use crate::core::OpenError;
 use crate::machine::MachineError;
 use crate::payload::PayloadError;
 use std::time::Duration;
 
-/// Why a proposal got no reply. Each says whether the command was applied.
+/// Why a proposal failed. Each variant states whether the command was applied.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum ProposeError {
-    /// Not applied; retry later here.
+    /// Not applied; retry later on this member.
     #[error("too many requests in flight")]
     Overloaded,
-    /// Not applied; ask the leader.
+    /// Not applied; retry on the leader.
     #[error("not the leader")]
     NotLeader {
-        /// The leader as far as this node knows.
+        /// The current leader, if known.
         leader: Option<u64>,
     },
     /// Not applied, never will be.
@@ -26,36 +26,36 @@ pub enum ProposeError {
         /// Largest size admitted.
         bytes_max: usize,
     },
-    /// Not applied: another entry took its place in the log.
+    /// Not applied: another entry overwrote it in the log.
     #[error("leadership lost before the command was committed")]
     Superseded {
-        /// The leader as far as this node knows.
+        /// The current leader, if known.
         leader: Option<u64>,
     },
-    /// Unknown whether applied.
+    /// The command may or may not have been applied.
     #[error("leadership lost while the command was in flight")]
     OutcomeUnknown {
-        /// The leader as far as this node knows.
+        /// The current leader, if known.
         leader: Option<u64>,
     },
-    /// The node stops.
+    /// The member is shutting down.
     #[error("the node is stopping")]
     Stopping {
-        /// False: refused, not applied. True: it was in flight, unknown whether applied.
+        /// True if the command was in flight and may have been applied; false if it was rejected.
         outcome_unknown: bool,
     },
 }
 
-/// Why a read barrier was not passed. Always safe to retry.
+/// Why a read barrier failed. Always safe to retry.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum ReadError {
-    /// No leader answered within the bound of retries.
+    /// No leader responded before the retries ran out.
     #[error("no leader")]
     NoLeader,
-    /// Retry later here.
+    /// Retry later on this member.
     #[error("too many requests in flight")]
     Overloaded,
-    /// The node stops.
+    /// The member is shutting down.
     #[error("the node is stopping")]
     Stopping,
     /// The read round was lost (leadership change); retry is safe.
@@ -63,10 +63,10 @@ pub enum ReadError {
     LeaderChanged,
 }
 
-/// Why the group does not start. Nothing was voted, proposed or applied.
+/// Why the group failed to start. Nothing was voted, proposed or applied.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A value of the configuration is impossible.
+    /// A configuration value is invalid.
     #[error("invalid consensus configuration: {0}")]
     Config(String),
     /// `Group::start` was called outside a tokio runtime.
@@ -77,9 +77,9 @@ pub enum StartError {
         "the data directory belongs to cluster {found:#018x}, this node is configured for cluster {expected:#018x}"
     )]
     WrongCluster {
-        /// Configured.
+        /// The configured cluster ID.
         expected: u64,
-        /// In the identity file.
+        /// The cluster ID in the identity file.
         found: u64,
     },
     /// The directory belongs to another node.
@@ -87,17 +87,17 @@ pub enum StartError {
         "the data directory belongs to node {found}, this node is configured as node {expected}"
     )]
     WrongNode {
-        /// Configured.
+        /// The configured node ID.
         expected: u64,
-        /// In the identity file.
+        /// The node ID in the identity file.
         found: u64,
     },
-    /// Log or state without the identity file that says whose they are.
+    /// A log or state exists without the identity file that names its owner.
     #[error(
         "the data directory holds a log or a state but no identity; it is not safe to guess whose it is"
     )]
     IdentityMissing,
-    /// The log ends before what this node is known to have made durable: it could break its promises.
+    /// The log ends before the watermark, so acknowledged entries were lost.
     #[error(
         "the log ends at index {found}, but this node made index {expected} durable: refusing to vote with a log that lost entries"
     )]
@@ -107,7 +107,7 @@ pub enum StartError {
         /// Last index of the log.
         found: u64,
     },
-    /// The term went back behind what this node is known to have made durable: it could vote twice.
+    /// The stored term is below the watermark, so this member could vote twice.
     #[error(
         "the log is at term {found}, but this node reached term {expected}: refusing to vote twice in one term"
     )]
@@ -117,29 +117,29 @@ pub enum StartError {
         /// Term of the hard state.
         found: u64,
     },
-    /// The vote differs from the one this node is known to have made durable in the same term.
+    /// The stored vote differs from the watermark's vote in the same term.
     #[error(
         "the log holds a vote for node {found} in term {term}, but this node voted for node {expected}"
     )]
     VoteChanged {
-        /// The term both speak of.
+        /// The term of both votes.
         term: u64,
         /// Vote of the watermark.
         expected: u64,
         /// Vote of the hard state.
         found: u64,
     },
-    /// A node with a new directory is not among the founders, or is one of them and is told to join.
+    /// The directory is new, and the member is either not an initial voter and not joining, or both.
     #[error(
-        "node {node_id} does not fit the founding voters {voters:?}: a founder is among them, a node that joins is not"
+        "node {node_id} does not fit the founding voters {voters:?}: an initial member must be listed, and a joining node must not"
     )]
     NotAFounder {
-        /// This node.
+        /// ID of this member.
         node_id: u64,
-        /// Configured founders.
+        /// The configured initial voters.
         voters: Vec<u64>,
     },
-    /// Log and state do not fit together.
+    /// The log and the state are inconsistent.
     #[error("open the consensus core")]
     Core(#[from] OpenError),
     /// The log store failed.
@@ -151,16 +151,15 @@ pub enum StartError {
     /// A thread could not be spawned.
     #[error("spawn the {part} thread")]
     Spawn {
-        /// Which part of the group.
+        /// Name of the thread.
         part: &'static str,
-        /// What the system said.
+        /// The OS error.
         #[source]
         source: std::io::Error,
     },
 }
 
-/// Why the group died. The process must stop: what is on disk is safe, what is in memory is not
-/// trusted any more.
+/// Why the group died. The process must exit: the data on disk is safe, but the state in memory is no longer trusted.
 #[derive(Debug, thiserror::Error)]
 pub enum FatalError {
     /// A write or sync of the log failed. After a failed sync the kernel may have dropped the
@@ -170,21 +169,21 @@ pub enum FatalError {
     /// The watermark could not be saved.
     #[error("save the watermark")]
     SaveWatermark(#[source] storage::Error),
-    /// The state machine cannot go on.
+    /// The state machine failed.
     #[error("apply entry {index}")]
     Apply {
         /// Index of the entry.
         index: u64,
-        /// What the machine said.
+        /// The state machine's error.
         #[source]
         source: MachineError,
     },
-    /// An entry of the log cannot be understood by this version.
+    /// This version cannot decode a log entry.
     #[error("decode entry {index}")]
     Payload {
         /// Index of the entry.
         index: u64,
-        /// What is wrong with it.
+        /// The decoding error.
         #[source]
         source: PayloadError,
     },
@@ -196,25 +195,25 @@ pub enum FatalError {
     CommitState {
         /// Index of the last entry of the batch.
         index: u64,
-        /// What the store said.
+        /// The storage error.
         #[source]
         source: storage::Error,
     },
-    /// A snapshot could not be put in the place of log and state.
+    /// A snapshot could not be installed.
     #[error("install the snapshot at entry {index}")]
     Install {
-        /// Index of the last entry it holds.
+        /// Index of the snapshot's last entry.
         index: u64,
-        /// What the store said.
+        /// The storage error.
         #[source]
         source: storage::Error,
     },
-    /// The state machine cannot go on with the state of a snapshot.
-    #[error("take over the state of the snapshot at entry {index}")]
+    /// The state machine failed to load a snapshot's state.
+    #[error("restore the state from the snapshot at entry {index}")]
     Restore {
-        /// Index of the last entry it holds.
+        /// Index of the snapshot's last entry.
         index: u64,
-        /// What the machine said.
+        /// The state machine's error.
         #[source]
         source: MachineError,
     },
@@ -224,18 +223,18 @@ pub enum FatalError {
     /// A part of the group panicked: a bug.
     #[error("the {part} panicked: {message}")]
     Panicked {
-        /// Which part of the group.
+        /// Name of the task or thread.
         part: &'static str,
         /// The panic message.
         message: String,
     },
-    /// A part of the group ended although nobody asked it to.
+    /// A task or thread of the group exited unexpectedly.
     #[error("the {part} ended unexpectedly")]
     Ended {
-        /// Which part of the group.
+        /// Name of the task or thread.
         part: &'static str,
     },
-    /// The parts did not stop in time.
+    /// The group did not stop in time.
     #[error("the group did not stop within {0:?}")]
     StopDeadline(Duration),
 }

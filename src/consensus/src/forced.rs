@@ -1,13 +1,12 @@
-//! Makes a member the only one of its group, when a majority is lost for good: the last resort, which gives up
-//! what only the lost members had. Works on the stores of a directory that no group runs on.
+//! Forces a single-member group after the permanent loss of a majority. This is a last resort: it discards entries that
+//! only the lost members had. Operates on the stores of a stopped member.
 //!
-//! One synced batch changes the log and nothing else, so that a crash leaves all of it or nothing:
-//! * membership changes that were not applied yet become entries without effect: who they would add may be
-//!   lost too;
-//! * a last entry makes this member a voter, which it is; applying it stores the membership with the state. It is
-//!   marked, so that a member that replays the log from its start drops all other members there too;
-//! * until that entry is applied, a named value says that the group is this member alone. Without it the entry
-//!   could not be committed.
+//! The change is one synced, atomic write to the log:
+//! - unapplied membership changes become no-op entries, because the members they add may be lost too;
+//! - a final entry adds this member as a voter; applying it stores the membership with the state. The entry is marked,
+//!   so that a member that replays the whole log also drops all other members at that point;
+//! - until that entry is applied, a named log value overrides the membership with this member alone. The entry could
+//!   not be committed otherwise.
 
 use crate::core::MemberChange;
 use crate::log::codec::{self, CodecError};
@@ -17,7 +16,7 @@ use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
 use raft_prost::Message as _;
 use storage::{DataDir, LogStore, LogWrite, Record, Stores};
 
-/// Named value of the log store: index of the last entry of a forced change, and the membership until then.
+/// Named log value: the index of a forced change's final entry, and the membership to use until it is applied.
 const FORCED: &str = "forced";
 /// The context of the log entry of a forced change.
 pub(crate) const ENTRY_MARK: &[u8] = b"forced";
@@ -28,33 +27,32 @@ const INDEX_BYTES: usize = 8;
 /// Bytes of entries read at once.
 const READ_BYTES: usize = 4 << 20;
 
-/// Why a member was not made the only one. Nothing was changed.
+/// Why forcing a new cluster failed. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum ForceError {
-    /// The directory holds nothing that could be saved.
+    /// The directory holds no data to recover.
     #[error("the data directory is new: there is nothing to recover")]
     Empty,
-    /// The directory is that of another member.
+    /// The directory belongs to another member.
     #[error("the data directory belongs to node {found}, not to node {expected}")]
     WrongNode {
-        /// This member.
+        /// The configured node ID.
         expected: u64,
-        /// The owner.
+        /// The node ID in the identity file.
         found: u64,
     },
     /// The log cannot be read or written.
-    #[error("change the log")]
+    #[error("read or write the log")]
     Log(#[from] storage::Error),
-    /// The log holds bytes this code does not understand.
-    #[error("understand the log")]
+    /// The log cannot be decoded.
+    #[error("decode the log")]
     Codec(#[from] CodecError),
 }
 
-/// Makes `node_id` the only member of the group on these stores, from the next start on. `context` is what the state
-/// machine is told with that change. Blocks on the disk.
+/// Makes `node_id` the only member of the group on these stores, from the next start on. `context` is passed to the
+/// state machine with the change. Blocks on disk I/O.
 ///
-/// The other members must never run again on what they have: they know nothing of this, and would go on as the
-/// group they were.
+/// The other members must never be restarted with their old data: they would continue as the old group.
 ///
 /// # Errors
 /// [`ForceError`]; nothing was changed.
@@ -67,8 +65,8 @@ pub fn force_new_cluster(
     force_new_cluster_with_command(node_id, directory, stores, context, None)
 }
 
-/// Like [`force_new_cluster`], and has the state machine apply `command` just before the change. Unlike `context`, a
-/// command survives when the group is forced again before it was applied.
+/// Like [`force_new_cluster`], but the state machine also applies `command` just before the change. Unlike `context`,
+/// the command survives if the group is forced again before it is applied.
 ///
 /// # Errors
 /// [`ForceError`]; nothing was changed.
@@ -134,12 +132,12 @@ pub fn force_new_cluster_with_command(
     stores.log.write(&write, true)?;
     log::warn!(
         target: "raft",
-        "node {node_id} is made the only member of its group; what only other members had is lost"
+        "forced node {node_id} to be the only member; entries that only other members had are lost"
     );
     Ok(())
 }
 
-/// The newest time stamp in the log, or 0. A new entry repeats it, so that the time of the log does not go back.
+/// The newest timestamp in the log, or 0. A new entry reuses it so that log time does not go backwards.
 fn newest_time_ms(log: &LogStore) -> Result<u64, ForceError> {
     for index in (log.first_index().max(1)..=log.last_index()).rev() {
         for record in log.read(index..index + 1, READ_BYTES)? {
@@ -151,7 +149,7 @@ fn newest_time_ms(log: &LogStore) -> Result<u64, ForceError> {
     Ok(0)
 }
 
-/// The entries from `first` to `last` as they should be, from the first one on that is to change.
+/// Returns the suffix of `first..=last` that starts at the first membership change, with all changes made no-ops.
 fn without_changes(log: &LogStore, first: u64, last: u64) -> Result<Vec<Record>, ForceError> {
     let mut kept = Vec::new();
     let mut next = first;

@@ -1,5 +1,5 @@
-//! What this crate decodes, behind one door for the fuzz targets in `fuzz/`. Compiled for them and for the tests, which
-//! read the same corpus again; the product does not contain this module.
+//! Entry points for the fuzz targets in `fuzz/`, covering this crate's decoders. Also compiled for tests, which replay
+//! the corpus; not part of the product.
 
 use crate::core::{Bounds, Core, CoreConfig, Message};
 use crate::log::codec;
@@ -13,15 +13,15 @@ use storage::{Applied, LogStore, LogWrite, Record};
 /// A decoder, and the name of its corpus.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// All of them.
+/// All fuzz targets.
 pub const TARGETS: &[Target] = &[("log", log), ("messages", messages)];
 
-/// The node under attack; 2 and 3 are the others.
+/// The fuzzed member; its peers are 2 and 3.
 const VICTIM: u64 = 1;
 /// Rounds of effects that one message may cause.
 const ROUNDS_MAX: u32 = 100;
 
-/// Cuts a text into pieces, each behind its length of two bytes; the last is what is left.
+/// Splits the input into pieces with a two-byte length prefix. The last piece may be cut short.
 fn pieces(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (length, rest) = bytes.split_first_chunk::<2>()?;
@@ -46,7 +46,7 @@ fn config(conf_state: Option<Bytes>) -> CoreConfig {
     }
 }
 
-/// A log that holds hard state, membership, and entries as they were found; a node is started on it.
+/// Opens a core on a log whose hard state, membership and entries come from the input.
 pub fn log(bytes: &[u8]) {
     let log = storage::memory_stores(&[]).log;
     let mut found = pieces(bytes).map(Bytes::copy_from_slice);
@@ -56,7 +56,7 @@ pub fn log(bytes: &[u8]) {
         .map(|(index, payload)| Record { index, payload });
     let records: Vec<Record> = records.collect();
     for record in &records {
-        // raft-rs panics when it comes to an entry that cannot be read, which stops the node as it should.
+        // raft-rs panics on an undecodable entry, which correctly stops the member.
         let Ok(entry) = codec::decode_entry(record) else {
             return;
         };
@@ -78,7 +78,7 @@ pub fn log(bytes: &[u8]) {
     }
 }
 
-/// Messages that arrive from other members. An empty one lets time pass.
+/// Steps the input as peer messages. An empty piece is a tick.
 pub fn messages(bytes: &[u8]) {
     let log = storage::memory_stores(&[]).log;
     let members = ConfState {
@@ -98,7 +98,7 @@ pub fn messages(bytes: &[u8]) {
     }
 }
 
-/// Does what the core asks for, as the driver does, until it asks for nothing more.
+/// Performs the core's effects, like the driver, until there are none left.
 fn settle(core: &mut Core, log: &LogStore) {
     let mut held = BTreeMap::new();
     for _ in 0..ROUNDS_MAX {
@@ -136,7 +136,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn the_corpus_of_the_fuzz_targets_is_survived() {
+    fn fuzz_corpus_does_not_panic() {
         for (name, decode) in TARGETS {
             let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus");
             let inputs = std::fs::read_dir(corpus.join(name)).expect("every target has a corpus");

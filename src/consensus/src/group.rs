@@ -1,18 +1,18 @@
-//! The running group: opens the core on its stores, owns the driver task and the threads, and ends
-//! them together. If one dies, all end, and the reason comes out of `failed`.
+//! The running group: opens the core on its stores and owns the driver task and the worker threads. If one of them
+//! dies, all stop, and `Group::failed` returns the reason.
 
 use crate::apply::{self, Apply};
 use crate::config::Config;
 use crate::core::{Bounds, Core, CoreConfig};
 use crate::driver::{
-    self, APPLIED_MAX, Driver, DriverEnd, Lines, Ports, REPORTS_MAX, Report, Stop,
+    self, APPLIED_MAX, Channels, Driver, DriverEnd, Ports, REPORTS_MAX, Report, Stop,
 };
 use crate::error::{FatalError, StartError, panic_message};
 use crate::forced;
 use crate::handle::{Handle, Shared};
-use crate::identity::{self, Keeper};
+use crate::identity::{self, IdentityStore};
 use crate::machine::StateMachine;
-use crate::maintenance::{self, KeeperThread, Save};
+use crate::maintenance::{self, MaintenanceThread, Save};
 use crate::peers::Links;
 use crate::writer::{self, Writer};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,39 +24,38 @@ use storage::{DataDir, StateStore, Stores};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-/// Time a stop may take beyond the time given to requests in flight: the last batch, one sync, one
-/// flush of the state.
+/// Shutdown time allowed on top of the request deadline, for the last batch, one sync and one state flush.
 const STOP_GRACE: Duration = Duration::from_secs(30);
-/// How much more than the admitted commands may be uncommitted before raft-rs drops proposals:
-/// framing, and entries of a leadership just lost. Admission is the bound clients meet.
+/// Uncommitted bytes that raft-rs allows beyond the admission limit, for framing and for entries of a previous term.
+/// Clients should hit the admission limit first.
 const UNCOMMITTED_SLACK_BYTES: u64 = 16 << 20;
 
-/// The running group. Dropping it without [`Group::shutdown`] ends it as a crash would: nothing
-/// acknowledged is lost, nothing is flushed. Its threads are gone when the runtime has let go of the driver.
+/// The running group. Dropping it without [`Group::shutdown`] behaves like a crash: nothing is flushed, but nothing
+/// acknowledged is lost. Its threads are joined when the runtime drops the driver.
 #[derive(Debug)]
 pub struct Group {
     driver: DriverTask,
     stop_tx: Option<oneshot::Sender<Stop>>,
-    rest: Rest,
+    workers: Workers,
 }
 
-/// What remains to be ended after the driver.
-struct Rest {
+/// Resources to shut down after the driver has stopped.
+struct Workers {
     threads: Threads,
     state: StateStore,
-    identity: Arc<Mutex<Keeper>>,
+    identity: Arc<Mutex<IdentityStore>>,
     shared: Arc<Shared>,
 }
 
-impl std::fmt::Debug for Rest {
+impl std::fmt::Debug for Workers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Rest")
+        f.debug_struct("Workers")
             .field("threads", &self.threads)
             .finish_non_exhaustive()
     }
 }
 
-/// The threads, until somebody has joined them.
+/// Handles of the threads that have not been joined yet.
 #[derive(Clone, Debug)]
 struct Threads(Arc<Mutex<Vec<thread::JoinHandle<()>>>>);
 
@@ -76,8 +75,8 @@ impl Threads {
     }
 }
 
-/// Joins the threads of a driver that was dropped instead of stopped: a process that exits while they use
-/// the engine would be aborted by its exit handlers.
+/// Joins the threads if the driver is dropped instead of stopped. If the process exited while they use the storage
+/// engine, its exit handlers would abort it.
 struct JoinOnDrop(Option<Threads>);
 
 impl JoinOnDrop {
@@ -94,7 +93,7 @@ impl Drop for JoinOnDrop {
     }
 }
 
-/// The driver task; ends with its owner.
+/// The driver task; aborted on drop.
 #[derive(Debug)]
 struct DriverTask(Option<JoinHandle<Result<DriverEnd, FatalError>>>);
 
@@ -107,9 +106,9 @@ impl Drop for DriverTask {
 }
 
 impl Group {
-    /// Opens the core on the stores (replay starts from the applied index), spawns driver task, log
-    /// writer thread, apply thread and keeper thread. Returns when they run; replay of the log goes
-    /// on behind `read_barrier`. Must be called on a tokio runtime.
+    /// Opens the core on the stores and spawns the driver task and the log writer, apply and maintenance threads.
+    /// Returns once they run. Replay from the applied index continues in the background, and `read_barrier` waits for
+    /// it. Must be called on a tokio runtime.
     ///
     /// # Errors
     /// [`StartError`]; nothing was voted, proposed or applied then.
@@ -122,7 +121,7 @@ impl Group {
     ) -> Result<(Handle<S::Reply>, Group), StartError> {
         config.validate().map_err(StartError::Config)?;
         let runtime = tokio::runtime::Handle::try_current().map_err(StartError::NoRuntime)?;
-        let identity = Keeper::open(&config, directory, &stores)?;
+        let identity = IdentityStore::open(&config, directory, &stores)?;
         let core = open_core(&config, &stores, identity.incarnation())?;
         let flushed_index = stores.state.flushed_index().map_err(StartError::Log)?;
         let shared = Arc::new(Shared::new(
@@ -132,14 +131,14 @@ impl Group {
         ));
         let identity = Arc::new(Mutex::new(identity));
         let state = stores.state.clone();
-        let (threads, lines, stop_tx) = spawn_threads(machine, stores, &shared, &identity)?;
+        let (threads, channels, stop_tx) = spawn_threads(machine, stores, &shared, &identity)?;
         let (handle, inbox) = Handle::new(Arc::clone(&shared));
         let driver = {
             // The driver's ticker needs the runtime.
             let _entered = runtime.enter();
             let ports = Ports {
                 inbox,
-                lines,
+                channels,
                 links,
             };
             Driver::new(&config, core, Arc::clone(&shared), ports)
@@ -148,14 +147,14 @@ impl Group {
         let mut unstopped = JoinOnDrop(Some(threads.clone()));
         let driver = DriverTask(Some(runtime.spawn(async move {
             let end = driver.run().await;
-            // A shutdown joins the threads where waiting does no harm. A driver that ends because its group was
-            // dropped, before the abort reaches it, has to join them itself.
+            // A shutdown joins the threads where blocking is harmless. If the group was dropped and the driver exits
+            // before the abort reaches it, it must join them itself.
             if !end.as_ref().is_ok_and(|end| end.is_abandoned) {
                 unstopped.disarm();
             }
             end
         })));
-        let rest = Rest {
+        let workers = Workers {
             threads,
             state,
             identity,
@@ -166,7 +165,7 @@ impl Group {
             Group {
                 driver,
                 stop_tx: Some(stop_tx),
-                rest,
+                workers,
             },
         ))
     }
@@ -175,18 +174,18 @@ impl Group {
     /// watermark, joins task and threads.
     ///
     /// # Errors
-    /// [`FatalError`] if the group had died or dies on the way. What was acknowledged is safe even then.
+    /// [`FatalError`] if the group died before or during the shutdown. Acknowledged writes are safe even then.
     pub async fn shutdown(mut self, deadline: Duration) -> Result<(), FatalError> {
-        self.rest.shared.stopping.store(true, Ordering::Release);
+        self.workers.shared.stopping.store(true, Ordering::Release);
         if let Some(stop_tx) = self.stop_tx.take() {
-            // A driver that died meanwhile does not listen; its result says why.
+            // If the driver has already died, its result carries the reason.
             let _ = stop_tx.send(Stop { deadline });
         }
         let limit = deadline + STOP_GRACE;
         let ended = tokio::time::timeout(limit, self.driver_result()).await;
         let end = ended.map_err(|_| FatalError::StopDeadline(limit))?;
-        let rest = self.rest;
-        let finish = tokio::task::spawn_blocking(move || rest.finish(end));
+        let workers = self.workers;
+        let finish = tokio::task::spawn_blocking(move || workers.finish(end));
         match tokio::time::timeout(STOP_GRACE, finish).await {
             Ok(Ok(result)) => result,
             Ok(Err(error)) => Err(FatalError::Panicked {
@@ -197,15 +196,15 @@ impl Group {
         }
     }
 
-    /// The data directory's random number, and how many times a group was started on it.
+    /// The data directory's instance ID and incarnation (the number of starts on it).
     pub fn instance(&self) -> (u128, u64) {
-        let identity = self.rest.identity.lock();
+        let identity = self.workers.identity.lock();
         let identity = identity.unwrap_or_else(std::sync::PoisonError::into_inner);
         (identity.instance(), identity.incarnation())
     }
 
-    /// Resolves only if the group dies by itself (failed sync, corruption, panic): the process must
-    /// stop. Cancel-safe.
+    /// Resolves only if the group dies (failed sync, corruption, panic), in which case the process must exit.
+    /// Cancel-safe.
     pub async fn failed(&mut self) -> FatalError {
         match self.driver_result().await {
             Err(error) => error,
@@ -232,7 +231,7 @@ impl Group {
     }
 }
 
-impl Rest {
+impl Workers {
     /// Joins the threads and makes the state durable, so that the next start has nothing to replay.
     fn finish(self, end: Result<DriverEnd, FatalError>) -> Result<(), FatalError> {
         self.threads.join();
@@ -262,20 +261,24 @@ fn open_core(config: &Config, stores: &Stores, incarnation: u64) -> Result<Core,
     Ok(Core::open(core_config, stores.log.clone())?)
 }
 
-/// The threads, the driver's ends of their channels, and the end that stops the driver.
-type Spawned<R> = (Vec<thread::JoinHandle<()>>, Lines<R>, oneshot::Sender<Stop>);
+/// The threads, the driver's ends of their channels, and the sender that stops the driver.
+type Spawned<R> = (
+    Vec<thread::JoinHandle<()>>,
+    Channels<R>,
+    oneshot::Sender<Stop>,
+);
 
 fn spawn_threads<S: StateMachine>(
     machine: S,
     stores: Stores,
     shared: &Arc<Shared>,
-    identity: &Arc<Mutex<Keeper>>,
+    identity: &Arc<Mutex<IdentityStore>>,
 ) -> Result<Spawned<S::Reply>, StartError> {
     let (reports_tx, reports_rx) = mpsc::channel(REPORTS_MAX);
     let (applied_tx, applied_rx) = mpsc::channel(APPLIED_MAX);
     let (jobs_tx, jobs_rx) = crossbeam_channel::bounded(writer::JOBS_MAX);
     let (work_tx, work_rx) = crossbeam_channel::bounded(apply::QUEUE_MAX);
-    let (duties_tx, duties_rx) = crossbeam_channel::bounded(maintenance::DUTIES_MAX);
+    let (tasks_tx, tasks_rx) = crossbeam_channel::bounded(maintenance::TASKS_MAX);
     let (stop_tx, stop_rx) = oneshot::channel();
     let writer = Writer {
         log: stores.log.clone(),
@@ -294,30 +297,30 @@ fn spawn_threads<S: StateMachine>(
         log: stores.log.clone(),
         applied_tx,
     };
-    let keeper = KeeperThread {
+    let maintenance = MaintenanceThread {
         state: stores.state,
         log: stores.log,
         identity: Arc::clone(identity),
-        duties_rx,
+        tasks_rx,
         reports_tx: reports_tx.clone(),
     };
     let threads = vec![
         spawn("log writer", reports_tx.clone(), move || writer.run())?,
         spawn("apply", reports_tx.clone(), move || apply.run())?,
-        spawn("keeper", reports_tx, move || keeper.run())?,
+        spawn("maintenance", reports_tx, move || maintenance.run())?,
     ];
-    let lines = Lines {
+    let channels = Channels {
         jobs_tx,
         work_tx,
-        duties_tx,
+        tasks_tx,
         reports_rx,
         applied_rx,
         stop_rx,
     };
-    Ok((threads, lines, stop_tx))
+    Ok((threads, channels, stop_tx))
 }
 
-/// Spawns a part of the group; its failure or panic is reported to the driver, which ends the group.
+/// Spawns a worker thread. Its error or panic is reported to the driver, which stops the group.
 fn spawn(
     part: &'static str,
     reports_tx: mpsc::Sender<Report>,
@@ -332,7 +335,7 @@ fn spawn(
                 message: panic_message(panic.as_ref()),
             },
         };
-        // A driver that ended already has its own reason.
+        // If the driver has already stopped, it has its own error.
         let _ = reports_tx.blocking_send(Report::Failed(failure));
     };
     thread::Builder::new()

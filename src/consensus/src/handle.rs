@@ -1,5 +1,5 @@
-//! How services talk to the group: admission, submission, read barriers. Owns the bounds on what may
-//! be in flight; what happens to an admitted command is the driver's business.
+//! The group's client interface: admission control, proposals and read barriers. Enforces the limits on requests in
+//! flight; the driver handles admitted commands.
 
 use crate::clock::{self, LogClock};
 use crate::config::Config;
@@ -17,28 +17,27 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// Read barriers waiting for the driver. A service bounds its requests in flight far below; this
-/// only keeps the queue from growing without end if it does not.
+/// Capacity of the read queue. Services limit their requests to far fewer; this is a backstop.
 pub(crate) const READS_MAX: usize = 65_536;
 
-/// Of these places, so many are left to whoever is not [`Priority::Ordinary`].
+/// Read queue slots reserved for priorities above [`Priority::Ordinary`].
 const READS_RESERVED: usize = READS_MAX / 8;
 
-/// Who still finds room when very many wait. Each leaves an eighth of it to every one that comes after it here, so
-/// that no flood of clients keeps the group from what holds it together.
+/// Admission priority under load. Each level leaves an eighth of the capacity to every higher level, so that a flood of
+/// client requests cannot lock out the cluster's own work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Priority {
-    /// What clients ask for in any number.
+    /// Regular client requests.
     #[default]
     Ordinary,
-    /// What people, or those who look after others, ask for now and then.
+    /// Occasional requests from operators or controllers.
     Urgent,
-    /// What the node itself must have done.
+    /// The member's own essential work.
     Vital,
 }
 
 impl Priority {
-    /// How much of a bound it may use up.
+    /// The part of `max` that this priority may use.
     fn share(self, max: usize) -> usize {
         let reserved = max / 8;
         match self {
@@ -49,30 +48,30 @@ impl Priority {
     }
 }
 
-/// Answers one command.
+/// Sends the reply to one command.
 pub(crate) type ReplyTx<R> = oneshot::Sender<Result<R, ProposeError>>;
 
-/// A command on its way to the driver.
+/// A command queued for the driver.
 pub(crate) struct Proposal<R> {
     pub(crate) command: Bytes,
     pub(crate) waiter: Waiter<R>,
 }
 
-/// Who waits for a command's reply. Dropped without an answer, it means "unknown whether applied".
+/// The sender of a command's reply. Dropping it unanswered reports an unknown outcome.
 pub(crate) struct Waiter<R> {
     reply_tx: ReplyTx<R>,
     permit: Permit,
 }
 
 impl<R> Waiter<R> {
-    /// Answers. A client that gave up does not listen any more; that is its right.
+    /// Sends the reply. The client may have gone away.
     pub(crate) fn answer(self, reply: Result<R, ProposeError>) {
         let Waiter { reply_tx, permit } = self;
         if reply.is_err() {
             let failed = &permit.shared.counters.proposals_failed;
             failed.fetch_add(1, Ordering::Relaxed);
         }
-        // Before the reply: a client that submits its next command then finds the room of this one.
+        // Release the permit first, so that the client's next command is admitted.
         drop(permit);
         let _ = reply_tx.send(reply);
     }
@@ -81,27 +80,27 @@ impl<R> Waiter<R> {
 /// A reader waiting for its barrier.
 pub(crate) struct ReadTx {
     pub(crate) ready_tx: oneshot::Sender<Result<(), ReadError>>,
-    /// Whether it reads what is applied. If not, it waits for the round alone.
+    /// Whether it also waits for the read index to be applied, or only for the round.
     pub(crate) reads_state: bool,
 }
 
 impl ReadTx {
-    /// Answers. A reader that gave up does not listen any more.
+    /// Sends the result. The reader may have gone away.
     pub(crate) fn answer(self, result: Result<(), ReadError>) {
         let _ = self.ready_tx.send(result);
     }
 }
 
-/// What handles, driver and threads share.
+/// State shared by the handles, the driver and the worker threads.
 pub(crate) struct Shared {
     pub(crate) status: ArcSwap<Status>,
     pub(crate) counters: Counters,
-    /// See `Core::reads_locally`; the driver keeps it, a barrier passes at once while it is set.
+    /// Mirrors `Core::reads_locally`. Maintained by the driver; read barriers return immediately while it is set.
     pub(crate) reads_locally: AtomicBool,
     pub(crate) stopping: AtomicBool,
-    /// What entries are stamped with; the driver tells it where the log stands.
+    /// Source of entry timestamps. The driver keeps it in step with the log.
     pub(crate) log_clock: LogClock,
-    /// The members that founded the cluster.
+    /// The cluster's initial voters.
     pub(crate) founders: Vec<u64>,
     pending_count: AtomicUsize,
     pending_bytes: AtomicUsize,
@@ -135,12 +134,12 @@ impl Shared {
     fn admit(self: &Arc<Self>, bytes: usize, priority: Priority) -> Result<Permit, ProposeError> {
         let count = self.pending_count.fetch_add(1, Ordering::Relaxed) + 1;
         let pending = self.pending_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        // From here on the drop of the permit gives back what was taken.
+        // From here on, dropping the permit undoes both increments.
         let permit = Permit {
             shared: Arc::clone(self),
             bytes,
         };
-        // One command is always admitted, or one larger than the bound would never be.
+        // Always admit one command, or one larger than the byte limit could never run.
         let is_full =
             count > priority.share(self.count_max) || pending > priority.share(self.bytes_max);
         if is_full && count > 1 {
@@ -150,7 +149,7 @@ impl Shared {
     }
 }
 
-/// The room one command takes while in flight.
+/// The capacity held by one command in flight.
 struct Permit {
     shared: Arc<Shared>,
     bytes: usize,
@@ -165,7 +164,7 @@ impl Drop for Permit {
     }
 }
 
-/// How services talk to the group; cheap to clone.
+/// The client interface of a group. Cheap to clone.
 pub struct Handle<R> {
     proposals_tx: mpsc::Sender<Proposal<R>>,
     reads_tx: mpsc::Sender<ReadTx>,
@@ -206,7 +205,7 @@ pub(crate) struct Inbox<R> {
 
 impl<R: Send + 'static> Handle<R> {
     pub(crate) fn new(shared: Arc<Shared>) -> (Self, Inbox<R>) {
-        // Admission bounds what may be queued, so a queue of that size is never full.
+        // Admission control keeps this queue from ever filling up.
         let (proposals_tx, proposals_rx) = mpsc::channel(shared.count_max);
         let (reads_tx, reads_rx) = mpsc::channel(READS_MAX);
         let (controls_tx, controls_rx) = mpsc::channel(CONTROLS_MAX);
@@ -230,7 +229,7 @@ impl<R: Send + 'static> Handle<R> {
         )
     }
 
-    /// The same handle for somebody else: what it submits and reads has this priority.
+    /// A clone of this handle whose commands and reads have the given priority.
     pub fn with_priority(&self, priority: Priority) -> Handle<R> {
         Handle {
             priority,
@@ -238,20 +237,20 @@ impl<R: Send + 'static> Handle<R> {
         }
     }
 
-    /// Admits the command (order of successful calls on one task = order in the log) and returns the
-    /// pending reply. Never blocks, never waits.
+    /// Admits the command and returns its pending reply, without blocking. Successful calls from one task are appended
+    /// to the log in call order.
     ///
     /// # Errors
-    /// `TooLarge`, `Overloaded` (a bound of count or bytes is reached) or `Stopping`; in each case
-    /// the command is not and never will be applied.
+    /// `TooLarge`, `Overloaded` (the count or byte limit is reached) or `Stopping`. In each case, the command will
+    /// never be applied.
     pub fn submit(&self, command: Bytes) -> Result<PendingReply<R>, ProposeError> {
         self.submit_as(self.priority, command)
     }
 
-    /// [`Handle::submit`] with another priority. It decides who finds room, not who comes first.
+    /// [`Handle::submit`] with an explicit priority. Priority affects admission, not ordering.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Handle::submit`].
     pub fn submit_as(
         &self,
         priority: Priority,
@@ -291,14 +290,14 @@ impl<R: Send + 'static> Handle<R> {
         self.submit(command)?.await
     }
 
-    /// Returns once a local read sees everything acknowledged before the call: a ReadIndex round
-    /// shared by all who wait, then the wait for applied. Cancel-safe. The wait is bounded: the
-    /// driver fails a round that lasts some election timeouts.
+    /// Returns once a local read sees every write acknowledged before the call: runs a ReadIndex round shared by all
+    /// waiting readers, then waits until that index is applied. The driver fails a round after a few election timeouts.
+    /// Cancel-safe.
     ///
     /// # Errors
     /// See [`ReadError`]; always safe to retry.
     pub async fn read_barrier(&self) -> Result<(), ReadError> {
-        // Pairs with the driver's release: what it had applied when it set the flag is visible here.
+        // Pairs with the driver's release store: everything applied before the flag was set is visible.
         if self.shared.reads_locally.load(Ordering::Acquire) {
             return Ok(());
         }
@@ -312,8 +311,8 @@ impl<R: Send + 'static> Handle<R> {
         result
     }
 
-    /// Returns once the leader that this node follows, or is, is known to have led at some time since the call. Shares
-    /// its round with the read barriers, but waits for nothing to be applied. Cancel-safe.
+    /// Confirms that the current leader (this member or the one it follows) was still leader at some point after the
+    /// call. Shares its round with read barriers, but does not wait for apply. Cancel-safe.
     ///
     /// # Errors
     /// As for [`Handle::read_barrier`].
@@ -324,13 +323,13 @@ impl<R: Send + 'static> Handle<R> {
         self.read_round(false).await
     }
 
-    /// The time of the log, in ms since 1970: on the leader the stamp that an entry proposed now would bear, elsewhere
-    /// about that. Goes on evenly when somebody sets the clock of the machine.
+    /// Log time, in ms since the Unix epoch: on the leader, the timestamp that an entry proposed now would get;
+    /// elsewhere, an estimate of it. Advances smoothly when the system clock is set.
     pub fn time_ms(&self) -> u64 {
         self.shared.log_clock.now_ms()
     }
 
-    /// The wall clock of this machine, in ms since 1970. It may jump.
+    /// This machine's wall clock, in ms since the Unix epoch. It may jump.
     pub fn wall_ms(&self) -> u64 {
         clock::wall_ms()
     }
@@ -356,9 +355,9 @@ impl<R: Send + 'static> Handle<R> {
         ready_rx.await.unwrap_or(Err(ReadError::Stopping))
     }
 
-    /// Changes the membership, on the leader. `context` reaches every state machine with the change.
-    /// Resolves when the change is applied here and, if several members change, complete. Dropping the
-    /// future abandons the answer, not the change. Bound the wait: without a quorum it may take for ever.
+    /// Changes the membership; leader only. `context` is passed to every state machine with the change. Resolves when
+    /// the change is applied here and any joint membership has been left. Dropping the future does not cancel the
+    /// change. Use a timeout: without a quorum, this may never resolve.
     ///
     /// # Errors
     /// [`ChangeError`]; each variant says whether anything happened.
@@ -382,8 +381,8 @@ impl<R: Send + 'static> Handle<R> {
         reply_rx.await.unwrap_or(Err(ChangeError::Stopping))
     }
 
-    /// Hands leadership over, to `to` or else to the voter with the longest log; resolves to the new leader,
-    /// within about an election timeout. Proposals are refused meanwhile.
+    /// Transfers leadership to `to`, or by default to the voter with the longest log. Resolves to the new leader within
+    /// about an election timeout. Proposals are rejected in the meantime.
     ///
     /// # Errors
     /// [`TransferError`].
@@ -395,21 +394,21 @@ impl<R: Send + 'static> Handle<R> {
         reply_rx.await.unwrap_or(Err(TransferError::Unavailable))
     }
 
-    /// What the node knows of itself.
+    /// The current status of this member.
     pub fn status(&self) -> Arc<Status> {
         self.shared.status.load_full()
     }
 
-    /// How long ago the oldest entry still in the log was proposed, by this machine's wall clock: a member that
-    /// was away for longer needs a snapshot. `None` as for [`Status::oldest_entry_ms`].
+    /// Age of the oldest log entry by this machine's wall clock. A member that was down for longer needs a snapshot.
+    /// `None` as for [`Status::oldest_entry_ms`].
     pub fn oldest_entry_age(&self) -> Option<Duration> {
         let proposed = self.status().oldest_entry_ms?;
-        // The stamp is of the leader's clock, which may be ahead of this one.
+        // The timestamp comes from the leader's clock, which may be ahead of ours.
         let age_ms = clock::wall_ms().saturating_sub(proposed);
         Some(Duration::from_millis(age_ms))
     }
 
-    /// The members that founded the cluster: what every member's log begins with.
+    /// The cluster's initial voters: the membership that every member's log starts from.
     pub fn founders(&self) -> &[u64] {
         &self.shared.founders
     }
@@ -419,8 +418,8 @@ impl<R: Send + 'static> Handle<R> {
         &self.shared.counters
     }
 
-    /// Resolves to the leader when one is known (used at start-up and by health checks). Never
-    /// resolves on a group that died before it had one: bound the wait. Cancel-safe.
+    /// Resolves to the leader once one is known. Use a timeout: this never resolves if the group dies first.
+    /// Cancel-safe.
     pub async fn leader_known(&self) -> u64 {
         let mut leader_rx = self.leader_rx.clone();
         let known = leader_rx
@@ -433,8 +432,8 @@ impl<R: Send + 'static> Handle<R> {
         }
     }
 
-    /// Resolves when the leader this node knows of is another than at the call, or none. Never resolves
-    /// on a group that died: bound the wait. Cancel-safe.
+    /// Resolves when the known leader changes or is lost. Use a timeout: this never resolves if the group has died.
+    /// Cancel-safe.
     pub async fn leader_changed(&self) {
         let mut leader_rx = self.leader_rx.clone();
         leader_rx.mark_unchanged();
@@ -454,7 +453,7 @@ impl<R> Future for PendingReply<R> {
     type Output = Result<R, ProposeError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        // A waiter dropped without an answer: the group died with the command in flight.
+        // The waiter was dropped unanswered: the group died with the command in flight.
         Pin::new(&mut self.reply_rx).poll(cx).map(|reply| {
             reply.unwrap_or(Err(ProposeError::Stopping {
                 outcome_unknown: true,

@@ -1,5 +1,5 @@
-//! Whose data directory this is, and the watermark: the lowest point its log may end at. Checks both
-//! at start, advances the watermark while running. The file itself is `storage`'s.
+//! The data directory's identity and watermark (the minimum index, term and vote that its log must hold). Both are
+//! checked at startup, and the watermark advances while running. `storage` owns the file format.
 
 use crate::config::Config;
 use crate::core::Ballot;
@@ -10,13 +10,14 @@ use raft::eraftpb::ConfState;
 use storage::{DataDir, Identity, LogStore, LogWrite, Stores, Watermark};
 
 /// The open directory and the identity last saved into it.
-pub(crate) struct Keeper {
+pub(crate) struct IdentityStore {
     directory: DataDir,
     identity: Identity,
 }
 
-impl Keeper {
-    /// Checks the identity against configuration and log, founds a new directory, and counts the start.
+impl IdentityStore {
+    /// Checks the identity against the configuration and the log, initializes a new directory, and increments the
+    /// incarnation.
     pub(crate) fn open(
         config: &Config,
         mut directory: DataDir,
@@ -24,7 +25,7 @@ impl Keeper {
     ) -> Result<Self, StartError> {
         let identity = match directory.identity() {
             Some(identity) => identity.clone(),
-            None => found(config, stores)?,
+            None => new_identity(config, stores)?,
         };
         check(config, &identity)?;
         check_watermark(&stores.log, &identity.watermark)?;
@@ -39,9 +40,9 @@ impl Keeper {
         directory
             .save_identity(&identity)
             .map_err(StartError::Identity)?;
-        // After the identity: a crash in between leaves a directory that is still plainly new.
+        // Written after the identity: a crash in between leaves a directory that is still recognizably new.
         save_founders(config, stores, &identity)?;
-        Ok(Keeper {
+        Ok(IdentityStore {
             directory,
             identity,
         })
@@ -52,7 +53,7 @@ impl Keeper {
         self.identity.incarnation
     }
 
-    /// Random number of the data directory.
+    /// Random instance ID of the data directory.
     pub(crate) fn instance(&self) -> u128 {
         self.identity.instance
     }
@@ -63,7 +64,7 @@ impl Keeper {
         self.identity.watermark
     }
 
-    /// Term and vote are durable in the log; called before the vote leaves the node.
+    /// Records a term and vote that are durable in the log. Must be called before the vote is sent.
     pub(crate) fn save_ballot(&mut self, ballot: Ballot) -> Result<(), storage::Error> {
         self.save(Watermark {
             term: ballot.term,
@@ -72,8 +73,8 @@ impl Keeper {
         })
     }
 
-    /// The log is durable and committed up to `index`. Committed, because an entry that is only
-    /// durable may rightly be replaced by a later leader, and the log then ends below it.
+    /// Records that the log is durable and committed up to `index`. Uncommitted entries do not count: a later leader
+    /// may legitimately truncate them.
     pub(crate) fn save_index(&mut self, index: u64) -> Result<(), storage::Error> {
         let index = index.max(self.identity.watermark.index);
         self.save(Watermark {
@@ -96,8 +97,8 @@ impl Keeper {
     }
 }
 
-/// The identity of a directory that has none. Only an empty one may be taken over.
-fn found(config: &Config, stores: &Stores) -> Result<Identity, StartError> {
+/// Creates the identity for a directory that has none. The directory must be empty.
+fn new_identity(config: &Config, stores: &Stores) -> Result<Identity, StartError> {
     let has_founders = stores
         .log
         .value(codec::FOUNDERS)
@@ -138,8 +139,7 @@ fn check(config: &Config, identity: &Identity) -> Result<(), StartError> {
     Ok(())
 }
 
-/// A log that ends below the watermark lost what this node promised to keep: an entry it
-/// acknowledged, or its vote. It must not vote again.
+/// Rejects a log below the watermark. It lost an acknowledged entry or a vote, so the member must not vote again.
 fn check_watermark(log: &LogStore, watermark: &Watermark) -> Result<(), StartError> {
     if log.last_index() < watermark.index {
         return Err(StartError::LogBehindWatermark {
@@ -171,7 +171,7 @@ fn check_watermark(log: &LogStore, watermark: &Watermark) -> Result<(), StartErr
     Ok(())
 }
 
-/// The members that founded the cluster.
+/// The cluster's initial voters.
 pub(crate) fn founders(log: &LogStore) -> Result<Vec<u64>, StartError> {
     match log.value(codec::FOUNDERS).map_err(StartError::Log)? {
         Some(bytes) => codec::decode_conf_state(&bytes)
@@ -181,8 +181,7 @@ pub(crate) fn founders(log: &LogStore) -> Result<Vec<u64>, StartError> {
     }
 }
 
-/// Stores the founding membership in a log that has none. It is never read again once the state
-/// holds a membership.
+/// Stores the initial membership in a log that has none. A membership in the state takes precedence over it.
 fn save_founders(config: &Config, stores: &Stores, identity: &Identity) -> Result<(), StartError> {
     if stores.conf_state.is_some()
         || stores
@@ -194,7 +193,7 @@ fn save_founders(config: &Config, stores: &Stores, identity: &Identity) -> Resul
         return Ok(());
     }
     if identity.watermark != Watermark::default() || stores.log.last_index() > 0 {
-        // The core refuses to open without a membership, and says so.
+        // The core reports the missing membership when it is opened.
         return Ok(());
     }
     let founders = ConfState {

@@ -1,11 +1,11 @@
-//! How a thread of the group waits for work.
+//! Blocking receive for the worker threads.
 
 use crossbeam_channel::{Receiver, Select};
 
-/// The next item; `None` when the senders are gone and the queue is empty.
+/// Blocks for the next item. Returns `None` when the queue is empty and all senders are gone.
 ///
-/// Sleeps at once. `Receiver::recv` first spins and then yields several times, which never pays here: the next item is
-/// a sync or a round trip away, and each yield on a busy machine is a switch to another thread and back.
+/// Parks immediately. `Receiver::recv` spins and yields first, which never helps here: the next item is a sync or a
+/// round trip away, and each yield on a busy machine costs two context switches.
 pub(crate) fn next<T>(queue_rx: &Receiver<T>) -> Option<T> {
     let mut select = Select::new();
     select.recv(queue_rx);

@@ -1,18 +1,16 @@
-//! One Raft group on raft-rs: a sans-io core, a tokio driver, a log writer thread, an apply thread
-//! and a keeper thread.
+//! One Raft group on raft-rs: a sans-I/O core, a tokio driver, and log writer, apply and maintenance threads.
 //!
-//! * [`Group::start`] opens the group on its stores and spawns the parts; [`Group::shutdown`] joins
-//!   them; [`Group::failed`] tells when they died.
-//! * [`Handle`] is how services talk to the group: submit a command, await its reply, pass a read
-//!   barrier, look at the [`Status`].
-//! * [`StateMachine`] is what the group replicates.
-//! * [`core`] is the consensus algorithm without clock, socket, disk or thread; a simulator drives
-//!   it directly.
+//! - [`Group::start`] opens the group on its stores and spawns these parts; [`Group::shutdown`] joins them;
+//!   [`Group::failed`] resolves if one of them dies.
+//! - [`Handle`] is the client interface: submit a command, await its reply, wait for a read barrier, get the
+//!   [`Status`].
+//! - [`StateMachine`] is what the group replicates.
+//! - [`core`] is the consensus algorithm without clock, sockets, disk or threads; the simulator drives it directly.
 //!
 //! # A first state machine
 //!
-//! A state machine turns a command into changes of the stored state and a reply. It is given the same commands in the
-//! same order on every member, so it must look at nothing else: no clock, no random number, no order of a hash map.
+//! A state machine turns a command into state changes and a reply. Every member applies the same commands in the same
+//! order, so the result must depend on nothing else: no clock, no randomness, no hash map iteration order.
 //!
 //! ```
 //! use bytes::Bytes;
@@ -22,7 +20,7 @@
 //!
 //! const COUNTERS: Family = Family("counters");
 //!
-//! /// Counts how often each name was said.
+//! /// Counts how often each name was submitted.
 //! struct Counter;
 //!
 //! impl StateMachine for Counter {
@@ -52,11 +50,11 @@
 //! let (handle, group) = Group::start(config, directory, stores, Counter, Links::none())?;
 //! handle.leader_known().await;
 //!
-//! // A command: durable on a majority and applied once its reply is here.
+//! // A command: durable on a majority and applied once its reply arrives.
 //! assert_eq!(handle.propose(Bytes::from("visits")).await?, 1);
 //! assert_eq!(handle.propose(Bytes::from("visits")).await?, 2);
 //!
-//! // A query: after the barrier the local state holds everything that was answered before it.
+//! // A query: after the barrier the local state holds every write acknowledged before it.
 //! handle.read_barrier().await?;
 //! assert_eq!(state.view().get(COUNTERS, b"visits")?.as_deref(), Some(&[2][..]));
 //!
@@ -65,16 +63,16 @@
 //! # }
 //! ```
 //!
-//! What a machine keeps in memory beside the store it reads again in [`StateMachine::restored`], when a snapshot has
-//! replaced the state. Several state machines share one group by a tag in their commands and families of their own.
+//! A state machine that caches data in memory must reload it in [`StateMachine::restored`], which is called after a
+//! snapshot has replaced the state. Several state machines can share one group by tagging their commands and using
+//! separate column families.
 //!
-//! Several members need [`Links`] that carry their messages. The crate `replica` has them, and puts store, group and
-//! links together; `example/replicated_counter.rs` runs three members with it.
+//! A group with several members needs [`Links`] to carry its messages. The `replica` crate provides them and wires up
+//! the store, group and links; `example/replicated_counter.rs` uses it to run three members.
 //!
 //! # Boundaries
 //!
-//! raft-rs types never leave this crate. What a command means is the state machine's business; how
-//! bytes become durable is `storage`'s.
+//! raft-rs types never leave this crate. The state machine interprets commands, and `storage` makes bytes durable.
 
 mod config;
 mod control;
@@ -105,7 +103,7 @@ pub mod payload;
 mod peers;
 pub mod simulation;
 
-pub use bootstrap::{NewGroup, RefoundError, refound};
+pub use bootstrap::{BootstrapError, NewGroup, bootstrap_from_snapshot};
 pub use config::{Config, Tuning};
 pub use control::{ChangeError, TransferError};
 pub use core::{ChangeRefused, MemberChange, Message, MessageError, Position};
@@ -114,8 +112,14 @@ pub use forced::{ForceError, force_new_cluster, force_new_cluster_with_command};
 pub use group::Group;
 pub use handle::{Handle, PendingReply, Priority};
 pub use machine::{ApplyContext, MachineError, Membership, StateMachine};
-pub use peers::{Ended, InstallError, Links, Nobody, PeerHandle, PeerInbox, Peers, peer_channel};
+pub use peers::{Ended, InstallError, Links, NoPeers, PeerHandle, PeerInbox, Peers, peer_channel};
 pub use status::{
     Counters, PeerProgress, Replication, Role, SnapshotCounters, SnapshotDirection,
     SnapshotTransfer, Status, SyncHistogram, SyncHistogramSnapshot,
+};
+
+// Former names, kept for existing callers.
+#[doc(hidden)]
+pub use self::{
+    BootstrapError as RefoundError, NoPeers as Nobody, bootstrap_from_snapshot as refound,
 };

@@ -1,5 +1,5 @@
-//! The replicated state machine as this crate sees it: bytes in, a reply out, changes in a batch.
-//! Owns the contract between the apply thread and the machine; implements no machine.
+//! The contract between the apply thread and a replicated state machine: command bytes in, a reply and a batch of
+//! changes out.
 
 use bytes::Bytes;
 use storage::{Applied, ApplyBatch, StateStore};
@@ -7,7 +7,7 @@ use storage::{Applied, ApplyBatch, StateStore};
 /// A replicated state machine. `apply` must be deterministic: no clock, no randomness, no hash-map
 /// order. Two machines that applied the same log hold the same bytes.
 pub trait StateMachine: Send + 'static {
-    /// What a command answers to the client that submitted it.
+    /// The reply to the client that submitted a command.
     type Reply: Send + 'static;
 
     /// Applies one command.
@@ -22,8 +22,8 @@ pub trait StateMachine: Send + 'static {
         batch: &mut ApplyBatch<'_>,
     ) -> Result<Self::Reply, MachineError>;
 
-    /// A membership change took effect. Deterministic like `apply`. Nothing to do for a machine that keeps no list of
-    /// members of its own.
+    /// Called when a membership change takes effect. Must be deterministic, like `apply`. Only needed by a machine that
+    /// keeps its own member list.
     ///
     /// # Errors
     /// An `Err` is fatal for the node.
@@ -36,25 +36,23 @@ pub trait StateMachine: Send + 'static {
         Ok(())
     }
 
-    /// Whether the batch must be committed now, before the next entry. Asked after every entry; a machine that needs
-    /// the stored state at one exact index says yes there, and finds it in [`StateMachine::committed`].
+    /// Whether the batch must be committed before the next entry. Called after every entry. A machine that needs the
+    /// stored state at an exact index returns true there and reads it in [`StateMachine::committed`].
     fn ends_batch(&self) -> bool {
         false
     }
 
-    /// A batch is committed: the state store now holds everything up to `applied`; publish it to
-    /// readers. Called before any reply of the batch is sent, and again (with an unchanged position)
-    /// after a housekeeping batch that changed something. Nothing to do for a machine whose readers look into the
-    /// store alone.
+    /// Called when the state store holds everything up to `applied`, so that the machine can publish it to readers.
+    /// Runs before any reply of the batch is sent, and again (with the same position) after a housekeeping batch that
+    /// wrote something. Not needed if readers only use the store.
     fn committed(&mut self, _applied: Applied) {}
 
-    /// The whole state is about to be replaced by a snapshot of another member. From the moment in which readers see
-    /// the new state until [`StateMachine::restored`] returns, what is kept in memory does not fit it.
+    /// Called before another member's snapshot replaces the whole state. In-memory data is stale from the moment
+    /// readers see the new state until [`StateMachine::restored`] returns.
     fn replacing(&mut self) {}
 
-    /// The whole state was replaced by a snapshot of another member: read anew whatever is kept in memory, and
-    /// publish it. Nothing to do for a machine that keeps nothing in memory; any other must implement it, or it goes on
-    /// with what is no longer true.
+    /// Called after another member's snapshot has replaced the whole state. A machine that keeps data in memory must
+    /// reload and publish it here, or it continues with stale data.
     ///
     /// # Errors
     /// An `Err` is fatal for the node.
@@ -62,8 +60,8 @@ pub trait StateMachine: Send + 'static {
         Ok(())
     }
 
-    /// One small, bounded step of housekeeping when the apply thread has nothing better to do (and
-    /// now and then under load). Returns whether more is left. Changes no meaning.
+    /// Runs one small, bounded housekeeping step when the apply thread is idle, and periodically under load. Returns
+    /// whether more work remains. Must not change the logical state.
     ///
     /// # Errors
     /// An `Err` is fatal for the node.
@@ -72,39 +70,38 @@ pub trait StateMachine: Send + 'static {
     }
 }
 
-/// The membership after a change, and what the one who asked for the change added to it.
+/// The membership after a change, with the proposer's context.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
     /// Voters.
     pub voters: Vec<u64>,
-    /// Voters of the membership that is being left; empty unless the change is a joint one and not
-    /// complete.
+    /// Voters of the old membership; empty except during a joint change.
     pub outgoing: Vec<u64>,
-    /// Learners, those included that become learners once the change is complete.
+    /// Learners, including members that become learners when the change completes.
     pub learners: Vec<u64>,
-    /// What `Handle::change_members` was given; empty for a change that only completes another.
+    /// The context passed to `Handle::change_members`; empty for the entry that leaves a joint membership.
     pub context: Bytes,
 }
 
-/// Where a command stands in the log.
+/// The log position and time of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ApplyContext {
     /// Index of the log entry that carries the command; commands of one entry share it.
     pub index: u64,
     /// Term of that entry.
     pub term: u64,
-    /// When it was proposed, ms since 1970; never decreases along the log. The leader begins its term with its wall
-    /// clock, and then goes on evenly whatever is done to that. 0 with a change of membership, which carries none.
+    /// Proposal time in ms since the Unix epoch; never decreases along the log. A leader starts from its wall clock and
+    /// then advances smoothly even if that clock is set. 0 for membership changes, which have no timestamp.
     pub time_ms: u64,
 }
 
-/// Why a machine cannot go on.
+/// A fatal state machine error.
 #[derive(Debug, thiserror::Error)]
 pub enum MachineError {
     /// The state store failed.
     #[error("read or write the state")]
     Storage(#[from] storage::Error),
-    /// A command in the log cannot be understood by this version.
+    /// This version cannot decode a command in the log.
     #[error("decode a command of the log: {0}")]
     Command(String),
 }

@@ -1,39 +1,38 @@
-//! The keeper thread: slow duties that must block neither the driver nor the apply thread. It
-//! flushes the state, saves the watermark and takes snapshots when told to; when that is due is the driver's
-//! business.
+//! The maintenance thread: slow tasks that must not block the driver or the apply thread. It flushes the state, saves
+//! the watermark and takes snapshots, as scheduled by the driver.
 
 use crate::driver::Report;
 use crate::error::FatalError;
-use crate::identity::Keeper;
+use crate::identity::IdentityStore;
 use crate::log::codec;
 use crossbeam_channel::Receiver;
 use std::sync::{Arc, Mutex, PoisonError};
 use storage::{LogStore, Snapshot, StateStore};
 use tokio::sync::mpsc;
 
-/// Duties that wait: one to save, and snapshots for a few members. What does not fit is asked for again.
-pub(crate) const DUTIES_MAX: usize = 4;
-/// Entries looked at for the age of the log; some carry no time stamp, never many in a row.
+/// Capacity of the task queue: one save and a few snapshots. The driver retries tasks that do not fit.
+pub(crate) const TASKS_MAX: usize = 4;
+/// Entries scanned for the age of the log. Some have no timestamp, but never many in a row.
 const STAMPLESS_MAX: u64 = 8;
-/// Bytes read to learn that age: one entry of any size, or some small ones.
+/// Read limit for that scan: one entry of any size, or several small ones.
 const OLDEST_BYTES: usize = 64 << 10;
 
-/// What the keeper is asked to do.
+/// A task for the maintenance thread.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Duty {
+pub(crate) enum Task {
     Save(Save),
     /// Takes a snapshot of the state for a member.
     Snapshot {
         to: u64,
     },
-    /// The log has lost acknowledged entries up to `index`: raises the watermark to there, so that the member does not
-    /// start again, and ends the group.
+    /// The log lost acknowledged entries up to `index`. Raises the watermark to it, which prevents a restart, and stops
+    /// the group.
     Halt {
         index: u64,
     },
 }
 
-/// Flushing and saving; one at a time, the driver gives the next after the report.
+/// Saves the watermark, optionally after flushing the state. The driver has at most one in flight.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Save {
     pub(crate) flush: bool,
@@ -41,31 +40,31 @@ pub(crate) struct Save {
     pub(crate) watermark: u64,
 }
 
-/// The keeper and what it works on.
-pub(crate) struct KeeperThread {
+/// State of the maintenance thread.
+pub(crate) struct MaintenanceThread {
     pub(crate) state: StateStore,
     pub(crate) log: LogStore,
-    pub(crate) identity: Arc<Mutex<Keeper>>,
-    pub(crate) duties_rx: Receiver<Duty>,
+    pub(crate) identity: Arc<Mutex<IdentityStore>>,
+    pub(crate) tasks_rx: Receiver<Task>,
     pub(crate) reports_tx: mpsc::Sender<Report>,
 }
 
-impl KeeperThread {
-    /// Works until the driver is gone.
+impl MaintenanceThread {
+    /// Runs until the driver is gone.
     pub(crate) fn run(self) -> Result<(), FatalError> {
-        while let Ok(duty) = self.duties_rx.recv() {
-            let report = match duty {
-                Duty::Save(save) => Report::Kept {
+        while let Ok(task) = self.tasks_rx.recv() {
+            let report = match task {
+                Task::Save(save) => Report::Saved {
                     flushed_index: perform(save, &self.state, &self.identity)?,
                     oldest_ms: self.oldest_ms(),
                 },
-                Duty::Snapshot { to } => Report::Taken {
+                Task::Snapshot { to } => Report::Taken {
                     to,
                     snapshot: self.snapshot(to),
                 },
-                Duty::Halt { index } => return self.halt(index),
+                Task::Halt { index } => return self.halt(index),
             };
-            // The driver ended: it does not need the report, and the queue ends too.
+            // If the driver has stopped, the task queue closes too.
             let _ = self.reports_tx.blocking_send(report);
         }
         Ok(())
@@ -87,18 +86,18 @@ impl KeeperThread {
         match self.state.snapshot() {
             Ok(snapshot) => Some(snapshot),
             Err(error) => {
-                // Whoever needs it asks again; a state that cannot be read stops the node elsewhere.
-                ::log::warn!(target: "raft", "no snapshot for node {to}: {error}");
+                // The core requests it again. An unreadable state stops the member elsewhere.
+                ::log::warn!(target: "raft", "failed to take a snapshot for node {to}: {error}");
                 None
             }
         }
     }
 
-    /// Time stamp of the oldest entry of the log that carries one.
+    /// Timestamp of the oldest log entry that has one.
     fn oldest_ms(&self) -> Option<u64> {
         let first = self.log.first_index();
         let end = (first + STAMPLESS_MAX).min(self.log.last_index() + 1);
-        // The log may be truncated or replaced meanwhile; the next look sees what it is then.
+        // The log may be truncated or replaced concurrently; the next call catches up.
         let records = self.log.read(first..end, OLDEST_BYTES).ok()?;
         records.iter().find_map(|record| {
             let entry = codec::decode_entry(record).ok()?;
@@ -107,16 +106,16 @@ impl KeeperThread {
     }
 }
 
-/// Performs one duty and returns the applied index a crash would keep.
+/// Performs a save and returns the applied index that survives a crash.
 pub(crate) fn perform(
     save: Save,
     state: &StateStore,
-    identity: &Mutex<Keeper>,
+    identity: &Mutex<IdentityStore>,
 ) -> Result<u64, FatalError> {
     if save.flush {
         state.flush().map_err(FatalError::Flush)?;
     }
-    // Only a panic poisons the lock, and that stops the group; the identity in it is whole.
+    // A panic that poisons the lock also stops the group, and leaves the identity consistent.
     let mut identity = identity.lock().unwrap_or_else(PoisonError::into_inner);
     identity
         .save_index(save.watermark)

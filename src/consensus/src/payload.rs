@@ -1,5 +1,5 @@
-//! How commands travel in a log entry: one version byte, the leader's time stamp, then the commands,
-//! each behind its length. Knows nothing of what a command means.
+//! The payload format of a log entry: a version byte, the leader's timestamp, then length-prefixed commands. Commands
+//! are opaque here.
 //!
 //! ```text
 //! version: u8 = 1 | time_ms: u64 LE | (length: u32 LE | bytes)*
@@ -15,10 +15,10 @@ pub const HEADER_BYTES: usize = 9;
 /// Bytes before each command.
 pub const FRAME_BYTES: usize = 4;
 
-/// What is wrong with a payload. All stop the node: skipping a command would diverge from the others.
+/// An undecodable payload. Always fatal: skipping a command would make this member diverge.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PayloadError {
-    /// Written by a version of this software that this one does not know.
+    /// Written by an unknown version of this software.
     #[error(
         "entry payload of version {0}, this node understands version 1: run a newer version of the software"
     )]
@@ -31,7 +31,7 @@ pub enum PayloadError {
     CommandTruncated,
 }
 
-/// Collects commands into one payload.
+/// Packs commands into one payload.
 #[derive(Debug)]
 pub struct Encoder {
     buffer: Vec<u8>,
@@ -78,7 +78,7 @@ impl Encoder {
     }
 }
 
-/// The time stamp of a payload, `None` if it carries none (empty entry) or is not understood.
+/// The timestamp of a payload; `None` for an empty entry or an unknown format.
 pub fn time_ms(payload: &[u8]) -> Option<u64> {
     let header: &[u8; HEADER_BYTES] = payload.first_chunk()?;
     (header[0] == VERSION).then(|| {
@@ -88,7 +88,7 @@ pub fn time_ms(payload: &[u8]) -> Option<u64> {
     })
 }
 
-/// Walks the commands of a payload without copying them.
+/// Iterates over the commands of a payload without copying them.
 #[derive(Debug)]
 pub struct Decoder {
     rest: Bytes,
@@ -116,7 +116,7 @@ impl Decoder {
         })
     }
 
-    /// The leader's stamp.
+    /// The leader's timestamp.
     pub fn time_ms(&self) -> u64 {
         self.time_ms
     }
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn every_truncation_is_an_error_or_a_shorter_list() {
+    fn truncated_payload_decodes_only_at_command_boundaries() {
         let whole = encode(7, &[b"first".to_vec(), b"second".to_vec()]);
         let boundaries = [HEADER_BYTES, HEADER_BYTES + FRAME_BYTES + 5, whole.len()];
         for length in 0..=whole.len() {
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_version_says_so() {
+    fn unknown_version_is_reported() {
         let error = decode(Bytes::from_static(b"\x02whatever")).expect_err("version 2 is unknown");
         assert_eq!(error, PayloadError::UnknownVersion(2));
         assert!(error.to_string().contains("version 2"), "{error}");

@@ -1,30 +1,29 @@
-//! The other members as the driver sees them: where messages go out, and the bounded inbox in which theirs
-//! arrive. How they travel is the transport's business.
+//! The interface between the driver and the transport: a sink for outgoing messages and a bounded inbox for incoming
+//! ones.
 
 use crate::core::{Message, StepError};
 use storage::{Snapshot, StagedSnapshot};
 use tokio::sync::{mpsc, oneshot};
 
-/// Batches of messages that wait for the driver. A transport waits when it is full, which slows the sender
-/// down to what this node takes; a batch is what one frame of a peer held.
+/// Capacity of the inbox, in batches (one per peer frame). The transport waits when it is full, which applies
+/// backpressure to the sender.
 const INBOX_MAX: usize = 256;
 
-/// Takes messages to other members. The driver owns it; nothing here may block or wait.
+/// Sends messages to other members. Called by the driver, so implementations must not block.
 pub trait Peers: Send + 'static {
-    /// Sends messages, to any members. What cannot be sent is lost, which is safe, and is reported with
-    /// [`PeerHandle::unreachable`].
+    /// Sends messages to their receivers. Dropping messages is safe, and is reported with [`PeerHandle::unreachable`].
     fn send(&mut self, messages: Vec<Message>);
 
-    /// Sends a message together with the bytes of its snapshot; how that ends is reported with
-    /// [`PeerHandle::snapshot_sent`], whatever happens. False if it is not even tried, and not reported.
+    /// Sends a message with its snapshot. The outcome must always be reported with [`PeerHandle::snapshot_sent`],
+    /// unless this returns false because the transfer was not started.
     fn send_snapshot(&mut self, message: Message, snapshot: Snapshot) -> bool;
 }
 
-/// No other members: for a group of one.
+/// A [`Peers`] implementation that drops everything, for a single-member group.
 #[derive(Clone, Copy, Debug)]
-pub struct Nobody;
+pub struct NoPeers;
 
-impl Peers for Nobody {
+impl Peers for NoPeers {
     fn send(&mut self, _messages: Vec<Message>) {}
 
     fn send_snapshot(&mut self, _message: Message, _snapshot: Snapshot) -> bool {
@@ -32,33 +31,33 @@ impl Peers for Nobody {
     }
 }
 
-/// What arrives from other members, or is known of them.
+/// Messages and reports from the transport.
 #[derive(Debug)]
 pub(crate) enum Inbound {
     Messages(Vec<Message>),
     Unreachable(u64),
     SnapshotSent { to: u64, delivered: bool },
-    Snapshot(Box<Arrival>),
+    Snapshot(Box<ReceivedSnapshot>),
 }
 
-/// A snapshot that has arrived, and who waits until it is installed.
+/// A received snapshot, and the channel for its installation result.
 #[derive(Debug)]
-pub(crate) struct Arrival {
+pub(crate) struct ReceivedSnapshot {
     pub(crate) message: Message,
     pub(crate) staged: StagedSnapshot,
     pub(crate) reply_tx: InstallTx,
 }
 
-/// Answers who delivered a snapshot.
+/// Sends the installation result to the transport.
 pub(crate) type InstallTx = oneshot::Sender<Result<(), InstallError>>;
 
 /// Why a snapshot was not installed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InstallError {
-    /// The group did not take it; what is staged is given back.
+    /// The group rejected it; the staged data is discarded.
     #[error("the snapshot was refused")]
     Refused(#[from] StepError),
-    /// The group has ended.
+    /// The group has stopped.
     #[error(transparent)]
     Ended(#[from] Ended),
 }
@@ -76,8 +75,7 @@ pub struct PeerInbox {
 }
 
 impl PeerInbox {
-    /// The next batch of messages, for those who are no group: tests of a transport. `None` once no handle is
-    /// left.
+    /// The next batch of messages, for transport tests that run without a group. `None` once all handles are dropped.
     #[doc(hidden)]
     pub async fn next_batch(&mut self) -> Option<Vec<Message>> {
         loop {
@@ -87,7 +85,7 @@ impl PeerInbox {
         }
     }
 
-    /// Whether no messages wait.
+    /// Drains the inbox and returns whether it held no messages.
     #[doc(hidden)]
     pub fn is_empty(&mut self) -> bool {
         std::iter::from_fn(|| self.inbox_rx.try_recv().ok())
@@ -110,68 +108,68 @@ impl std::fmt::Debug for Links {
 }
 
 impl Links {
-    /// Of a group without other members.
+    /// Links for a single-member group.
     pub fn none() -> Links {
         let (_, inbox) = peer_channel();
         Links {
-            peers: Box::new(Nobody),
+            peers: Box::new(NoPeers),
             inbox,
         }
     }
 }
 
-/// The group has ended; it takes no more messages.
+/// The group has stopped and accepts no more messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the group has ended")]
 pub struct Ended;
 
-/// An inbox: one end for the transport, one for the group.
+/// Creates an inbox, with one end for the transport and one for the group.
 pub fn peer_channel() -> (PeerHandle, PeerInbox) {
     let (inbox_tx, inbox_rx) = mpsc::channel(INBOX_MAX);
     (PeerHandle { inbox_tx }, PeerInbox { inbox_rx })
 }
 
 impl PeerHandle {
-    /// Delivers what one frame of a peer held; waits while the group is behind. What the messages say is
-    /// checked by the group. Cancel-safe: what was not taken was not delivered.
+    /// Delivers the messages of one peer frame, waiting while the inbox is full. The group validates them. Cancel-safe:
+    /// a cancelled call delivers nothing.
     ///
     /// # Errors
-    /// [`Ended`]: nobody is there to take it.
+    /// [`Ended`] if the group has stopped.
     pub async fn deliver(&self, messages: Vec<Message>) -> Result<(), Ended> {
         let sent = self.inbox_tx.send(Inbound::Messages(messages)).await;
         sent.map_err(|_| Ended)
     }
 
-    /// Delivers without waiting; false if there is no room, or nobody takes it.
+    /// Delivers without waiting. Returns false if the inbox is full or closed.
     pub fn try_deliver(&self, messages: Vec<Message>) -> bool {
         self.inbox_tx.try_send(Inbound::Messages(messages)).is_ok()
     }
 
-    /// Messages to this member were lost. Only a hint, so it is dropped when the group is behind.
+    /// Reports that messages to a member were lost. Only a hint, so it is dropped if the inbox is full.
     pub fn unreachable(&self, node_id: u64) {
         let _ = self.inbox_tx.try_send(Inbound::Unreachable(node_id));
     }
 
-    /// How sending a snapshot to a member ended: delivered means installed there, or needless. Waits while the
-    /// group is behind: unlike a message this must not be lost, or the member gets nothing for a long time.
+    /// Reports the outcome of a snapshot transfer; `delivered` means installed or not needed. Waits while the inbox is
+    /// full, because losing this report would stall replication to the member for a long time.
     pub async fn snapshot_sent(&self, to: u64, delivered: bool) {
-        // A group that has ended does not need it.
+        // A stopped group does not need the report.
         let report = Inbound::SnapshotSent { to, delivered };
         let _ = self.inbox_tx.send(report).await;
     }
 
-    /// Delivers a message with a snapshot whose bytes are staged, and returns when it is installed, or turned
-    /// out needless. Dropping the future abandons the answer, not the snapshot.
+    /// Delivers a snapshot message with its staged data, and returns once it is installed or found unnecessary.
+    /// Dropping the future does not cancel the installation.
     ///
     /// # Errors
-    /// [`InstallError`]; the state is what it was.
+    /// [`InstallError`]; the state is unchanged.
     pub async fn install(
         &self,
         message: Message,
         staged: StagedSnapshot,
     ) -> Result<(), InstallError> {
         let (reply_tx, reply_rx) = oneshot::channel();
-        let arrival = Box::new(Arrival {
+        let arrival = Box::new(ReceivedSnapshot {
             message,
             staged,
             reply_tx,

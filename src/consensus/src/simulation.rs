@@ -1,34 +1,34 @@
-//! What a driver of the core needs besides the core itself, opened up for a simulator that is one: the
-//! identity of a data directory, the hash chain, the names under which the log keeps its values, and a
-//! look into messages and records. The product's own driver uses the same parts from within.
+//! Internals exposed for the simulator, which acts as its own driver: the data directory identity, the chain hash, the
+//! names of log values, and inspection of messages and records. The production driver uses the same code.
 
 pub use crate::apply::chain_hash;
 
 use crate::config::Config;
 use crate::core::{Ballot, Message, Position};
 use crate::error::StartError;
-use crate::identity::Keeper;
+use crate::identity::IdentityStore;
 use crate::log::codec::{self, CodecError};
 use raft::eraftpb::MessageType;
 use storage::{DataDir, Record, Stores};
 
-/// Name under which the log keeps the hard state.
+/// Name of the log value that holds the hard state.
 pub const HARD_STATE: &str = codec::HARD_STATE;
-/// Name under which the log keeps the term of the entry before its first.
+/// Name of the log value that holds the term of the entry before the first.
 pub const BOUNDARY: &str = codec::BOUNDARY;
-/// Name under which the log keeps the newest time stamp of what it no longer holds.
+/// Name of the log value that holds the newest timestamp of the removed entries.
 pub const STAMP: &str = codec::STAMP;
 
 /// The identity and the watermark of an open data directory.
-pub struct Directory(Keeper);
+pub struct Directory(IdentityStore);
 
 impl Directory {
-    /// Checks the directory against configuration and log, founds a new one, and counts the start.
+    /// Checks the directory against the configuration and the log, initializes a new one, and increments the
+    /// incarnation.
     ///
     /// # Errors
     /// [`StartError`] if this node must not start on it.
     pub fn open(config: &Config, directory: DataDir, stores: &Stores) -> Result<Self, StartError> {
-        Keeper::open(config, directory, stores).map(Directory)
+        IdentityStore::open(config, directory, stores).map(Directory)
     }
 
     /// Boot epoch of this run.
@@ -36,27 +36,27 @@ impl Directory {
         self.0.incarnation()
     }
 
-    /// Term and vote are durable in the log; called before the vote leaves the node.
+    /// Records a term and vote that are durable in the log. Must be called before the vote is sent.
     ///
     /// # Errors
-    /// The disk's.
+    /// If the identity cannot be saved.
     pub fn save_ballot(&mut self, ballot: Ballot) -> Result<(), storage::Error> {
         self.0.save_ballot(ballot)
     }
 
-    /// The log is durable and committed up to `index`.
+    /// Records that the log is durable and committed up to `index`.
     ///
     /// # Errors
-    /// The disk's.
+    /// If the identity cannot be saved.
     pub fn save_index(&mut self, index: u64) -> Result<(), storage::Error> {
         self.0.save_index(index)
     }
 }
 
-/// Where a record of the log stands.
+/// The position of a log record.
 ///
 /// # Errors
-/// [`CodecError`] if it is no entry.
+/// [`CodecError`] if the record is not a valid entry.
 pub fn position(record: &Record) -> Result<Position, CodecError> {
     let entry = codec::decode_entry(record)?;
     Ok(Position {
@@ -65,35 +65,35 @@ pub fn position(record: &Record) -> Result<Position, CodecError> {
     })
 }
 
-/// What a message says, as far as a checker looks.
+/// The message fields that invariant checkers need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Glance {
+pub struct MessageSummary {
     /// Its type.
     pub kind: Kind,
     /// Its term.
     pub term: u64,
-    /// What its type makes of it: of an append the entry before, of an answer the entry matched.
+    /// For an append, the index before its entries; for an append response, the matched index.
     pub index: u64,
-    /// Whether an answer refuses.
+    /// Whether a response is a rejection.
     pub reject: bool,
 }
 
-/// Types of messages a checker tells apart.
+/// The message types that checkers distinguish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Entries from a leader.
     Append,
-    /// The answer to entries; not rejecting, it promises that they are durable.
+    /// Response to an append. Unless it rejects, it promises that the entries are durable.
     AppendResponse,
-    /// A candidate asks for a vote, and has voted for itself.
+    /// A vote request from a candidate that has voted for itself.
     Vote,
-    /// The answer; not rejecting, it is a vote.
+    /// Response to a vote request. Unless it rejects, it grants the vote.
     VoteResponse,
     /// A snapshot from a leader.
     Snapshot,
-    /// A member asks the leader how far it has to read.
+    /// A request for the read index, sent to the leader.
     ReadIndex,
-    /// The answer.
+    /// Response to a read index request.
     ReadIndexResponse,
     /// A leader tells a member to take over.
     TimeoutNow,
@@ -101,8 +101,8 @@ pub enum Kind {
     Other,
 }
 
-/// Looks into a message.
-pub fn glance(message: &Message) -> Glance {
+/// Extracts the fields that checkers need from a message.
+pub fn summarize(message: &Message) -> MessageSummary {
     let message = &message.0;
     let kind = match MessageType::from_i32(message.msg_type) {
         Some(MessageType::MsgAppend) => Kind::Append,
@@ -115,7 +115,7 @@ pub fn glance(message: &Message) -> Glance {
         Some(MessageType::MsgTimeoutNow) => Kind::TimeoutNow,
         _ => Kind::Other,
     };
-    Glance {
+    MessageSummary {
         kind,
         term: message.term,
         index: message.index,
@@ -123,8 +123,12 @@ pub fn glance(message: &Message) -> Glance {
     }
 }
 
-/// What a message says it is, in Raft's words.
+/// The raft-rs name of the message's type.
 pub fn kind_name(message: &Message) -> String {
     let kind = MessageType::from_i32(message.0.msg_type);
     kind.map_or_else(|| "unknown".to_owned(), |kind| format!("{kind:?}"))
 }
+
+// Former names, kept for existing callers.
+#[doc(hidden)]
+pub use self::{MessageSummary as Glance, summarize as glance};

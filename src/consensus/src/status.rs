@@ -1,5 +1,5 @@
-//! What the group shows of itself: role and indexes, counters, the histogram of log syncs. Owned
-//! here, filled by the driver and its threads; rendering is the business of the metrics page.
+//! The group's observable state: role, indexes, counters and the sync histogram. Updated by the driver and the worker
+//! threads, and rendered by the metrics endpoint.
 
 pub use crate::core::{PeerProgress, Replication};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,18 +11,18 @@ pub enum Role {
     /// Follows a leader, or waits for one.
     #[default]
     Follower,
-    /// Asks whether an election could be won.
+    /// Runs a pre-vote.
     PreCandidate,
-    /// Asks for votes.
+    /// Requests votes.
     Candidate,
-    /// Leads.
+    /// The leader.
     Leader,
 }
 
-/// What the node knows of itself; a cheap copy of the driver's state, refreshed every turn.
+/// A copy of the driver's state, refreshed on every iteration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
-    /// This node.
+    /// ID of this member.
     pub node_id: u64,
     /// Its role.
     pub role: Role,
@@ -44,56 +44,56 @@ pub struct Status {
     pub flushed_index: u64,
     /// Voting members.
     pub voters: Vec<u64>,
-    /// Learning members.
+    /// Learners.
     pub learners: Vec<u64>,
-    /// Voters of the membership that is being left; empty unless a joint change is under way.
+    /// Voters of the old membership; empty except during a joint change.
     pub outgoing: Vec<u64>,
-    /// The others as the leader sees them, refreshed every tick; empty unless this node leads.
+    /// Replication progress of the peers, refreshed every tick; empty on a non-leader.
     pub progress: Vec<PeerProgress>,
     /// Commands admitted and not yet answered.
     pub proposals_pending: usize,
     /// Members that are being sent a snapshot.
     pub snapshots_to: Vec<u64>,
-    /// Members whose last snapshots failed, and how many in a row; each is followed by a longer pause.
+    /// Members whose last snapshots failed, with their consecutive failure counts. Each failure increases the backoff.
     pub snapshots_failing: Vec<(u64, u32)>,
-    /// Whether a snapshot that arrived is being put in the place of log and state.
+    /// Whether a received snapshot is being installed.
     pub installing_snapshot: bool,
     /// The last snapshot that was delivered to a member or installed here.
     pub last_snapshot: Option<SnapshotTransfer>,
-    /// Leader's wall clock when the oldest entry still in the log was proposed, ms since 1970; a member that was
-    /// away for longer needs a snapshot. `None` before the first look, or while the log holds no command.
+    /// Timestamp of the oldest log entry, in ms since the Unix epoch. A member that has been down since before then
+    /// needs a snapshot. `None` until it is first read, or while the log holds no command.
     pub oldest_entry_ms: Option<u64>,
 }
 
-/// A snapshot that reached its end.
+/// A completed snapshot transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotTransfer {
-    /// Which way it went.
+    /// Whether it was sent or received.
     pub direction: SnapshotDirection,
-    /// Last entry it holds.
+    /// Index of its last entry.
     pub index: u64,
-    /// Bytes that arrived; for one that was sent, about how many.
+    /// Bytes received, or the approximate bytes sent.
     pub bytes: u64,
-    /// For one that was sent, until its receiver had installed it; else the installation.
+    /// For a sent snapshot, the time until the receiver had installed it; otherwise, the installation time.
     pub took: Duration,
 }
 
-/// Which way a snapshot went.
+/// Direction of a snapshot transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SnapshotDirection {
-    /// From here.
+    /// Sent by this member.
     Sent {
         /// The receiver.
         to: u64,
     },
-    /// To here.
+    /// Received by this member.
     Received {
         /// The sender.
         from: u64,
     },
 }
 
-/// Counters and histograms the metrics page shows; lock-free reads.
+/// Counters and histograms for the metrics endpoint. Reads are lock-free.
 #[derive(Debug, Default)]
 pub struct Counters {
     /// Commands in committed entries.
@@ -102,15 +102,15 @@ pub struct Counters {
     pub proposals_applied: AtomicU64,
     /// Commands answered with an error after admission.
     pub proposals_failed: AtomicU64,
-    /// Messages of other members that were refused: forged, damaged, or of a member that was removed.
+    /// Rejected peer messages: forged, corrupt, or from a removed member.
     pub messages_refused: AtomicU64,
     /// Times this node saw the leader change.
     pub leader_changes: AtomicU64,
-    /// Read barriers not passed.
+    /// Failed read barriers.
     pub reads_failed: AtomicU64,
     /// Syncs of the log.
     pub syncs: AtomicU64,
-    /// Time spent in them.
+    /// Total time spent in log syncs.
     pub sync_micros_total: AtomicU64,
     /// Batches whose application took longer than 100 ms.
     pub slow_applies: AtomicU64,
@@ -122,20 +122,20 @@ pub struct Counters {
     pub commit_duration: SyncHistogram,
     /// Snapshots that were sent.
     pub snapshots_sent: SnapshotCounters,
-    /// Snapshots that arrived.
+    /// Snapshots that were received.
     pub snapshots_received: SnapshotCounters,
 }
 
-/// What became of snapshots that went one way.
+/// Outcomes of the snapshot transfers in one direction.
 #[derive(Debug, Default)]
 pub struct SnapshotCounters {
-    /// Those that ended in the place of the receiver's log and state.
+    /// Snapshots that the receiver installed.
     pub installed: AtomicU64,
-    /// Those that did not: lost on the way, refused, or not needed any more.
+    /// Snapshots that were lost, rejected or no longer needed.
     pub failed: AtomicU64,
-    /// Bytes of those that were installed.
+    /// Bytes of the installed snapshots.
     pub bytes: AtomicU64,
-    /// Time those took: from the first byte on for the sender, the installation alone for the receiver.
+    /// Time spent on them: the whole transfer on the sender, only the installation on the receiver.
     pub micros: AtomicU64,
 }
 
@@ -193,13 +193,13 @@ impl SyncHistogram {
         counts.map(|count| count.load(Ordering::Relaxed)).sum()
     }
 
-    /// Observations longer than about half a second: a disk in trouble.
+    /// Observations longer than 512 ms, which indicate a struggling disk.
     pub(crate) fn slow(&self) -> u64 {
         let slow = self.counts[SLOW_BUCKET..].iter();
         slow.map(|count| count.load(Ordering::Relaxed)).sum()
     }
 
-    /// Cumulative buckets as a metrics page wants them. Concurrent observations may be seen in part.
+    /// Returns the cumulative buckets. Concurrent observations may be partly included.
     pub fn read(&self) -> SyncHistogramSnapshot {
         let mut count = 0;
         let buckets = self

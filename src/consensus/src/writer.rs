@@ -1,5 +1,5 @@
-//! The log writer thread: everything queued becomes one write and at most one sync. It owns the
-//! order of durability (log, then watermark, then the report); it knows nothing of Raft.
+//! The log writer thread: combines all queued jobs into one write and at most one sync. It enforces the durability
+//! order (log, then watermark, then the report) and knows nothing about Raft.
 
 use crate::apply::{Install, Work};
 use crate::clock::Stopwatch;
@@ -7,7 +7,7 @@ use crate::core::{Ballot, Persist};
 use crate::driver::Report;
 use crate::error::FatalError;
 use crate::handle::Shared;
-use crate::identity::Keeper;
+use crate::identity::IdentityStore;
 use crate::idle;
 use crate::log::codec;
 use bytes::Bytes;
@@ -17,43 +17,43 @@ use std::sync::{Arc, Mutex, PoisonError};
 use storage::{LogStore, LogWrite, StagedSnapshot};
 use tokio::sync::mpsc;
 
-/// Jobs on their way to the writer. The driver stops proposing long before (see `driver`), so this
-/// is room for what peers and ticks add.
+/// Capacity of the job queue. The driver stops proposing much earlier, so this is headroom for writes caused by peers
+/// and ticks.
 pub(crate) const JOBS_MAX: usize = 64;
 
-/// What the writer is asked to do.
+/// A job for the log writer.
 pub(crate) enum Job {
     Persist(Persist),
-    /// Replace log and state by a snapshot.
+    /// Replace the log and state with a snapshot.
     Install {
         persist: Persist,
         staged: StagedSnapshot,
     },
-    /// Forget the records below `first`.
+    /// Delete the records below `first`.
     Truncate {
         first: u64,
         boundary: Bytes,
-        /// Newest time stamp so far.
+        /// Newest timestamp so far.
         stamp: Bytes,
     },
 }
 
-/// Forgets the records below `first`, and not the newest time stamp: what is left may be entries without one,
-/// and the next leader would stamp below what is applied.
+/// Deletes the records below `first` and saves the newest timestamp. The remaining entries may have none, and the next
+/// leader would then stamp below what is applied.
 fn truncate(log: &LogStore, first: u64, boundary: &[u8], stamp: Bytes) -> storage::Result<()> {
     let write = LogWrite {
         records: Vec::new(),
         values: vec![(codec::STAMP, stamp)],
     };
-    // Durable with the truncation, which is synced.
+    // Made durable by the truncation's sync.
     log.write(&write, false)?;
     log.truncate_prefix(first, boundary)
 }
 
-/// The writer and what it works on.
+/// State of the log writer thread.
 pub(crate) struct Writer<R> {
     pub(crate) log: LogStore,
-    pub(crate) identity: Arc<Mutex<Keeper>>,
+    pub(crate) identity: Arc<Mutex<IdentityStore>>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) jobs_rx: Receiver<Job>,
     /// To the apply thread, which owns the state.
@@ -61,19 +61,19 @@ pub(crate) struct Writer<R> {
     pub(crate) reports_tx: mpsc::Sender<Report>,
 }
 
-/// Several writes as one.
+/// Several writes merged into one.
 #[derive(Default)]
-struct Group {
+struct MergedWrite {
     write: LogWrite,
     number: Option<u64>,
     ballot: Option<Ballot>,
     must_sync: bool,
 }
 
-impl Group {
+impl MergedWrite {
     fn add(&mut self, persist: Persist) {
         if let Some(first) = persist.records.first() {
-            // A later write of the group may replace a suffix an earlier one wrote.
+            // A later write may replace a suffix of an earlier one.
             let keep = self
                 .write
                 .records
@@ -95,16 +95,16 @@ impl Group {
 }
 
 impl<R> Writer<R> {
-    /// Works until the driver is gone and the queue is empty.
+    /// Runs until the driver is gone and the queue is empty.
     pub(crate) fn run(self) -> Result<(), FatalError> {
         while let Some(first) = idle::next(&self.jobs_rx) {
-            let mut group = Group::default();
-            // At most what the queue holds: the driver cannot keep this loop from writing.
+            let mut merged = MergedWrite::default();
+            // Bounded by the queue size, so that a steady stream of jobs cannot postpone the write.
             for job in std::iter::once(first).chain(self.jobs_rx.try_iter().take(JOBS_MAX)) {
                 match job {
-                    Job::Persist(persist) => group.add(persist),
+                    Job::Persist(persist) => merged.add(persist),
                     Job::Install { persist, staged } => {
-                        self.write(std::mem::take(&mut group))?;
+                        self.write(std::mem::take(&mut merged))?;
                         self.install(persist, staged)?;
                     }
                     Job::Truncate {
@@ -117,20 +117,20 @@ impl<R> Writer<R> {
                     }
                 }
             }
-            self.write(group)?;
+            self.write(merged)?;
         }
         Ok(())
     }
 
-    fn write(&self, group: Group) -> Result<(), FatalError> {
-        if group.is_empty() {
+    fn write(&self, merged: MergedWrite) -> Result<(), FatalError> {
+        if merged.is_empty() {
             return Ok(());
         }
         let watch = Stopwatch::start();
         self.log
-            .write(&group.write, group.must_sync)
+            .write(&merged.write, merged.must_sync)
             .map_err(FatalError::WriteLog)?;
-        if group.must_sync {
+        if merged.must_sync {
             let took = watch.elapsed();
             let counters = &self.shared.counters;
             counters.syncs.fetch_add(1, Ordering::Relaxed);
@@ -140,19 +140,19 @@ impl<R> Writer<R> {
             );
             counters.sync_duration.observe(took);
         }
-        self.save_ballot(group.ballot)?;
-        if let Some(number) = group.number {
-            // The driver ended: it does not need the report, and the queue ends too.
+        self.save_ballot(merged.ballot)?;
+        if let Some(number) = merged.number {
+            // If the driver has stopped, the job queue closes too.
             let _ = self.reports_tx.blocking_send(Report::Persisted { number });
         }
         Ok(())
     }
 
-    /// Lets the apply thread put a snapshot in the place of log and state, which is one write of the log. All
-    /// earlier writes are done, and this thread writes nothing meanwhile.
+    /// Has the apply thread install a snapshot, which includes one log write. All earlier writes are done, and this
+    /// thread waits until the installation finishes.
     fn install(&self, persist: Persist, staged: StagedSnapshot) -> Result<(), FatalError> {
         let (Some(mark), Some(number)) = (persist.snapshot, persist.number) else {
-            unreachable!("the driver makes this job of a write with a mark alone");
+            unreachable!("an install job has a snapshot mark and a write number");
         };
         let mut values = vec![(codec::BOUNDARY, mark.boundary), (codec::STAMP, mark.stamp)];
         values.extend(persist.hard_state.map(|state| (codec::HARD_STATE, state)));
@@ -162,13 +162,12 @@ impl<R> Writer<R> {
             values,
             done_tx,
         });
-        // The apply thread installs, or dies; then its end of the channel is gone, and its own report ends the
-        // group.
+        // If the apply thread dies, the channel closes and its own error stops the group.
         if self.work_tx.send(work).is_err() || done_rx.recv().is_err() {
             return Ok(());
         }
         self.save_ballot(persist.ballot)?;
-        // The driver ended: it does not need the report, and the queue ends too.
+        // If the driver has stopped, the job queue closes too.
         let _ = self.reports_tx.blocking_send(Report::Installed { number });
         Ok(())
     }
@@ -177,7 +176,7 @@ impl<R> Writer<R> {
         let Some(ballot) = ballot else {
             return Ok(());
         };
-        // Only a panic poisons the lock, and that stops the group; the identity in it is whole.
+        // A panic that poisons the lock also stops the group, and leaves the identity consistent.
         let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
         identity
             .save_ballot(ballot)

@@ -1,4 +1,4 @@
-//! What the log is chained by, and how much one batch takes in.
+//! Tests of the chain hash and the batch size limit.
 
 use super::*;
 use crate::config::Config;
@@ -8,7 +8,7 @@ use crate::status::Status;
 use storage::Family;
 
 #[test]
-fn the_chain_depends_on_all_that_went_before() {
+fn chain_hash_depends_on_every_input() {
     let position = Position { index: 5, term: 2 };
     let hash = chain_hash(1, position, b"payload");
     assert_ne!(hash, chain_hash(2, position, b"payload"));
@@ -38,7 +38,7 @@ fn the_chain_depends_on_all_that_went_before() {
 }
 
 #[test]
-fn the_chain_on_disk_does_not_change_its_meaning() {
+fn chain_hash_is_stable_across_versions() {
     let first = chain_hash(0, Position { index: 1, term: 1 }, b"");
     let second = chain_hash(first, Position { index: 2, term: 1 }, b"commands");
     assert_eq!(second, 227_560_476_654_229_740);
@@ -47,9 +47,9 @@ fn the_chain_on_disk_does_not_change_its_meaning() {
 const FAMILY: Family = Family("swollen");
 
 /// Writes a mebibyte for each command.
-struct Swollen;
+struct LargeWriter;
 
-impl StateMachine for Swollen {
+impl StateMachine for LargeWriter {
     type Reply = ();
 
     fn apply(
@@ -64,7 +64,7 @@ impl StateMachine for Swollen {
 }
 
 #[test]
-fn a_batch_ends_when_its_commands_have_written_much() {
+fn batch_ends_at_written_bytes_limit() {
     let stores = storage::memory_stores(&[FAMILY]);
     let (work_tx, work_rx) = crossbeam_channel::bounded(QUEUE_MAX);
     let (applied_tx, mut applied_rx) = mpsc::channel(QUEUE_MAX);
@@ -83,7 +83,7 @@ fn a_batch_ends_when_its_commands_have_written_much() {
     drop(work_tx);
     let config = Config::new(1, vec![1]);
     let apply = Apply {
-        machine: Swollen,
+        machine: LargeWriter,
         writer: stores.writer,
         applied: Applied::default(),
         shared: Arc::new(Shared::new(&config, Status::default(), vec![1])),

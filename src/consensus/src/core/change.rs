@@ -1,45 +1,45 @@
-//! Whether a membership change may be made now. Raft allows any change of one member at a time; what is
-//! asked here beyond that is that the cluster can still serve afterwards.
+//! Validation of membership changes. Raft allows any single-member change; these checks also require that the cluster
+//! stays available afterwards.
 
 use super::{Core, MemberChange, ProposalRefused};
 use std::collections::BTreeSet;
 
-/// Why a membership change was not proposed. Nothing happened.
+/// Why a membership change was not proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeRefused {
-    /// Ask the leader.
-    #[error("this node does not lead")]
+    /// Retry on the leader.
+    #[error("this node is not the leader")]
     NotLeader {
-        /// The leader as far as this node knows.
+        /// The current leader, if known.
         leader: Option<u64>,
     },
-    /// Another change is not complete; retry later.
-    #[error("another membership change is under way")]
+    /// Another change is in progress; retry later.
+    #[error("another membership change is in progress")]
     Pending,
-    /// The member is one already, in that role.
-    #[error("node {0} is that already")]
+    /// The member already has that role.
+    #[error("node {0} already has that role")]
     Already(u64),
     /// There is no such member.
     #[error("node {0} is not a member")]
     Unknown(u64),
-    /// A learner far behind would stop the group from committing until it has caught up.
+    /// Promoting a lagging learner could block commits until it has caught up.
     #[error("node {0} has not caught up yet")]
     Behind(u64),
-    /// Too few of the voters that would remain were heard of lately: the group would stop.
+    /// Too few of the remaining voters have responded recently; the group would lose quorum.
     #[error("only {present} of the {voters} voters that would remain are reachable")]
     QuorumAtRisk {
-        /// Voters heard of, this node included.
+        /// Reachable voters, including this member.
         present: usize,
         /// Voters after the change.
         voters: usize,
     },
-    /// The change would remove this node, which leads: leadership moves first.
-    #[error("this node leads and hands leadership over first")]
+    /// The change would remove or demote the leader; leadership must be transferred first.
+    #[error("this node is the leader and must transfer leadership first")]
     Leads,
-    /// Nobody would be left to vote.
+    /// No voter would remain.
     #[error("the last voter cannot leave")]
     LastVoter,
-    /// Nothing to change, or one member twice.
+    /// The change is empty, names a member twice or names ID 0.
     #[error("the change is malformed")]
     Malformed,
     /// Too many bytes are uncommitted; retry later.
@@ -47,14 +47,14 @@ pub enum ChangeRefused {
     Full,
 }
 
-/// Entries a learner may lack when it is made a voter: what a healthy link brings in well under a second.
+/// Maximum lag, in entries, of a learner being promoted. A healthy link delivers this many in well under a second.
 pub(super) const PROMOTION_LAG_MAX: u64 = 1000;
 
 impl Core {
-    /// Checks a change against the present membership and the reachability of its members.
+    /// Checks a change against the current membership and the reachability of its members.
     ///
     /// # Errors
-    /// Why it must not be proposed.
+    /// The reason the change must not be proposed.
     pub fn check_change(&self, changes: &[MemberChange]) -> Result<(), ChangeRefused> {
         if let Err(ProposalRefused::NotLeader { leader }) = self.refuse_unless_leader() {
             return Err(ChangeRefused::NotLeader { leader });
@@ -82,7 +82,7 @@ impl Core {
         if !voters.contains(&self.config.node_id) {
             return Err(ChangeRefused::Leads);
         }
-        let present = voters.iter().filter(|id| self.is_present(**id)).count();
+        let present = voters.iter().filter(|id| self.is_reachable(**id)).count();
         if present * 2 <= voters.len() {
             return Err(ChangeRefused::QuorumAtRisk {
                 present,
@@ -92,7 +92,7 @@ impl Core {
         Ok(())
     }
 
-    /// Checks one member's change and makes it to `voters`.
+    /// Checks one member's change and applies it to `voters`.
     fn check_member(
         &self,
         change: MemberChange,
@@ -108,7 +108,7 @@ impl Core {
             }
             MemberChange::AddLearner(_) => {}
             MemberChange::AddVoter(_) if votes => return Err(ChangeRefused::Already(id)),
-            // Learners first: a voter that starts from nothing would count and not help.
+            // New members join as learners: a voter with an empty log would raise the quorum without helping it.
             MemberChange::AddVoter(_) if !learns => return Err(ChangeRefused::Unknown(id)),
             MemberChange::AddVoter(_) => {
                 if !self.has_caught_up(id) {
@@ -127,22 +127,22 @@ impl Core {
         Ok(())
     }
 
-    fn is_present(&self, id: u64) -> bool {
+    fn is_reachable(&self, id: u64) -> bool {
         let timeout = self.config.election_ticks as u64;
         id == self.config.node_id || self.silent_ticks(id).is_some_and(|ticks| ticks < timeout)
     }
 
-    /// Whether a member was heard of lately and lacks little of the log. Known to the leader alone.
+    /// Whether a member has responded recently and is close to the end of the log. Always false on a non-leader.
     pub fn has_caught_up(&self, node_id: u64) -> bool {
         let lag = self.progress().into_iter().find_map(|peer| {
             (peer.node_id == node_id).then(|| self.last_index().saturating_sub(peer.matched))
         });
-        self.is_present(node_id) && lag.is_some_and(|lag| lag <= PROMOTION_LAG_MAX)
+        self.is_reachable(node_id) && lag.is_some_and(|lag| lag <= PROMOTION_LAG_MAX)
     }
 }
 
 impl MemberChange {
-    /// The member it is about.
+    /// The member that the change applies to.
     pub fn node_id(self) -> u64 {
         match self {
             MemberChange::AddLearner(id)

@@ -1,62 +1,59 @@
-//! Whether a message may be stepped. raft-rs panics on messages no honest member sends (a commit
-//! index beyond the log, a request without its entry, an overflowing index); a forged or damaged one
-//! must be an error instead.
+//! Validation of incoming messages. raft-rs panics on messages that no correct member sends (a commit index beyond the
+//! log, a request without its entry, an overflowing index), so forged or corrupt ones are rejected here first.
 
 use crate::log::codec::is_well_formed;
 use raft::eraftpb::{ConfState, Message, MessageType};
 use std::collections::BTreeSet;
 use storage::Applied;
 
-/// Terms a message may be ahead of ours: far more elections than a cluster holds, far fewer than
-/// would bring a term near its end.
+/// How far a message's term may be ahead of ours: more elections than any cluster holds, but far from overflow.
 const TERM_AHEAD_MAX: u64 = 1 << 32;
-/// No honest log gets here; leaves room to add to an index without overflow.
+/// Largest accepted index. No real log reaches it, and it leaves room for arithmetic without overflow.
 const INDEX_MAX: u64 = 1 << 62;
 
-/// Why a message is not stepped.
+/// Why a message was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StepError {
-    /// Its type is none a peer sends, or none this version handles.
+    /// Peers do not send this message type, or this version does not handle it.
     #[error("messages of type {0} are not accepted from peers")]
     Kind(i32),
     /// It is for another member.
     #[error("the message is for node {0}")]
     Receiver(u64),
-    /// It claims to be from nobody, from this node, or from a node that is no member.
+    /// The sender is 0, this member, a non-member, or not the leader when it has to be.
     #[error("the message claims to be from node {0}")]
     Sender(u64),
     /// Its term is missing or too far ahead.
     #[error("the message claims term {0}")]
     Term(u64),
-    /// An index is out of any honest range.
-    #[error("the message speaks of index {0}")]
+    /// An index is out of range.
+    #[error("the message has invalid index {0}")]
     Index(u64),
-    /// Its entries do not follow one another, or one is malformed.
+    /// The entries are not consecutive, or one is malformed.
     #[error("the entries of the message are malformed")]
     Entries,
-    /// Its snapshot is not what a leader would send, or not what is staged.
+    /// The snapshot is malformed or does not match the staged state.
     #[error("the snapshot {0}")]
     Snapshot(&'static str),
-    /// More committed entries wait to be applied here than memory allows, or a snapshot is being installed;
-    /// the leader sends again.
-    #[error("this node is busy applying what is committed")]
+    /// The apply backlog is at its memory limit, or a snapshot is being installed. The leader will resend.
+    #[error("this node is busy applying committed entries")]
     Busy,
 }
 
-/// What the receiver of a message knows.
+/// State of the receiving member that validation needs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Receiver {
     pub(crate) node_id: u64,
     pub(crate) term: u64,
     pub(crate) last_index: u64,
-    /// Whether it leads its term; answers to a leader mean nothing to others, such as a leader that
-    /// restarted without the entries it had sent.
+    /// Whether it is the leader. A non-leader ignores append responses, so they are not checked against its log: it may
+    /// be a former leader that restarted without the entries it had sent.
     pub(crate) leads: bool,
-    /// The leader of its term, 0 while it knows none.
+    /// Leader of the current term; 0 if unknown.
     pub(crate) leader: u64,
 }
 
-/// Checks a message with a snapshot against the state that is staged for it; returns the membership.
+/// Checks a snapshot message against the staged state and returns its membership.
 pub(crate) fn check_snapshot(
     message: &Message,
     receiver: Receiver,
@@ -73,7 +70,7 @@ pub(crate) fn check_snapshot(
     }
     let snapshot = message.snapshot.as_ref();
     let Some(metadata) = snapshot.and_then(|snapshot| snapshot.metadata.as_ref()) else {
-        return Err(StepError::Snapshot("does not say where it stands"));
+        return Err(StepError::Snapshot("has no metadata"));
     };
     if metadata.index == 0 || metadata.index > INDEX_MAX {
         return Err(StepError::Index(metadata.index));
@@ -82,16 +79,16 @@ pub(crate) fn check_snapshot(
         return Err(StepError::Term(metadata.term));
     }
     if (metadata.index, metadata.term) != (staged.index, staged.term) {
-        return Err(StepError::Snapshot("stands elsewhere than its state"));
+        return Err(StepError::Snapshot("position does not match its state"));
     }
     match &metadata.conf_state {
-        Some(members) if is_membership(members) => Ok(members.clone()),
-        _ => Err(StepError::Snapshot("names no possible membership")),
+        Some(members) if is_valid_membership(members) => Ok(members.clone()),
+        _ => Err(StepError::Snapshot("has an invalid membership")),
     }
 }
 
-/// Whether raft-rs can hold this membership; it panics on one that contradicts itself.
-pub(super) fn is_membership(state: &ConfState) -> bool {
+/// Whether the membership is consistent. raft-rs panics on an inconsistent one.
+pub(super) fn is_valid_membership(state: &ConfState) -> bool {
     let set = |ids: &[u64]| ids.iter().copied().collect::<BTreeSet<u64>>();
     let lists = [
         &state.voters,
@@ -100,9 +97,9 @@ pub(super) fn is_membership(state: &ConfState) -> bool {
         &state.learners_next,
     ];
     let [voters, learners, outgoing, next] = lists.map(|ids| set(ids));
-    let has_doubles = lists.iter().any(|ids| set(ids).len() != ids.len());
+    let has_duplicates = lists.iter().any(|ids| set(ids).len() != ids.len());
     let is_joint = !outgoing.is_empty();
-    !has_doubles
+    !has_duplicates
         && !lists.iter().any(|ids| ids.contains(&0))
         && !voters.is_empty()
         && learners.is_disjoint(&voters)
@@ -144,7 +141,7 @@ pub(crate) fn check(message: &Message, receiver: Receiver) -> Result<(), StepErr
 }
 
 fn check_term(message: &Message, kind: MessageType, receiver: Receiver) -> Result<(), StepError> {
-    // A forwarded read carries no term; any other message without one would pass for a local one.
+    // A forwarded read has no term. raft-rs would treat any other message without one as local.
     let may_lack_term = kind == MessageType::MsgReadIndex;
     let too_far = message.term.saturating_sub(receiver.term) > TERM_AHEAD_MAX;
     if too_far || (message.term == 0) != may_lack_term || message.log_term > INDEX_MAX {
@@ -153,7 +150,7 @@ fn check_term(message: &Message, kind: MessageType, receiver: Receiver) -> Resul
     Ok(())
 }
 
-/// A term has one leader; raft-rs would follow whoever else says that it leads.
+/// Enforces one leader per term. raft-rs would follow any sender that claims to be leader.
 fn check_leader(message: &Message, receiver: Receiver) -> Result<(), StepError> {
     let is_led = receiver.leader != 0 && message.term == receiver.term;
     match is_led && message.from != receiver.leader {
@@ -200,15 +197,15 @@ fn check_kind(message: &Message, kind: MessageType, receiver: Receiver) -> Resul
         | Kind::MsgRequestVoteResponse
         | Kind::MsgRequestPreVote
         | Kind::MsgRequestPreVoteResponse => {}
-        // It starts an election at once, without asking whether one is needed: only the leader of the term,
-        // which hands over, may say so. A late one would depose its successor.
+        // This starts an election immediately, without a pre-vote, so only the current term's leader may send it. A
+        // delayed one would depose that leader's successor.
         Kind::MsgTimeoutNow => {
             if message.term != receiver.term || message.from != receiver.leader {
                 return Err(StepError::Sender(message.from));
             }
         }
-        // Neither proposals nor transfers are ever forwarded, a snapshot comes with its bytes
-        // (`check_snapshot`), and the rest is local to a node.
+        // Proposals and transfers are never forwarded, snapshots go through `check_snapshot`, and the other types are
+        // local.
         Kind::MsgTransferLeader
         | Kind::MsgHup
         | Kind::MsgBeat
@@ -226,7 +223,7 @@ fn check_kind(message: &Message, kind: MessageType, receiver: Receiver) -> Resul
 }
 
 fn check_entries(message: &Message) -> Result<(), StepError> {
-    // raft-rs takes the term of an index beyond its log for 0: an append there would match.
+    // raft-rs reports term 0 for an index beyond its log, so an append with `log_term` 0 would match there.
     if (message.index == 0) != (message.log_term == 0) {
         return Err(StepError::Term(message.log_term));
     }

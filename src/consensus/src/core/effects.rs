@@ -1,5 +1,5 @@
-//! What the core wants done. Performing it is the driver's business; so is the order it may rely on:
-//! `persist` in order and reported in order, `apply` in order and reported in order.
+//! Side effects that the core requests and the driver performs. `persist` and `apply` must each be performed and
+//! reported in order.
 
 use super::message::Message;
 use super::reads::{ReadOutcome, ReadRound};
@@ -7,25 +7,24 @@ use super::snapshots::SnapshotMark;
 use bytes::Bytes;
 use storage::Record;
 
-/// Everything the core wants done since it was last asked.
+/// The effects produced since the last `Core::take_effects`.
 ///
-/// Messages that promise durability (votes, acknowledgements of a follower) are not here before the
-/// core was told that what they promise is durable: there is no list a driver could send too early.
+/// Messages that promise durability (votes, follower acknowledgements) only appear after the corresponding write was
+/// reported durable, so a driver cannot send them too early.
 #[derive(Debug, Default)]
 pub struct Effects {
     /// Messages to send now. Losing one is safe.
     pub send: Vec<Message>,
-    /// Messages that go out together with the snapshot taken for their receiver; how that ends is reported with
-    /// `Core::snapshot_sent`, always.
+    /// Messages to send together with the snapshot taken for their receiver. The outcome must always be reported with
+    /// `Core::snapshot_sent`.
     pub send_snapshots: Vec<Message>,
-    /// Members for which a snapshot of the state is wanted; answered with `Core::snapshot_taken`, or
-    /// `Core::snapshot_not_taken`.
+    /// Members that need a snapshot. Report with `Core::snapshot_taken` or `Core::snapshot_not_taken`.
     pub snapshots: Vec<u64>,
     /// Writes of the log, in order; each is reported with `Core::persisted`.
     pub persist: Vec<Persist>,
     /// Committed entries in log order, each exactly once; reported with `Core::applied`.
     pub apply: Vec<Committed>,
-    /// Read rounds that came to an end.
+    /// Completed read rounds.
     pub reads: Vec<(ReadRound, ReadOutcome)>,
 }
 
@@ -44,7 +43,7 @@ impl Effects {
 /// One write of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Persist {
-    /// Reported back when durable; larger numbers imply the smaller ones. `None`: not reported.
+    /// Number to report once the write is durable; a report covers all smaller numbers. `None`: no report needed.
     pub number: Option<u64>,
     /// Entries to append; may replace a suffix of the log.
     pub records: Vec<Record>,
@@ -52,19 +51,19 @@ pub struct Persist {
     pub hard_state: Option<Bytes>,
     /// Term and vote, if this write changes them.
     pub ballot: Option<Ballot>,
-    /// Whether it must survive a crash before it is reported. False only for a commit index.
+    /// Whether the write must be synced before it is reported. False only for a commit index update.
     pub must_sync: bool,
-    /// This write replaces the whole log, and the staged state of the snapshot replaces the state after it.
-    /// When both are durable, `Core::installed` says so; it stands for the report of this write.
+    /// If set, this write replaces the whole log, and the staged snapshot then replaces the state. Report it with
+    /// `Core::installed`, instead of `Core::persisted`, once both are durable.
     pub snapshot: Option<SnapshotMark>,
 }
 
-/// What a node must not forget, or it could vote twice.
+/// Term and vote. Must be durable, or the member could vote twice in a term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ballot {
     /// Current term.
     pub term: u64,
-    /// Node voted for in it, 0 for none.
+    /// Member voted for in this term; 0 for none.
     pub vote: u64,
 }
 
@@ -73,32 +72,32 @@ pub struct Ballot {
 pub struct Committed {
     /// Position in the log.
     pub position: Position,
-    /// Payload bytes as they stand in the log; part of the hash chain.
+    /// Payload as stored in the log; an input of the chain hash.
     pub payload: Bytes,
-    /// What to do with them.
+    /// How to interpret the payload.
     pub kind: CommittedKind,
 }
 
-/// What a committed entry is.
+/// The kind of a committed entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CommittedKind {
-    /// Commands, or nothing at all (start of a term).
+    /// Commands, or an empty entry at the start of a term.
     Commands,
-    /// A membership change that the core has already taken into effect; `conf_state` is to be stored
-    /// in the same batch as the applied position. `None`: the change was refused and changes nothing.
+    /// A membership change that the core has already applied. `conf_state` must be stored in the same batch as the
+    /// applied position; it is `None` if the change was rejected and has no effect.
     Membership {
         /// Encoded membership.
         conf_state: Option<Bytes>,
-        /// The same, decoded, with what the proposer added.
+        /// The decoded membership, with the proposer's context.
         membership: crate::machine::Membership,
     },
 }
 
-/// A place in the log.
+/// A position in the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// Index of the entry.
     pub index: u64,
-    /// Its term.
+    /// Term of the entry.
     pub term: u64,
 }

@@ -1,11 +1,9 @@
-//! Election timeouts as a pure function, so that a simulation of the core is exact. raft-rs 0.7
-//! draws them from the thread's random generator at every change of role or term; the core
-//! overwrites what it drew after each input.
+//! Deterministic election timeouts, which make simulations of the core reproducible. raft-rs 0.7 draws a timeout from
+//! the thread RNG on every role or term change; the core overwrites it after each input.
 //!
-//! They are not random at all: the members that may campaign take turns. Two that fire in the same
-//! tick split the vote, and a wide range that makes this unlikely makes every election slow. Which
-//! timeout a member has is no matter of safety, so members that see different memberships or
-//! leaders, and collide, lose an election and nothing else.
+//! Candidates get distinct, staggered timeouts. Two members that time out in the same tick split the vote, and a random
+//! range wide enough to make that unlikely would slow down every election. Timeouts do not affect safety: members that
+//! collide because they see different memberships or leaders only lose one election round.
 
 use super::Core;
 #[cfg(feature = "mutants")]
@@ -13,74 +11,74 @@ use super::mutation;
 use raft::StateRole;
 use std::collections::BTreeSet;
 
-/// Ticks between two members in line, if there is room: time enough to win an election.
+/// Gap between the timeouts of consecutive candidates, if the range allows: enough ticks to win an election.
 const SPACING_TICKS_MAX: usize = 2;
 
-/// What the timeout depends on.
+/// Inputs of the timeout computation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Draw {
+pub(crate) struct TimeoutInput {
     pub(crate) seed: u64,
     pub(crate) term: u64,
-    /// Place of this member among those that may campaign, in order of their ids.
-    pub(crate) place: usize,
-    /// How many those are.
+    /// Rank of this member among the possible candidates, by ID.
+    pub(crate) rank: usize,
+    /// Number of possible candidates.
     pub(crate) members: usize,
 }
 
-/// A timeout for this draw, of `election_ticks..2 * election_ticks` as raft-rs wants it, and of the first
-/// half of that as long as there is room for all members.
+/// Returns a timeout in `election_ticks..2 * election_ticks`, as raft-rs requires. Uses only the first half of the
+/// range if all members fit in it.
 ///
-/// The first in line waits one tick more than `election_ticks`: only then do all others, whose ticks are at
-/// most one apart from its own, hold the old leader for gone too and answer it.
-pub(crate) fn timeout_ticks(draw: Draw, election_ticks: usize) -> usize {
+/// The first candidate waits `election_ticks + 1`. The others' tick counts differ from its own by at most one, so by
+/// then they also consider the old leader gone and will grant their vote.
+pub(crate) fn timeout_ticks(input: TimeoutInput, election_ticks: usize) -> usize {
     assert!(
         election_ticks >= 2,
         "the configuration leaves a choice of timeouts"
     );
-    let members = draw.members.max(1);
+    let members = input.members.max(1);
     let half = election_ticks.div_ceil(2).max(2);
     let first = usize::from(election_ticks > half);
     let span = half.max(members).min(election_ticks - first);
     let spacing = ((span - 1) / (members - 1).max(1)).clamp(1, SPACING_TICKS_MAX);
-    let shift = scramble(draw.seed ^ scramble(draw.term)) % members as u64;
+    let shift = scramble(input.seed ^ scramble(input.term)) % members as u64;
     let shift = usize::try_from(shift).expect("the shift is below the number of members");
-    let turn = (draw.place + shift) % members;
+    let turn = (input.rank + shift) % members;
     election_ticks + first + (turn * spacing) % span
 }
 
-/// What the election timeout depends on, besides the membership.
+/// The Raft state that the timeout depends on, besides the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Occasion {
+pub(super) struct ElectionState {
     term: u64,
     role: StateRole,
     leader: u64,
 }
 
 impl Core {
-    /// Overwrites what raft-rs drew. Runs after every input, so it computes only on a new occasion.
+    /// Overwrites the timeout that raft-rs drew. Runs after every input, so the result is cached.
     pub(super) fn fix_election_timeout(&mut self) {
         #[cfg(feature = "mutants")]
         if mutation::is_planted(mutation::Mutation::ElectionTimeoutKept) {
             return;
         }
-        let occasion = Occasion {
+        let election_state = ElectionState {
             term: self.raw.raft.term,
             role: self.raw.raft.state,
             leader: self.raw.raft.leader_id,
         };
         let ticks = match self.election {
-            Some((known, ticks)) if known == occasion => ticks,
-            _ => self.election_timeout(occasion),
+            Some((known, ticks)) if known == election_state => ticks,
+            _ => self.election_timeout(election_state),
         };
-        self.election = Some((occasion, ticks));
+        self.election = Some((election_state, ticks));
         let raft = &mut self.raw.raft;
         if raft.randomized_election_timeout() != ticks {
             raft.set_randomized_election_timeout(ticks);
         }
     }
 
-    /// Those that may campaign take turns; the leader they would replace is not one of them.
-    fn election_timeout(&self, occasion: Occasion) -> usize {
+    /// Staggers the timeouts of all voters except the leader they would replace.
+    fn election_timeout(&self, election_state: ElectionState) -> usize {
         let state = &self.conf_state;
         let voters: BTreeSet<u64> = state
             .voters
@@ -89,19 +87,19 @@ impl Core {
             .copied()
             .collect();
         let node_id = self.config.node_id;
-        let is_rival = |id: &&u64| **id == node_id || **id != occasion.leader;
+        let is_rival = |id: &&u64| **id == node_id || **id != election_state.leader;
         let rivals: Vec<u64> = voters.iter().filter(is_rival).copied().collect();
-        let draw = Draw {
+        let input = TimeoutInput {
             seed: self.config.seed,
-            term: occasion.term,
-            place: rivals.partition_point(|id| *id < node_id),
+            term: election_state.term,
+            rank: rivals.partition_point(|id| *id < node_id),
             members: rivals.len(),
         };
-        timeout_ticks(draw, self.config.election_ticks)
+        timeout_ticks(input, self.config.election_ticks)
     }
 }
 
-/// Spreads every input bit over the whole word (the finaliser of splitmix64).
+/// The splitmix64 finaliser: mixes every input bit into the whole word.
 fn scramble(word: u64) -> u64 {
     let word = word.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -114,23 +112,23 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    fn draws(members: usize, term: u64, election_ticks: usize) -> Vec<usize> {
-        let draw = |place| Draw {
+    fn timeouts(members: usize, term: u64, election_ticks: usize) -> Vec<usize> {
+        let input = |rank| TimeoutInput {
             seed: 42,
             term,
-            place,
+            rank,
             members,
         };
         (0..members)
-            .map(|place| timeout_ticks(draw(place), election_ticks))
+            .map(|rank| timeout_ticks(input(rank), election_ticks))
             .collect()
     }
 
     #[test]
-    fn no_two_members_fire_together_and_none_waits_long() {
+    fn timeouts_are_distinct_and_short() {
         for members in 1..=9 {
             for term in 0..50 {
-                let ticks = draws(members, term, 10);
+                let ticks = timeouts(members, term, 10);
                 let distinct: BTreeSet<_> = ticks.iter().copied().collect();
                 assert_eq!(distinct.len(), members, "{ticks:?} in term {term}");
                 assert_eq!(distinct.first(), Some(&11), "someone is first");
@@ -141,24 +139,24 @@ mod tests {
     }
 
     #[test]
-    fn the_first_in_line_has_time_to_win() {
-        let mut ticks = draws(2, 1, 10);
+    fn first_candidate_has_time_to_win() {
+        let mut ticks = timeouts(2, 1, 10);
         ticks.sort_unstable();
         assert_eq!(ticks, [11, 13]);
     }
 
     #[test]
-    fn the_members_take_turns() {
-        let first = |term| draws(3, term, 10).iter().position(|ticks| *ticks == 11);
+    fn first_candidate_rotates_with_term() {
+        let first = |term| timeouts(3, term, 10).iter().position(|ticks| *ticks == 11);
         let firsts: BTreeSet<_> = (0..20).map(first).collect();
         assert_eq!(firsts.len(), 3);
     }
 
     #[test]
-    fn any_configuration_gives_what_raft_takes() {
+    fn timeouts_stay_in_raft_range() {
         for election_ticks in 2..30 {
             for members in 1..=9 {
-                for ticks in draws(members, 7, election_ticks) {
+                for ticks in timeouts(members, 7, election_ticks) {
                     assert!((election_ticks..2 * election_ticks).contains(&ticks));
                 }
             }

@@ -1,10 +1,10 @@
-//! Looking at a core without changing it: role, indexes, membership, and whether a read needs a round.
+//! Read-only accessors of the core: role, indexes, membership, and whether reads can be served locally.
 
 use super::{Core, Role};
 use raft::StateRole;
 
 impl Core {
-    /// This member.
+    /// ID of this member.
     pub fn node_id(&self) -> u64 {
         self.config.node_id
     }
@@ -54,32 +54,30 @@ impl Core {
         self.applied
     }
 
-    /// Voting members; in a change of membership those of the coming one.
+    /// Voters; during a joint change, those of the new membership.
     pub fn voters(&self) -> &[u64] {
         &self.conf_state.voters
     }
 
-    /// Learning members.
+    /// Learners.
     pub fn learners(&self) -> &[u64] {
         &self.conf_state.learners
     }
 
-    /// Voters of the membership that is being left; empty unless a joint change is under way.
+    /// Voters of the old membership; empty except during a joint change.
     pub fn outgoing(&self) -> &[u64] {
         &self.conf_state.voters_outgoing
     }
 
-    /// Newest time stamp in the log. A leader stamps no proposal below it, so that stamps never
-    /// decrease along the log.
+    /// Newest timestamp in the log. A leader never stamps a proposal with a lower one, so timestamps do not decrease.
     pub fn time_ms(&self) -> u64 {
         self.time_ms
     }
 
-    /// Whether every acknowledged write of the group has been acknowledged by this very run of this
-    /// member, which makes a read round needless: it is the sole voter, leads, has applied an
-    /// entry of its own term (hence all earlier ones), and no change of membership is under way.
+    /// Whether reads can skip the read round. True if this member is the sole voter and leader, has applied an entry of
+    /// its own term (hence all earlier ones), and no membership change is pending.
     pub fn reads_locally(&self) -> bool {
-        self.is_alone()
+        self.is_sole_voter()
             && self.raw.raft.state == StateRole::Leader
             && !self.raw.raft.has_pending_conf()
             && self.raw.raft.apply_to_current_term()

@@ -1,8 +1,8 @@
-//! Carries what raft-rs logs (through slog) to the product's log, target `raft`.
+//! Forwards raft-rs's slog output to the `log` crate, under target `raft`.
 
 use slog::{Drain, Logger, Never, OwnedKVList, Record};
 
-/// A slog drain that ends in the `log` crate.
+/// A slog drain that writes to the `log` crate.
 struct Forward;
 
 impl Drain for Forward {

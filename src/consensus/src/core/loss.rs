@@ -1,14 +1,14 @@
-//! Detects that this member has lost entries that it acknowledged, as after a disk that was rolled back.
+//! Detects that this member lost entries it had acknowledged, for example after a disk rollback.
 //!
-//! A heartbeat carries no commit index above what its receiver acknowledged. The leader never sends those entries
-//! again, and the member's vote could elect a leader without them. So the member halts, and must be replaced.
+//! A heartbeat's commit index never exceeds what its receiver acknowledged. The leader does not resend those entries,
+//! and this member's vote could elect a leader that lacks them, so the member halts and must be replaced.
 
 use super::Core;
 use crate::status::Role;
 use raft::eraftpb::{Message, MessageType};
 
-/// Ticks over which a leader must keep claiming the entries, so that one bad message halts nothing. No election
-/// timeout is shorter.
+/// Ticks for which the same leader must keep reporting the missing entries, so that one bad message cannot halt the
+/// member. No election timeout is shorter.
 const CONFIRMATION_TICKS: u64 = 2;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -26,8 +26,8 @@ pub(super) enum Loss {
 }
 
 impl Core {
-    /// The index up to which this member acknowledged entries, once it is known that its log ends before that. From
-    /// then on the core takes no messages and does not campaign; its driver must keep it from starting again.
+    /// Once a loss is confirmed, the acknowledged index that lies beyond the end of the log. The core then rejects all
+    /// messages and does not campaign, and the driver must prevent a restart.
     pub fn lost_entries(&self) -> Option<u64> {
         match self.loss {
             Loss::Confirmed { index } => Some(index),
@@ -35,7 +35,7 @@ impl Core {
         }
     }
 
-    /// Notes a heartbeat that was refused for its commit index.
+    /// Records a heartbeat that was rejected because of its commit index.
     pub(super) fn suspect_loss(&mut self, heartbeat: &Message) {
         let sender = (heartbeat.from, heartbeat.term);
         if self.role() == Role::Leader || self.raw.raft.prs().get(heartbeat.from).is_none() {

@@ -5,20 +5,19 @@ use bytes::{Bytes, BytesMut};
 use raft::eraftpb;
 use raft_prost::Message as _;
 
-/// A message between members. Its content is raft-rs's; only the addresses matter outside.
+/// A message between members. Wraps the raft-rs message; callers only need its sender and receiver.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Message(pub(crate) eraftpb::Message);
 
-/// Bytes that are no Raft message.
+/// The bytes are not a valid Raft message.
 #[derive(Debug, thiserror::Error)]
 #[error("decode a Raft message")]
 pub struct MessageError(#[source] raft_prost::DecodeError);
 
-/// A message to send, in pieces that a peer link takes.
+/// Splits an outgoing message into pieces that fit a peer link.
 ///
-/// With batching, raft-rs adds entries to an append message without looking at its size; one to a
-/// member that is far behind could hold hundreds of megabytes. A sequence of smaller appends means
-/// the same to the receiver.
+/// With batching, raft-rs adds entries to an append without checking its size, so one for a lagging member could hold
+/// hundreds of megabytes. A sequence of smaller appends is equivalent.
 pub(crate) fn split(message: eraftpb::Message, bytes_max: usize) -> impl Iterator<Item = Message> {
     let mut rest = Some(message);
     std::iter::from_fn(move || {
@@ -53,27 +52,27 @@ pub(crate) fn split(message: eraftpb::Message, bytes_max: usize) -> impl Iterato
 }
 
 impl Message {
-    /// The member that sent it.
+    /// The sender.
     pub fn from(&self) -> u64 {
         self.0.from
     }
 
-    /// The member it is for.
+    /// The receiver.
     pub fn to(&self) -> u64 {
         self.0.to
     }
 
-    /// Whether it is an append without entries: how a leader tells what is committed.
+    /// Whether this is an append without entries, which a leader uses to announce its commit index.
     pub(crate) fn is_empty_append(&self) -> bool {
         self.0.msg_type == eraftpb::MessageType::MsgAppend as i32 && self.0.entries.is_empty()
     }
 
-    /// How many bytes go over the wire.
+    /// Size on the wire, in bytes.
     pub fn encoded_len(&self) -> usize {
         self.0.encoded_len()
     }
 
-    /// Where the snapshot stands that goes with this message, if it is of that kind.
+    /// Position of the accompanying snapshot, if this is a snapshot message.
     pub fn snapshot(&self) -> Option<Position> {
         let is_snapshot = self.0.msg_type == eraftpb::MessageType::MsgSnapshot as i32;
         let metadata = self.0.snapshot.as_ref()?.metadata.as_ref()?;
@@ -83,21 +82,21 @@ impl Message {
         })
     }
 
-    /// The bytes that go over the wire.
+    /// Encodes the message for the wire.
     pub fn encode(&self) -> Bytes {
         self.0.encode_to_vec().into()
     }
 
-    /// Appends those bytes to a buffer.
+    /// Appends the encoded message to `buffer`.
     pub fn encode_to(&self, buffer: &mut BytesMut) {
         let encoded = self.0.encode(buffer);
-        encoded.expect("a buffer that grows takes every message");
+        encoded.expect("the buffer grows as needed");
     }
 
-    /// Reads bytes from the wire. The content is checked by `Core::step`.
+    /// Decodes a message. Its content is validated by `Core::step`.
     ///
     /// # Errors
-    /// [`MessageError`] if the bytes are no Raft message.
+    /// [`MessageError`] if the bytes are not a Raft message.
     pub fn decode(bytes: &[u8]) -> Result<Self, MessageError> {
         eraftpb::Message::decode(bytes)
             .map(Message)

@@ -1,14 +1,13 @@
-//! The consensus algorithm of one group behind our own interface: raft-rs without clock, socket,
-//! disk, thread or randomness. Inputs are method calls, everything to be done comes out of
-//! [`Core::take_effects`]. The driver performs it in production, a simulator in tests.
+//! A sans-I/O wrapper around raft-rs: no clock, sockets, disk, threads or randomness. Inputs are method calls, and
+//! outputs come from [`Core::take_effects`]. The driver performs the effects in production, the simulator in tests.
 //!
-//! What the core promises, so that a driver cannot get it wrong:
-//! * no vote and no acknowledgement leaves before what it promises was reported durable;
-//! * entries are readable to raft-rs before it is told that they were taken over;
-//! * reports of durability are accepted in order only;
-//! * on a node that does not lead, a proposal is refused and a member's read request dropped, never forwarded;
-//! * a membership change takes effect once, and is refused while another may be pending;
-//! * the same inputs give the same outputs, election timeouts included.
+//! The core guarantees the following, so that a driver cannot get it wrong:
+//! - votes and acknowledgements are only released after the corresponding write was reported durable;
+//! - entries are readable through the log before raft-rs is advanced past them;
+//! - durability reports are only accepted in order;
+//! - a non-leader rejects proposals and drops read requests of other members, and never forwards either;
+//! - a membership change takes effect once, and is rejected while another may be pending;
+//! - the same inputs give the same outputs, including election timeouts.
 
 mod change;
 mod check;
@@ -44,27 +43,27 @@ pub use crate::log::codec::CodecError;
 use crate::log::{LogView, codec};
 use crate::status::Role;
 use bytes::Bytes;
-use election::Occasion;
+use election::ElectionState;
 use loss::Loss;
 use raft::eraftpb::{ConfChangeV2, ConfState, EntryType, HardState, MessageType};
 use raft::{RawNode, StateRole};
 use raft_prost::Message as _;
 use reads::Reads;
 use ready::Outstanding;
-use snapshots::{Install, Shipping};
+use snapshots::{Install, OutgoingSnapshots};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use storage::LogStore;
 
-/// Entries without a time stamp that opening the log looks behind for one.
+/// Maximum number of entries scanned backwards for a timestamp when the log is opened.
 const STAMP_SCAN_ENTRIES_MAX: u64 = 1024;
 
-/// Why a proposal was not appended. It was not and never will be applied.
+/// Why a proposal was not appended. It will never be applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposalRefused {
-    /// Ask the leader.
-    #[error("this node does not lead")]
+    /// Retry on the leader.
+    #[error("this node is not the leader")]
     NotLeader {
-        /// The leader as far as this node knows.
+        /// The current leader, if known.
         leader: Option<u64>,
     },
     /// Too many bytes are uncommitted.
@@ -73,7 +72,7 @@ pub enum ProposalRefused {
     /// Another membership change may be pending.
     #[error("another membership change is pending")]
     ChangePending,
-    /// The change cannot be made of the present membership, or is malformed.
+    /// The change is malformed or invalid for the current membership.
     #[error("the membership change is not possible now")]
     ChangeImpossible,
 }
@@ -91,42 +90,41 @@ pub enum MemberChange {
     Remove(u64),
 }
 
-/// A raft-rs node behind our own interface; see the module.
+/// A raft-rs node behind a sans-I/O interface; see the module documentation.
 pub struct Core {
     raw: RawNode<LogView>,
     config: CoreConfig,
     conf_state: ConfState,
     reads: Reads,
-    /// Newest read request seen of each member, as `(incarnation, counter)`.
+    /// Newest read request seen from each member, as `(incarnation, counter)`.
     reads_seen: BTreeMap<u64, (u64, u64)>,
     outstanding: VecDeque<Outstanding>,
-    /// Hard state that differs from the durable one in the commit index alone; it goes out with the
-    /// next write, or with the next tick.
+    /// Hard state that differs from the durable one only in its commit index. Written with the next write or tick.
     lazy_hard_state: Option<HardState>,
     ballot: Ballot,
-    /// `(index, bytes)` of entries handed out and not reported applied.
+    /// `(index, bytes)` of the entries emitted for applying and not yet reported as applied.
     apply_backlog: VecDeque<(u64, usize)>,
     apply_backlog_bytes: usize,
     applied: u64,
-    /// Newest time stamp in the log.
+    /// Newest timestamp in the log.
     time_ms: u64,
     /// Ticks since the core was opened.
     ticks: u64,
-    /// When each member was last heard of, in ticks.
+    /// Tick of the last message from each member.
     heard: BTreeMap<u64, u64>,
     loss: Loss,
-    shipping: Shipping,
+    outgoing_snapshots: OutgoingSnapshots,
     installing: Option<Install>,
-    /// What the election timeout was last computed from, and what came out.
-    election: Option<(Occasion, usize)>,
+    /// Cached election timeout and the state it was computed for.
+    election: Option<(ElectionState, usize)>,
     effects: Effects,
 }
 
 impl Core {
-    /// Opens the core on a log. A sole voter campaigns at once; there is no one to wait for.
+    /// Opens the core on a log. A sole voter campaigns immediately.
     ///
     /// # Errors
-    /// [`OpenError`] if log and state do not fit together.
+    /// [`OpenError`] if the log and the state are inconsistent.
     pub fn open(config: CoreConfig, store: LogStore) -> Result<Self, OpenError> {
         let mut log = open::open_log(&config, store)?;
         let time_ms = log.newest_stamp(STAMP_SCAN_ENTRIES_MAX)?;
@@ -155,30 +153,30 @@ impl Core {
             ticks: 0,
             heard: BTreeMap::new(),
             loss: Loss::None,
-            shipping: Shipping::default(),
+            outgoing_snapshots: OutgoingSnapshots::default(),
             installing: None,
             election: None,
             effects: Effects::default(),
             conf_state,
             config,
         };
-        core.campaign_if_alone();
+        core.campaign_if_sole_voter();
         core.settle();
         Ok(core)
     }
 
-    /// One heartbeat interval has passed.
+    /// Advances time by one heartbeat interval.
     pub fn tick(&mut self) {
         if self.lost_entries().is_some() {
             return;
         }
         self.ticks += 1;
-        if self.is_alone() && self.role() != Role::Leader {
+        if self.is_sole_voter() && self.role() != Role::Leader {
             // raft-rs asserts that a sole voter's log is durable when its election timeout elapses.
-            self.campaign_if_alone();
+            self.campaign_if_sole_voter();
         } else if self.installing.is_none() {
-            // A member that installs a snapshot does not campaign: raft-rs would look for entries that it has
-            // not applied in a log that does not hold them.
+            // Do not campaign while installing a snapshot: raft-rs would look for unapplied entries that the log does
+            // not hold.
             self.raw.tick();
         }
         for round in self.reads.tick() {
@@ -189,10 +187,10 @@ impl Core {
         self.persist_lazily();
     }
 
-    /// A message of a peer has arrived.
+    /// Handles a message from a peer.
     ///
     /// # Errors
-    /// [`StepError`] if no honest member sends such a message now; it changed nothing.
+    /// [`StepError`] if the message is invalid in the current state; the Raft state is then unchanged.
     pub fn step(&mut self, message: Message) -> Result<(), StepError> {
         let message = message.0;
         if self.lost_entries().is_some() {
@@ -217,17 +215,17 @@ impl Core {
             return Err(StepError::Busy);
         }
         if message.msg_type == MessageType::MsgTimeoutNow as i32 {
-            self.check_call(message.from)?;
+            self.check_timeout_now(message.from)?;
         }
         if message.msg_type == MessageType::MsgReadIndex as i32 {
             if self.role() != Role::Leader {
-                // raft-rs would pass it on in the name of the member that asks, and the leader would close the
-                // connection over that. The member asks again.
+                // raft-rs would forward it under the original sender's ID, and the leader would close the connection
+                // because of that. The sender retries.
                 return Ok(());
             }
             self.check_read_request(&message)?;
             if self.is_confirmed_by_sender(&message) {
-                self.heard_of(message.from);
+                self.record_contact(message.from);
                 self.grant_read(message);
                 self.settle();
                 return Ok(());
@@ -237,9 +235,9 @@ impl Core {
         if self.is_stale_rejection(&message) {
             return Ok(());
         }
-        // A member that campaigns does not follow this one, however current its log was.
+        // A pre-vote does not count as contact: its sender is not following this member, however current its log.
         if message.msg_type != MessageType::MsgRequestPreVote as i32 {
-            self.heard_of(from);
+            self.record_contact(from);
         }
         if self.take_commit_notice(&message) {
             self.settle();
@@ -249,7 +247,7 @@ impl Core {
             Ok(()) | Err(raft::Error::ProposalDropped) => {}
             Err(raft::Error::StepPeerNotFound) => return Err(StepError::Sender(from)),
             Err(error) => {
-                ::log::warn!(target: "raft", "a message of node {from} was not stepped: {error}")
+                ::log::warn!(target: "raft", "failed to step a message from node {from}: {error}")
             }
         }
         self.settle();
@@ -260,7 +258,7 @@ impl Core {
     /// write. The payload is in the format of [`crate::payload`].
     ///
     /// # Errors
-    /// [`ProposalRefused`] if this node does not lead, or too much is uncommitted.
+    /// [`ProposalRefused`] if this member is not the leader, or too many bytes are uncommitted.
     pub fn propose(&mut self, payload: Vec<u8>) -> Result<Position, ProposalRefused> {
         self.refuse_unless_leader()?;
         let stamp = crate::payload::time_ms(&payload);
@@ -273,11 +271,11 @@ impl Core {
         }
     }
 
-    /// Appends a membership change on the leader. `context` travels with it to every state machine.
+    /// Appends a membership change on the leader. `context` is passed to every state machine with it.
     ///
     /// # Errors
-    /// [`ProposalRefused`]; in particular while another change may be pending: raft-rs would accept
-    /// the second one and silently make it an empty entry.
+    /// [`ProposalRefused`], in particular while another change may be pending: raft-rs would silently replace the
+    /// second change with an empty entry.
     pub fn propose_members(
         &mut self,
         changes: &[MemberChange],
@@ -302,15 +300,15 @@ impl Core {
         Ok(self.last_position())
     }
 
-    /// The write of this number, and all before it, are durable.
+    /// Reports that write `number` and all earlier writes are durable.
     ///
     /// # Panics
-    /// If no such write is outstanding: a report out of order would acknowledge what may be lost.
+    /// If that write is not outstanding: an out-of-order report could acknowledge entries that are not durable.
     pub fn persisted(&mut self, number: u64) {
         if let Some(install) = &mut self.installing
             && number >= install.number
         {
-            // The snapshot comes first; see `installed`.
+            // Deferred until the snapshot is installed; see `installed`.
             install.durable = install.durable.max(number);
             return;
         }
@@ -319,10 +317,10 @@ impl Core {
         self.settle();
     }
 
-    /// The state machine has applied everything up to `index`.
+    /// Reports that the state machine has applied all entries up to `index`.
     ///
     /// # Panics
-    /// If that goes back, or beyond what was handed out.
+    /// If `index` decreases or was never emitted.
     pub fn applied(&mut self, index: u64) {
         assert!(
             index >= self.applied,
@@ -347,18 +345,18 @@ impl Core {
         );
         self.raw.advance_apply_to(index);
         self.evict();
-        self.campaign_if_alone();
+        self.campaign_if_sole_voter();
         self.settle();
     }
 
-    /// Forgets the log below `first` and returns the boundary to store when the log is truncated.
-    /// `flushed` is the applied index a crash keeps.
+    /// Compacts the log below `first` and returns the boundary to store with the truncation. `flushed` is the applied
+    /// index that survives a crash.
     ///
     /// # Errors
     /// [`LogError`] if the log cannot be read.
     ///
     /// # Panics
-    /// If `first` lies beyond `flushed + 1`: a crash would lose what is in neither log nor state.
+    /// If `first` is beyond `flushed + 1`: a crash would lose entries that are in neither the log nor the state.
     pub fn compact(&mut self, first: u64, flushed: u64) -> Result<Bytes, LogError> {
         assert!(
             first <= flushed + 1,
@@ -372,31 +370,30 @@ impl Core {
         self.raw.mut_store().compact(first)
     }
 
-    /// The newest time stamp as the log keeps it, to be stored with a truncation: what is truncated may hold
-    /// the last entry that carries one.
+    /// The newest timestamp, encoded. Stored with a truncation, which may remove the last entry that carries one.
     pub fn stamp(&self) -> Bytes {
         codec::encode_stamp(self.time_ms)
     }
 
-    /// Everything to be done since the last call.
+    /// Returns the effects produced since the last call.
     pub fn take_effects(&mut self) -> Effects {
         self.settle();
         std::mem::take(&mut self.effects)
     }
 
-    /// Remembers that a member spoke. Of members alone: a liar may name anyone, and the map must not grow.
-    fn heard_of(&mut self, from: u64) {
+    /// Records contact with a member. Ignores non-members, so that forged sender IDs cannot grow the map.
+    fn record_contact(&mut self, from: u64) {
         if self.raw.raft.prs().get(from).is_some() {
             self.heard.insert(from, self.ticks);
         }
     }
 
-    /// Whether this member may be called to an election.
-    fn check_call(&self, from: u64) -> Result<(), StepError> {
+    /// Checks whether this member may start an election in response to `MsgTimeoutNow`.
+    fn check_timeout_now(&self, from: u64) -> Result<(), StepError> {
         if self.installing.is_some() {
             return Err(StepError::Busy);
         }
-        if self.is_alone() {
+        if self.is_sole_voter() {
             return Err(StepError::Sender(from));
         }
         Ok(())
@@ -407,8 +404,8 @@ impl Core {
         if mutation::is_planted(mutation::Mutation::ProposalForwarded) {
             return Ok(());
         }
-        // raft-rs 0.7 forwards a follower's proposal and reports success; the caller would wait for
-        // an index that never comes.
+        // raft-rs 0.7 forwards a follower's proposal and reports success, so the caller would wait for an index that
+        // never arrives.
         if self.raw.raft.state == StateRole::Leader && self.raw.raft.lead_transferee.is_none() {
             return Ok(());
         }
@@ -425,29 +422,30 @@ impl Core {
         }
     }
 
-    fn is_alone(&self) -> bool {
+    fn is_sole_voter(&self) -> bool {
         self.conf_state.voters == [self.config.node_id]
             && self.conf_state.voters_outgoing.is_empty()
     }
 
-    fn campaign_if_alone(&mut self) {
+    fn campaign_if_sole_voter(&mut self) {
         let log = &self.raw.raft.raft_log;
         // Becoming leader asserts that the whole log is durable.
         let durable = log.unstable_entries().is_empty() && log.persisted == log.last_index();
-        let may_campaign = self.is_alone() && self.raw.raft.state != StateRole::Leader && durable;
+        let may_campaign =
+            self.is_sole_voter() && self.raw.raft.state != StateRole::Leader && durable;
         if may_campaign && let Err(error) = self.raw.campaign() {
             ::log::warn!(target: "raft", "campaign: {error}");
         }
     }
 
-    /// Brings everything an input may have touched back to rest.
+    /// Runs after every input: resets the election timeout and turns pending raft-rs work into effects.
     fn settle(&mut self) {
         self.fix_election_timeout();
         self.take_readies();
         if self.request_reads() {
             self.take_readies();
         }
-        self.want_snapshots();
+        self.request_snapshots();
     }
 
     fn evict(&mut self) {

@@ -1,46 +1,46 @@
-//! Planted bugs of the core, each the absence of one guard. Compiled for the simulator's tests alone; the
-//! product does not contain this module. What is planted holds for the thread that planted it.
+//! Mutants of the core for the simulator's tests; each disables one safeguard. Not compiled into the product. The
+//! active mutant is thread-local.
 
 use super::{Effects, Message};
 use std::cell::Cell;
 
-/// A planted bug.
+/// A deliberately injected bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutation {
-    /// Every read request has the same bytes.
+    /// Every read request uses the same context.
     ReadContextReused,
-    /// Any answer to a read request ends the oldest round.
+    /// Any read response completes the oldest round.
     ReadAnswerUnchecked,
-    /// A leader answers read requests from what raft-rs calls a lease.
+    /// The leader serves reads with raft-rs's `LeaseBased` option.
     ReadByLease,
-    /// A leader takes any member that asks for a read index for a majority.
+    /// The leader treats itself and any requester of a read index as a majority.
     ReadConfirmedByAny,
-    /// Election timeouts stay as raft-rs drew them.
+    /// The random election timeouts of raft-rs are kept.
     ElectionTimeoutKept,
-    /// A start believes that everything committed is applied.
+    /// On startup, all committed entries are assumed to be applied.
     AppliedIsCommit,
-    /// A start leaves the commit index behind the applied one.
+    /// On startup, the commit index is not raised to the applied index.
     CommitNotRaised,
-    /// Votes and acknowledgements leave before what they promise is durable.
+    /// Votes and acknowledgements are sent before the corresponding write is durable.
     PromiseBeforePersist,
-    /// Reading several entries of the log begins one too late.
+    /// A range read of the log skips its first entry.
     EntriesOffByOne,
-    /// A truncated log forgets the term of the entry before its first.
+    /// A truncated log loses the term of the entry before its first.
     BoundaryForgotten,
-    /// A node that does not lead hands proposals to raft-rs, which forwards them.
+    /// A non-leader passes proposals to raft-rs, which forwards them.
     ProposalForwarded,
     /// A committed change of membership takes effect twice.
     MembershipTwice,
     /// A change of membership is proposed while another may be pending.
     PendingChangeAllowed,
-    /// A leader whose vote a change has taken away leads on.
+    /// A leader does not step down when it stops being a voter.
     LeadsWithoutVote,
-    /// A leader that needs no vote but its own sends before that is durable.
+    /// A sole voter sends as leader before its own vote is durable.
     LeadsBeforeVote,
 }
 
 impl Mutation {
-    /// All of them.
+    /// All mutants.
     pub const ALL: [Mutation; 15] = [
         Mutation::ReadContextReused,
         Mutation::ReadAnswerUnchecked,
@@ -64,7 +64,7 @@ thread_local! {
     static PLANTED: Cell<Option<Mutation>> = const { Cell::new(None) };
 }
 
-/// Plants a bug in every core of this thread, in place of the one planted before.
+/// Activates a mutant for every core on this thread, replacing the previous one.
 pub fn plant(mutation: Option<Mutation>) {
     PLANTED.set(mutation);
 }
@@ -73,7 +73,7 @@ pub(crate) fn is_planted(mutation: Mutation) -> bool {
     PLANTED.get() == Some(mutation)
 }
 
-/// Lets messages go that should wait, if that is planted; returns those that wait.
+/// Sends `messages` immediately under `PromiseBeforePersist`. Returns the messages that must still wait.
 pub(super) fn released_early(effects: &mut Effects, messages: Vec<Message>) -> Vec<Message> {
     if is_planted(Mutation::PromiseBeforePersist) {
         effects.send.extend(messages);
@@ -87,7 +87,7 @@ pub(super) fn still_pending(pending: bool) -> bool {
     pending && !is_planted(Mutation::PendingChangeAllowed)
 }
 
-/// Where a read of `low..high` begins.
+/// Start index of a read of `low..high`.
 pub(crate) fn read_from(low: u64, high: u64) -> u64 {
     if is_planted(Mutation::EntriesOffByOne) && low + 1 < high {
         low + 1

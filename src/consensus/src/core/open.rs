@@ -1,6 +1,6 @@
-//! Opening the core: the checks that log and state fit together, and raft-rs's configuration.
+//! Opening the core: consistency checks between log and state, and the raft-rs configuration.
 
-use super::check::is_membership;
+use super::check::is_valid_membership;
 use super::reads::Origin;
 use crate::log::codec::{self, CodecError};
 use crate::log::{CACHE_BYTES_MAX, LogError, LogView};
@@ -9,22 +9,21 @@ use raft::ReadOnlyOption;
 use raft::eraftpb::ConfState;
 use storage::{Applied, LogStore};
 
-/// Append messages on their way to one peer. Full ones are 32 MiB, which the driver reads in one go for a
-/// member that comes back; a member that keeps up has one for each sync of the leader.
+/// Maximum append messages in flight to one peer. Full ones total 32 MiB, which the driver reads in one go for a
+/// returning member. A member that keeps up has one per leader sync.
 const MESSAGES_IN_FLIGHT_MAX: usize = 256;
-/// Committed entries handed out in one piece.
+/// Maximum bytes of committed entries per `Ready`.
 const COMMITTED_BYTES_MAX: u64 = 4 << 20;
 
-/// How much a core keeps in memory or sends at once. The defaults suit any machine; a simulation takes less, so that it
-/// reaches them.
+/// Memory and message size limits. The defaults suit any machine; simulations lower them in order to reach them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// Bytes of the newest entries that are kept in memory though they are durable and applied.
+    /// Bytes of recent entries that stay cached after they are durable and applied.
     pub cache_bytes_max: usize,
-    /// Bytes of entries handed out for application and not yet reported as applied, beyond which the core hands out no
-    /// more: replaying a long log must not bring all of it into memory.
+    /// Bytes of emitted but unapplied entries at which the core stops emitting more, so that replaying a long log does
+    /// not load all of it into memory.
     pub backlog_bytes_max: usize,
-    /// Bytes of the entries of one message to a peer: with raft-rs's default of 0 each entry would travel alone.
+    /// Entry bytes per message to a peer. With the raft-rs default of 0, each entry would be sent alone.
     pub message_bytes_max: usize,
 }
 
@@ -38,10 +37,10 @@ impl Default for Bounds {
     }
 }
 
-/// What a core is opened with.
+/// Parameters for opening a core.
 #[derive(Clone, Debug)]
 pub struct CoreConfig {
-    /// This member.
+    /// ID of this member.
     pub node_id: u64,
     /// Boot epoch, different in every run of this member.
     pub incarnation: u64,
@@ -49,14 +48,14 @@ pub struct CoreConfig {
     pub seed: u64,
     /// Ticks without a leader after which a member may campaign; see `election`. A heartbeat is one tick.
     pub election_ticks: usize,
-    /// Ticks a snapshot may be on its way to a member before the leader gives it up for lost. Until it is
-    /// reported delivered or failed, raft-rs sends that member nothing else.
+    /// Ticks after which the leader considers a snapshot transfer lost. raft-rs sends that member no entries until the
+    /// transfer is reported as delivered or failed.
     pub snapshot_ticks_max: u32,
     /// Bytes of proposals that may be uncommitted at once.
     pub uncommitted_bytes_max: u64,
-    /// The other bounds.
+    /// Memory and message size limits.
     pub bounds: Bounds,
-    /// Position of the state machine.
+    /// Applied position of the state machine.
     pub applied: Applied,
     /// Membership as of that position, encoded; `None` if none was ever stored with the state.
     pub conf_state: Option<Bytes>,
@@ -70,20 +69,20 @@ impl CoreConfig {
         }
     }
 
-    /// raft-rs's configuration. Every value whose default hurts is set.
+    /// The raft-rs configuration, overriding every unsuitable default.
     pub(super) fn raft(&self) -> raft::Config {
         let message_bytes_max = self.bounds.message_bytes_max as u64;
         raft::Config {
             id: self.node_id,
             election_tick: self.election_ticks,
             heartbeat_tick: 1,
-            // Never the commit index: entries between the two would be skipped for ever.
+            // Not the commit index: the entries between the two would never be applied.
             applied: self.applied.index,
             max_size_per_msg: message_bytes_max,
             max_inflight_msgs: MESSAGES_IN_FLIGHT_MAX,
             check_quorum: true,
             pre_vote: true,
-            // LeaseBased is no lease: a cut-off leader answers stale reads for an election timeout.
+            // `LeaseBased` is not a real lease: a partitioned leader serves stale reads for an election timeout.
             read_only_option: ReadOnlyOption::Safe,
             batch_append: true,
             max_uncommitted_size: self.uncommitted_bytes_max.max(message_bytes_max),
@@ -92,7 +91,7 @@ impl CoreConfig {
         }
     }
 
-    /// The configuration, with a planted bug if there is one.
+    /// The raft-rs configuration with the active mutant applied.
     #[cfg(feature = "mutants")]
     pub(super) fn raft_mutated(&self, commit: u64) -> raft::Config {
         use super::mutation::{Mutation, is_planted};
@@ -107,7 +106,7 @@ impl CoreConfig {
     }
 }
 
-/// Why log and state cannot be opened together.
+/// Why the core could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The log cannot be read.
@@ -116,13 +115,13 @@ pub enum OpenError {
     /// The stored membership cannot be read.
     #[error("read the membership")]
     Membership(#[from] CodecError),
-    /// The stored membership contradicts itself.
-    #[error("the stored membership is impossible")]
+    /// The stored membership is inconsistent.
+    #[error("the stored membership is inconsistent")]
     ImpossibleMembership,
-    /// Neither the state nor the log knows any member.
+    /// Neither the state nor the log stores a membership.
     #[error("the data directory has no membership")]
     NoMembership,
-    /// The state holds entries the log does not: the log lost its end.
+    /// The state is ahead of the log: the log lost its tail.
     #[error("the state has applied entry {applied}, but the log ends at {last}")]
     AppliedBeyondLog {
         /// Applied index of the state.
@@ -130,7 +129,7 @@ pub enum OpenError {
         /// Last index of the log.
         last: u64,
     },
-    /// The log starts behind the state: what lies between cannot be replayed.
+    /// There is a gap between the state and the start of the log, which cannot be replayed.
     #[error("the state has applied entry {applied}, but the log starts at {first}")]
     LogStartsLate {
         /// Applied index of the state.
@@ -138,7 +137,7 @@ pub enum OpenError {
         /// First index of the log.
         first: u64,
     },
-    /// The state was made from another log.
+    /// The state was built from a different log.
     #[error(
         "the state has applied entry {index} of term {state}, but the log holds one of term {log}"
     )]
@@ -171,10 +170,10 @@ pub enum OpenError {
     Raft(#[from] raft::Error),
 }
 
-/// Opens the log and checks that the state fits to it.
+/// Opens the log and checks that it is consistent with the state.
 ///
-/// The state may be ahead of the persisted commit index (that is written lazily), but never ahead of
-/// the log's end. raft-rs panics if applied is above commit, so the commit index is raised first.
+/// The state may be ahead of the persisted commit index, which is written lazily, but never ahead of the log. raft-rs
+/// panics if applied exceeds commit, so the commit index is raised first.
 pub(super) fn open_log(config: &CoreConfig, store: LogStore) -> Result<LogView, OpenError> {
     let founders = store.value(codec::FOUNDERS).map_err(LogError::from)?;
     let conf_state = config
@@ -183,8 +182,8 @@ pub(super) fn open_log(config: &CoreConfig, store: LogStore) -> Result<LogView, 
         .or(founders)
         .ok_or(OpenError::NoMembership)?;
     let conf_state: ConfState = codec::decode_conf_state(&conf_state)?;
-    // A node that is to join knows no member yet. raft-rs panics on any other that it cannot hold.
-    if conf_state != ConfState::default() && !is_membership(&conf_state) {
+    // A joining member has an empty membership. raft-rs panics on any other invalid one.
+    if conf_state != ConfState::default() && !is_valid_membership(&conf_state) {
         return Err(OpenError::ImpossibleMembership);
     }
     let mut log = LogView::open(store, conf_state, config.bounds.cache_bytes_max)?;

@@ -1,4 +1,4 @@
-//! How far the others are, as the leader sees them.
+//! Replication progress of the peers, as seen by the leader, and leadership transfer.
 
 use super::{Core, Role};
 use raft::ProgressState;
@@ -7,20 +7,20 @@ use raft::eraftpb::{Message, MessageType};
 /// How the leader replicates to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replication {
-    /// It looks for the point where the logs agree.
+    /// The leader is searching for the point where the logs match.
     Probe,
-    /// Entries flow.
+    /// The leader is streaming entries.
     Replicate,
-    /// The member receives a snapshot.
+    /// The member is receiving a snapshot.
     Snapshot,
 }
 
-/// What the leader knows of one other member.
+/// The leader's view of one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerProgress {
-    /// The member.
+    /// ID of the peer.
     pub node_id: u64,
-    /// Highest index known to be durable there.
+    /// Highest index known to be durable on the peer.
     pub matched: u64,
     /// How the leader replicates to it.
     pub replication: Replication,
@@ -29,7 +29,7 @@ pub struct PeerProgress {
 }
 
 impl Core {
-    /// What this node knows of the other members; empty unless it leads.
+    /// Progress of all peers; empty on a non-leader.
     pub fn progress(&self) -> Vec<PeerProgress> {
         if self.role() != Role::Leader {
             return Vec::new();
@@ -57,27 +57,27 @@ impl Core {
         self.heard.get(&node_id).map(|heard| self.ticks - heard)
     }
 
-    /// Messages to this member are being lost; the leader stops sending ahead until it answers again.
+    /// Reports that messages to a member are being lost. The leader stops pipelining until it responds again.
     pub fn unreachable(&mut self, node_id: u64) {
         self.raw.report_unreachable(node_id);
         self.settle();
     }
 
-    /// The voter that should lead next: heard of within an election timeout, with the longest log, and of
-    /// those the one of the lowest number. `None` if there is none, or this node does not lead.
+    /// The best leadership transfer target: among the voters that responded within an election timeout, the one with
+    /// the longest log, then the lowest ID. `None` if there is none or this member is not the leader.
     pub fn successor(&self) -> Option<u64> {
-        let is_present = |peer: &PeerProgress| {
+        let is_reachable = |peer: &PeerProgress| {
             let timeout = self.config.election_ticks as u64;
             let is_voter = self.conf_state.voters.contains(&peer.node_id);
             is_voter && peer.silent_ticks.is_some_and(|ticks| ticks < timeout)
         };
-        let present = self.progress().into_iter().filter(is_present);
+        let present = self.progress().into_iter().filter(is_reachable);
         let best = present.max_by_key(|peer| (peer.matched, std::cmp::Reverse(peer.node_id)));
         best.map(|peer| peer.node_id)
     }
 
-    /// Asks a voter to take over leadership. Proposals are refused until it has, or an election timeout is
-    /// over. False if this node does not lead, or the member cannot lead.
+    /// Starts a leadership transfer. Proposals are rejected until it completes or an election timeout elapses. Returns
+    /// false if this member is not the leader or `to` is not another voter.
     pub fn transfer(&mut self, to: u64) -> bool {
         let can_lead = to != self.config.node_id
             && self.role() == Role::Leader
@@ -89,9 +89,9 @@ impl Core {
         can_lead
     }
 
-    /// Gives leadership up if this member has no vote any more: raft-rs would let it lead on, and count on
-    /// it for every commit.
-    pub(super) fn abdicate_without_vote(&mut self) {
+    /// Steps down if this member is no longer a voter. raft-rs would keep it as leader and depend on it for every
+    /// commit.
+    pub(super) fn step_down_unless_voter(&mut self) {
         #[cfg(feature = "mutants")]
         if super::mutation::is_planted(super::mutation::Mutation::LeadsWithoutVote) {
             return;
@@ -102,22 +102,24 @@ impl Core {
             return;
         }
         let term = self.raw.raft.term;
-        ::log::info!(target: "raft", "this node is no voter any more and stops leading term {term}");
-        if let Some(heir) = self.successor() {
-            self.raw.raft.send_timeout_now(heir);
+        ::log::info!(target: "raft", "stepping down in term {term}: this node is no longer a voter");
+        if let Some(successor) = self.successor() {
+            self.raw.raft.send_timeout_now(successor);
         }
         self.raw.raft.become_follower(term, 0);
     }
 
-    /// Whether leadership is being handed over.
+    /// Whether a leadership transfer is in progress.
     pub fn is_transferring(&self) -> bool {
         self.raw.raft.lead_transferee.is_some()
     }
 
-    /// Takes an append that says no more than that the newest entry is committed; false for any other message.
+    /// Handles an empty append that only announces that the newest entry is committed. Returns false for any other
+    /// message.
     ///
-    /// raft-rs would acknowledge that entry a second time, which is one message in four. Should the first
-    /// acknowledgement be lost, the leader asks again with each heartbeat; what brings no news is answered.
+    /// raft-rs would acknowledge that entry a second time, which accounts for one message in four. If the first
+    /// acknowledgement is lost, the leader resends with each heartbeat, and a notice that does not advance the commit
+    /// index is answered as usual.
     pub(super) fn take_commit_notice(&mut self, message: &Message) -> bool {
         let raft = &mut self.raw.raft;
         let is_notice = message.msg_type == MessageType::MsgAppend as i32
@@ -130,9 +132,9 @@ impl Core {
         is_notice && raft.raft_log.maybe_commit(message.commit, message.term)
     }
 
-    /// Whether a message refuses entries that the member is known to hold: it was overtaken by its own
-    /// acknowledgement. raft-rs 0.7 believes it while it probes, goes back behind the known match (its issue
-    /// 555) and may then send a snapshot to a member that lacks nothing.
+    /// Whether the message rejects entries that the member is known to hold, because a later acknowledgement overtook
+    /// it. While probing, raft-rs 0.7 trusts it, rewinds below the matched index (raft-rs issue 555) and may then send
+    /// a snapshot to a member that is up to date.
     pub(super) fn is_stale_rejection(&self, message: &Message) -> bool {
         let is_rejection =
             message.reject && message.msg_type == MessageType::MsgAppendResponse as i32;

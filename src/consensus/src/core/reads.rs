@@ -1,14 +1,14 @@
-//! Read rounds: which ReadIndex requests are under way, and which of their answers may be believed.
+//! Tracks ReadIndex requests in flight and decides which responses are valid.
 //!
-//! raft-rs drops a request in silence when it cannot serve it, matches acknowledgements by the bytes
-//! of the request, and releases every older request together with an acknowledged one. So a request
-//! is never repeated with the same bytes (a late acknowledgement of the first would confirm what a
-//! deposed leader does not know), it is repeated a bounded number of times, and an answer counts
-//! only under the term and leader the request was made in.
+//! raft-rs silently drops a request that it cannot serve, matches acknowledgements by the request context, and releases
+//! all older requests together with an acknowledged one. Therefore:
+//! - a retry never reuses a context, or a late acknowledgement of the first attempt could confirm a deposed leader;
+//! - retries are bounded;
+//! - a response is only valid under the term and leader of its request.
 
 use std::collections::BTreeMap;
 
-/// Names one read round of a core.
+/// Identifies a read round within one core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadRound(pub u64);
 
@@ -20,29 +20,28 @@ pub enum ReadOutcome {
         /// The read index.
         index: u64,
     },
-    /// No leader answered within the bound of attempts.
+    /// No leader responded before the round expired.
     NoLeader,
 }
 
-/// Identity of the requests of one run of one member.
+/// Identifies the member and incarnation that issued a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Origin {
     pub(crate) node_id: u64,
-    /// Boot epoch: a request of an earlier run of this member never looks like one of this run.
+    /// Boot epoch. Distinguishes this run's requests from those of earlier runs.
     pub(crate) incarnation: u64,
 }
 
 /// Term and leader a request was made under.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Reign {
+pub(crate) struct LeaderTerm {
     pub(crate) term: u64,
     pub(crate) leader: u64,
 }
 
-/// Ticks a request may stay without an answer before it is made anew: one lost message must not
-/// hold up a reader for longer than a few heartbeats.
-const ANSWER_TICKS_MAX: u32 = 3;
-/// Ticks a round may last in all. Three times the usual election timeout of ten ticks.
+/// Ticks after which an unanswered request is retried, so that a lost message delays a read by only a few heartbeats.
+const RETRY_TICKS: u32 = 3;
+/// Maximum lifetime of a round: three times the default election timeout of ten ticks.
 const ROUND_TICKS_MAX: u32 = 30;
 const CONTEXT_BYTES: usize = 24;
 
@@ -57,11 +56,11 @@ struct Round {
 #[derive(Debug)]
 struct Request {
     counter: u64,
-    reign: Reign,
+    leader_term: LeaderTerm,
     age_ticks: u32,
 }
 
-/// The rounds under way.
+/// The read rounds in flight.
 #[derive(Debug)]
 pub(crate) struct Reads {
     origin: Origin,
@@ -78,7 +77,7 @@ impl Reads {
         }
     }
 
-    /// Opens a round; its first request is made by the next `due`.
+    /// Opens a round. The next `due` returns it for its first request.
     pub(crate) fn open(&mut self) -> ReadRound {
         self.counter += 1;
         let round = ReadRound(self.counter);
@@ -97,14 +96,14 @@ impl Reads {
         self.rounds.is_empty()
     }
 
-    /// Rounds that need a request: they have none, or theirs belongs to an earlier reign.
-    pub(crate) fn due(&mut self, reign: Reign) -> Vec<ReadRound> {
+    /// Rounds that need a request: they have none, or theirs was made under another term or leader.
+    pub(crate) fn due(&mut self, leader_term: LeaderTerm) -> Vec<ReadRound> {
         let mut due = Vec::new();
         for round in self.rounds.values_mut() {
             if round
                 .request
                 .as_ref()
-                .is_some_and(|request| request.reign != reign)
+                .is_some_and(|request| request.leader_term != leader_term)
             {
                 round.request = None;
             }
@@ -115,7 +114,7 @@ impl Reads {
         due
     }
 
-    /// Bytes for a new request; no two are ever equal, across members and restarts.
+    /// Context for a new request, unique across members and restarts.
     pub(crate) fn next_context(&mut self) -> (u64, Vec<u8>) {
         self.counter += 1;
         #[cfg(feature = "mutants")]
@@ -129,19 +128,23 @@ impl Reads {
         (self.counter, context)
     }
 
-    /// raft-rs took the request of this round.
-    pub(crate) fn requested(&mut self, round: ReadRound, counter: u64, reign: Reign) {
+    /// Records that raft-rs accepted the round's request.
+    pub(crate) fn requested(&mut self, round: ReadRound, counter: u64, leader_term: LeaderTerm) {
         if let Some(round) = self.rounds.get_mut(&round.0) {
             round.request = Some(Request {
                 counter,
-                reign,
+                leader_term,
                 age_ticks: 0,
             });
         }
     }
 
-    /// The round an answer ends, if it may be believed.
-    pub(crate) fn answered(&mut self, context: &[u8], reign: Reign) -> Option<ReadRound> {
+    /// Removes and returns the round that a response completes, if the response is valid.
+    pub(crate) fn answered(
+        &mut self,
+        context: &[u8],
+        leader_term: LeaderTerm,
+    ) -> Option<ReadRound> {
         #[cfg(feature = "mutants")]
         if super::mutation::is_planted(super::mutation::Mutation::ReadAnswerUnchecked) {
             return self.rounds.pop_first().map(|(_, round)| round.round);
@@ -154,21 +157,21 @@ impl Reads {
                 round
                     .request
                     .as_ref()
-                    .is_some_and(|r| r.counter == counter && r.reign == reign)
+                    .is_some_and(|r| r.counter == counter && r.leader_term == leader_term)
             })?
             .round;
         self.rounds.remove(&round.0);
         Some(round)
     }
 
-    /// Ages rounds and requests; returns the rounds that lasted too long.
+    /// Ages rounds and requests, and returns the expired rounds.
     pub(crate) fn tick(&mut self) -> Vec<ReadRound> {
         let mut expired = Vec::new();
         self.rounds.retain(|_, round| {
             round.age_ticks += 1;
             if let Some(request) = &mut round.request {
                 request.age_ticks += 1;
-                if request.age_ticks > ANSWER_TICKS_MAX {
+                if request.age_ticks > RETRY_TICKS {
                     round.request = None;
                 }
             }
@@ -201,7 +204,7 @@ pub(crate) fn parse_context(context: &[u8]) -> Option<(u64, u64, u64)> {
 mod tests {
     use super::*;
 
-    const REIGN: Reign = Reign { term: 1, leader: 1 };
+    const LEADER_TERM: LeaderTerm = LeaderTerm { term: 1, leader: 1 };
 
     fn reads(incarnation: u64) -> Reads {
         Reads::new(Origin {
@@ -210,9 +213,9 @@ mod tests {
         })
     }
 
-    fn request(reads: &mut Reads, round: ReadRound, reign: Reign) -> Vec<u8> {
+    fn request(reads: &mut Reads, round: ReadRound, leader_term: LeaderTerm) -> Vec<u8> {
         let (counter, context) = reads.next_context();
-        reads.requested(round, counter, reign);
+        reads.requested(round, counter, leader_term);
         context
     }
 
@@ -228,11 +231,11 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_under_another_reign_is_not_believed() {
+    fn response_from_another_term_is_ignored() {
         let mut reads = reads(1);
         let round = reads.open();
-        let context = request(&mut reads, round, REIGN);
-        let later = Reign { term: 2, leader: 1 };
+        let context = request(&mut reads, round, LEADER_TERM);
+        let later = LeaderTerm { term: 2, leader: 1 };
         assert_eq!(reads.answered(&context, later), None);
         assert_eq!(reads.due(later), [round]);
         let retry = request(&mut reads, round, later);
@@ -246,26 +249,26 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_for_another_run_or_member_is_not_ours() {
+    fn response_for_another_incarnation_is_ignored() {
         let mut ours = reads(2);
         let round = ours.open();
-        let context = request(&mut ours, round, REIGN);
+        let context = request(&mut ours, round, LEADER_TERM);
         let mut before = reads(1);
         let stale_round = before.open();
-        let stale = request(&mut before, stale_round, REIGN);
-        assert_eq!(ours.answered(&stale, REIGN), None);
-        assert_eq!(ours.answered(b"short", REIGN), None);
-        assert_eq!(ours.answered(&context, REIGN), Some(round));
+        let stale = request(&mut before, stale_round, LEADER_TERM);
+        assert_eq!(ours.answered(&stale, LEADER_TERM), None);
+        assert_eq!(ours.answered(b"short", LEADER_TERM), None);
+        assert_eq!(ours.answered(&context, LEADER_TERM), Some(round));
     }
 
     #[test]
-    fn a_silent_request_is_made_anew_and_a_round_is_bounded() {
+    fn unanswered_request_is_retried_until_round_expires() {
         let mut reads = reads(1);
         let round = reads.open();
         let mut requests = 0;
         for tick in 0..=ROUND_TICKS_MAX {
-            if !reads.due(REIGN).is_empty() {
-                request(&mut reads, round, REIGN);
+            if !reads.due(LEADER_TERM).is_empty() {
+                request(&mut reads, round, LEADER_TERM);
                 requests += 1;
             }
             let expired = reads.tick();

@@ -1,16 +1,15 @@
-//! Taking raft-rs's `Ready` values apart into [`Effects`], in the order raft-rs
-//! demands, and keeping back what may leave only after a write is durable.
+//! Converts raft-rs `Ready` values into [`Effects`] in the order raft-rs requires, and holds back messages until the
+//! writes they depend on are durable.
 
 use super::*;
 use crate::machine::Membership;
 use raft::eraftpb::{ConfChange, ConfChangeSingle, ConfChangeTransition, ConfChangeType, Entry};
 use raft::{ReadState, Ready};
 
-/// Memory an entry takes besides its payload on the way to the state machine; without it a log of
-/// tiny entries would not count.
+/// Per-entry memory overhead in the apply backlog. Without it, a log of tiny entries would never reach the limit.
 const ENTRY_OVERHEAD_BYTES: usize = 128;
 
-fn pieces(
+fn split_messages(
     messages: Vec<raft::eraftpb::Message>,
     bytes_max: usize,
 ) -> impl Iterator<Item = Message> {
@@ -19,28 +18,27 @@ fn pieces(
         .flat_map(move |message| message::split(message, bytes_max))
 }
 
-/// A `Ready` whose durability raft-rs was not told yet.
+/// A `Ready` not yet reported to raft-rs as persisted.
 pub(super) struct Outstanding {
     number: u64,
-    /// False: it wrote nothing that must be durable, and only waits for those before it.
+    /// False if it has no write to sync and only waits for earlier readies.
     awaits_write: bool,
-    /// Whether what it writes is a new term or vote.
+    /// Whether it writes a new term or vote.
     has_ballot: bool,
-    /// What it allows to be sent once durable.
+    /// Messages to send once it is durable.
     messages: Vec<Message>,
 }
 
 impl Core {
-    /// Takes what raft-rs has ready until it has no more. Ends: each round consumes what made it
-    /// ready, and raft-rs produces nothing without input.
+    /// Drains raft-rs's readies. Terminates because raft-rs produces nothing new without input.
     pub(super) fn take_readies(&mut self) {
         while self.wants_ready() {
             self.take_ready();
         }
     }
 
-    /// raft-rs hands out committed entries with every `Ready`. While too many wait to be applied, a
-    /// `Ready` is taken only for something else, which bounds what one adds.
+    /// Every `Ready` carries committed entries. While the apply backlog is full, a `Ready` is only taken if it has
+    /// other work, which bounds the backlog's growth.
     fn wants_ready(&self) -> bool {
         if !self.raw.has_ready() {
             return false;
@@ -58,40 +56,43 @@ impl Core {
 
     fn take_ready(&mut self) {
         let mut ready = self.raw.ready();
-        let mut waiting = self.ship_unless_unvoted(&mut ready);
+        let mut waiting = self.send_if_vote_durable(&mut ready);
         let read_states = ready.take_read_states();
         let committed = ready.take_committed_entries();
         let bytes_max = self.config.bounds.message_bytes_max;
-        waiting.extend(pieces(ready.take_persisted_messages(), bytes_max));
+        waiting.extend(split_messages(ready.take_persisted_messages(), bytes_max));
         #[cfg(feature = "mutants")]
         let waiting = mutation::released_early(&mut self.effects, waiting);
         self.persist_ready(&mut ready, waiting);
-        // The entries are readable through the log by now, which raft-rs relies on from here on.
+        // From here on, raft-rs expects the entries to be readable through the log.
         self.raw.advance_append_async(ready);
         self.release_ready_writes();
         for state in read_states {
-            self.answer_read(&state);
+            self.complete_read(&state);
         }
         for entry in committed {
-            self.hand_out(entry);
+            self.emit_committed(entry);
         }
-        self.abdicate_without_vote();
+        self.step_down_unless_voter();
     }
 
-    /// Sends what a leader may send before its entries are durable. Its vote must be: a candidate's is, before
-    /// it asks for others, but one that needs no other vote leads at once, and if a crash took its vote back, it
-    /// could vote for somebody else in a term in which its entries are out. Returns what has to wait for that.
-    fn ship_unless_unvoted(&mut self, ready: &mut Ready) -> Vec<Message> {
+    /// Sends the messages that a leader may send before its entries are durable, unless its own vote is not durable
+    /// yet; in that case they are returned to be held back.
+    ///
+    /// A candidate persists its vote before requesting others, but a sole voter becomes leader at once. If a crash lost
+    /// its vote, it could vote for another member in a term in which it has already sent entries.
+    fn send_if_vote_durable(&mut self, ready: &mut Ready) -> Vec<Message> {
         let bytes_max = self.config.bounds.message_bytes_max;
-        let messages = pieces(ready.take_messages(), bytes_max).collect();
-        let is_unvoted =
+        let messages = split_messages(ready.take_messages(), bytes_max).collect();
+        let vote_pending =
             self.has_new_ballot(ready) || self.outstanding.iter().any(|ready| ready.has_ballot);
         #[cfg(feature = "mutants")]
-        let is_unvoted = is_unvoted && !mutation::is_planted(mutation::Mutation::LeadsBeforeVote);
-        if is_unvoted {
+        let vote_pending =
+            vote_pending && !mutation::is_planted(mutation::Mutation::LeadsBeforeVote);
+        if vote_pending {
             return messages;
         }
-        self.ship(messages);
+        self.queue_messages(messages);
         Vec::new()
     }
 
@@ -117,7 +118,7 @@ impl Core {
             let snapshot = ready.snapshot();
             let mark = (!snapshot.is_empty()).then(|| self.begin_install(number, snapshot));
             let entries = ready.take_entries();
-            // Only of what enters the log: a message that is not taken must not move the clock of the group.
+            // Only appended entries count: a rejected message must not advance log time.
             let mut stamps = entries
                 .iter()
                 .rev()
@@ -162,15 +163,14 @@ impl Core {
         });
     }
 
-    /// Writes a commit index that no other write took along. Not synced: it only shortens the way
-    /// after a restart.
+    /// Writes a commit index that no other write has carried. Not synced: it only speeds up recovery.
     pub(super) fn persist_lazily(&mut self) {
         if self.lazy_hard_state.is_some() && self.outstanding.is_empty() {
             self.push_write(None, Vec::new(), false);
         }
     }
 
-    /// Tells raft-rs of durability, in order, and releases the messages that waited for it.
+    /// Reports durability to raft-rs, in order, and releases the messages that waited for it.
     pub(super) fn release_until(&mut self, number: u64) {
         let known = self
             .outstanding
@@ -189,13 +189,13 @@ impl Core {
                 .outstanding
                 .pop_front()
                 .expect("the loop condition saw one");
-            self.ship(ready.messages);
+            self.queue_messages(ready.messages);
         }
         self.raw.on_persist_ready(number);
         self.release_ready_writes();
     }
 
-    /// Completes the readies at the front that wrote nothing: all before them is durable.
+    /// Completes the leading readies that have no write: everything before them is durable.
     fn release_ready_writes(&mut self) {
         while self
             .outstanding
@@ -206,23 +206,22 @@ impl Core {
                 .outstanding
                 .pop_front()
                 .expect("the loop condition saw one");
-            self.ship(ready.messages);
+            self.queue_messages(ready.messages);
             self.raw.on_persist_ready(ready.number);
         }
     }
 
-    /// Believes an answer only under the term and leader it was asked in; otherwise the round stays
-    /// open and asks again with a new request.
-    fn answer_read(&mut self, state: &ReadState) {
-        let reign = self.reign();
-        if let Some(round) = self.reads.answered(&state.request_ctx, reign) {
+    /// Accepts a response only under the term and leader of its request. Otherwise the round stays open and retries.
+    fn complete_read(&mut self, state: &ReadState) {
+        let leader_term = self.leader_term();
+        if let Some(round) = self.reads.answered(&state.request_ctx, leader_term) {
             self.effects
                 .reads
                 .push((round, ReadOutcome::Ready { index: state.index }));
         }
     }
 
-    fn hand_out(&mut self, entry: Entry) {
+    fn emit_committed(&mut self, entry: Entry) {
         let position = Position {
             index: entry.index,
             term: entry.term,
@@ -246,8 +245,8 @@ impl Core {
         });
     }
 
-    /// Takes a committed membership change into effect, once. A change that raft-rs refuses is
-    /// refused on every member alike, since it depends on log and membership alone.
+    /// Applies a committed membership change, once. If raft-rs rejects it, it does so on every member, because the
+    /// outcome depends only on the log and the membership.
     fn change_membership(&mut self, entry: &Entry) -> (Option<Bytes>, Bytes) {
         let data = entry.data.as_slice();
         let mut context = Vec::new();
@@ -275,7 +274,7 @@ impl Core {
         let conf_state = match changed {
             Ok(conf_state) => {
                 self.conf_state = conf_state;
-                // The line of those that may campaign is another one now.
+                // The set of candidates changed, so recompute the election timeout.
                 self.election = None;
                 Some(codec::encode_conf_state(&self.conf_state))
             }
@@ -287,8 +286,8 @@ impl Core {
         (conf_state, context.into())
     }
 
-    /// Leaves only the voter that a forced change names. That voter starts with this membership, but a member that
-    /// joins later and replays the log still has the lost members here.
+    /// Removes all members except the voter named by a forced change. That voter starts with this membership, but a
+    /// member that joins later and replays the log still has the lost members at this point.
     fn apply_forced(&mut self, change: &ConfChangeV2) -> raft::Result<raft::eraftpb::ConfState> {
         if !self.conf_state.voters_outgoing.is_empty() {
             // An empty change leaves the joint membership.
@@ -317,8 +316,7 @@ impl Core {
     }
 }
 
-/// The change as raft-rs wants it. More than one member at a time goes through a joint membership,
-/// which raft-rs leaves by itself.
+/// Builds the raft-rs change. Changing several members uses joint consensus, which raft-rs leaves automatically.
 pub(crate) fn conf_change(changes: &[MemberChange], context: &[u8]) -> ConfChangeV2 {
     let mut change = ConfChangeV2 {
         context: context.to_vec(),

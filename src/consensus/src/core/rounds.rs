@@ -1,7 +1,6 @@
-//! Making read requests of raft-rs and taking those of others. Which answers may be believed is the business of
-//! [`super::reads`].
+//! Issues ReadIndex requests and handles those of other members. [`super::reads`] validates the responses.
 
-use super::reads::{self, Reign};
+use super::reads::{self, LeaderTerm};
 use super::*;
 
 impl Core {
@@ -13,15 +12,15 @@ impl Core {
         round
     }
 
-    pub(super) fn reign(&self) -> Reign {
-        Reign {
+    pub(super) fn leader_term(&self) -> LeaderTerm {
+        LeaderTerm {
             term: self.raw.raft.term,
             leader: self.raw.raft.leader_id,
         }
     }
 
-    /// A member's read request must be newer than any seen of it: one delivered twice could be
-    /// confirmed by acknowledgements of its first delivery.
+    /// Requires a member's read request to be newer than all its earlier ones. A duplicate could be confirmed by the
+    /// acknowledgements of its first delivery.
     pub(super) fn check_read_request(
         &mut self,
         message: &raft::eraftpb::Message,
@@ -47,11 +46,11 @@ impl Core {
         Ok(())
     }
 
-    /// Whether a member's read request is all the proof that this leader needs.
+    /// Whether a member's read request is itself enough to confirm leadership.
     ///
-    /// A round of heartbeats shows that a majority was still in the leader's term after the read began. The request
-    /// says so of its sender, and the leader knows it of itself. Where these two are a majority, as among three voters,
-    /// nobody else has to be asked. No clock is involved.
+    /// A heartbeat round proves that a majority was still in the leader's term after the read began. The request proves
+    /// this for its sender, and the leader knows it of itself. If those two form a majority, as with three voters, no
+    /// round is needed. No clock is involved.
     pub(super) fn is_confirmed_by_sender(&self, request: &raft::eraftpb::Message) -> bool {
         let raft = &self.raw.raft;
         let witnesses = [raft.id, request.from].into_iter().collect();
@@ -63,7 +62,7 @@ impl Core {
         is_majority && request.log_term == raft.term && raft.commit_to_current_term()
     }
 
-    /// Tells the sender of a confirmed request its read index.
+    /// Sends the read index to the sender of a confirmed request.
     pub(super) fn grant_read(&mut self, request: raft::eraftpb::Message) {
         let raft = &mut self.raw.raft;
         let answer = raft::eraftpb::Message {
@@ -78,8 +77,8 @@ impl Core {
         raft.msgs.push(answer);
     }
 
-    /// Hands a request to raft-rs. One that goes to the leader names the term of its sender: in `log_term`, because
-    /// raft-rs wants none in `term`. A leader that does not look there makes a round, as does one that finds none.
+    /// Passes a request to raft-rs. A request forwarded to the leader carries the sender's term in `log_term`, because
+    /// raft-rs requires `term` to be unset. A leader that ignores the field, or finds it empty, runs a heartbeat round.
     fn request_read(&mut self, context: Vec<u8>) {
         let (term, queued) = (self.term(), self.raw.raft.msgs.len());
         self.raw.read_index(context);
@@ -90,17 +89,17 @@ impl Core {
         }
     }
 
-    /// Makes the requests that are due; returns whether one was taken.
+    /// Issues the requests that are due and returns whether any was accepted.
     ///
-    /// raft-rs drops a request in silence while no leader is known, or while a leader has committed
-    /// nothing in its term. On a leader the counts tell; the round stays due and is tried again.
+    /// raft-rs silently drops a request while no leader is known or the leader has committed nothing in its term. On a
+    /// leader, the read counts reveal this; the round then stays due and is retried.
     pub(super) fn request_reads(&mut self) -> bool {
         if self.reads.is_empty() || self.leader().is_none() {
             return false;
         }
-        let reign = self.reign();
+        let leader_term = self.leader_term();
         let mut requested = false;
-        for round in self.reads.due(reign) {
+        for round in self.reads.due(leader_term) {
             let count = |raw: &RawNode<LogView>| {
                 raw.raft.pending_read_count() + raw.raft.ready_read_count()
             };
@@ -111,7 +110,7 @@ impl Core {
             if !taken {
                 break;
             }
-            self.reads.requested(round, counter, reign);
+            self.reads.requested(round, counter, leader_term);
             requested = true;
         }
         requested

@@ -1,15 +1,14 @@
-//! Snapshots, both ways. For raft-rs a snapshot is a message with a position and a membership; the bytes of
-//! the state travel apart, and this module knows nothing of them but that they were taken, delivered or
-//! staged.
+//! Sending and receiving snapshots. To raft-rs, a snapshot is a message with a position and a membership. The state
+//! itself is transferred separately; this module only learns that it was taken, delivered or staged.
 //!
-//! Sending: raft-rs asks the log for a snapshot; the core wants one taken ([`Effects::snapshots`]), is told
-//! ([`Core::snapshot_taken`]), and sends the message ([`Effects::send_snapshots`]), which goes out with the
-//! bytes. raft-rs then sends that member nothing else until somebody reports how it went, so every way it may
-//! end is reported: by the transport, or by the clock.
+//! Sending: raft-rs asks the log for a snapshot. The core requests one ([`Effects::snapshots`]), learns that it was
+//! taken ([`Core::snapshot_taken`]) and emits the message ([`Effects::send_snapshots`]), which is sent with the data.
+//! raft-rs then pauses replication to that member until the outcome is reported, so every transfer ends in a report,
+//! from the transport or from a timeout.
 //!
-//! Receiving: the message and the staged bytes arrive together ([`Core::step_snapshot`]). If raft-rs takes
-//! them, the next write of the log carries the mark ([`Persist::snapshot`]) and is reported durable only when
-//! the state is installed. Until then no second snapshot is taken.
+//! Receiving: the message and the staged data arrive together ([`Core::step_snapshot`]). If raft-rs accepts them, the
+//! next log write carries a mark ([`Persist::snapshot`]) and only counts as durable once the state is installed.
+//! Further snapshots are rejected until then.
 
 use super::check::{self, Receiver};
 use super::*;
@@ -17,74 +16,73 @@ use raft::SnapshotStatus;
 use raft::eraftpb::{Snapshot, SnapshotMetadata};
 use storage::Applied;
 
-/// Longest rest after snapshots to a member failed, in election timeouts. Each attempt may send the whole state to a
-/// disk that has no room for it; but whoever makes room should not wait much longer for the member. One election
-/// timeout, where nothing can be committed without it.
-const REST_ELECTIONS_MAX: u32 = 32;
+/// Maximum backoff after failed snapshots, in election timeouts. Each attempt may send the whole state to a full disk,
+/// yet the member should recover soon after space is freed. The cap is one election timeout when the member is needed
+/// for quorum.
+const BACKOFF_ELECTIONS_MAX: u32 = 32;
 
-/// A member whose last snapshots failed.
+/// Retry state of a member whose last snapshots failed.
 #[derive(Clone, Copy, Debug, Default)]
-struct Rest {
+struct Backoff {
     failures: u32,
-    /// Until another attempt.
+    /// Ticks until the next attempt.
     ticks: u32,
 }
 
-/// A snapshot on its way to a member.
+/// A snapshot in transit to a member.
 #[derive(Debug)]
-struct Shipment {
+struct OutgoingSnapshot {
     index: u64,
     age_ticks: u32,
     delivered: bool,
 }
 
-/// What the leader knows of snapshots to others.
+/// The leader's state of outgoing snapshots.
 #[derive(Debug, Default)]
-pub(super) struct Shipping {
-    /// Members a snapshot is being taken for.
-    asked: BTreeSet<u64>,
-    /// Snapshots sent, until their receivers replicate again.
-    shipments: BTreeMap<u64, Shipment>,
-    /// Until the member has one, or needs none any more.
-    resting: BTreeMap<u64, Rest>,
+pub(super) struct OutgoingSnapshots {
+    /// Members for which a snapshot is being taken.
+    requested: BTreeSet<u64>,
+    /// Snapshots that were sent, kept until the receiver resumes replication.
+    in_flight: BTreeMap<u64, OutgoingSnapshot>,
+    /// Kept until the member receives a snapshot or no longer needs one.
+    backoffs: BTreeMap<u64, Backoff>,
 }
 
-/// A snapshot that raft-rs took and that is being installed.
+/// A snapshot that raft-rs accepted and that is being installed.
 #[derive(Debug)]
 pub(super) struct Install {
     pub(super) number: u64,
     index: u64,
-    /// Newest write after it that is durable already; it counts when the install does.
+    /// Newest later write that is already durable. Reported to raft-rs when the installation completes.
     pub(super) durable: u64,
 }
 
-/// What the log must say of a snapshot that replaces it.
+/// Metadata to store in the log when a snapshot replaces it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotMark {
     /// Last entry the snapshot contains.
     pub position: Position,
-    /// Term of that entry, as the log keeps it.
+    /// Term of that entry, encoded for the log.
     pub boundary: Bytes,
-    /// Newest time stamp in the leader's log, as the log keeps it.
+    /// Newest timestamp in the leader's log, encoded for the log.
     pub stamp: Bytes,
 }
 
 impl Core {
-    /// A snapshot of the state was taken for a member. The caller keeps it until the message for it comes with
-    /// the effects, or [`Core::has_offer`] says that none will.
-    /// Returns whether it is of use; drop it otherwise.
+    /// Reports that a snapshot was taken for a member. Returns false if it is not needed and can be dropped. Otherwise
+    /// the caller keeps it until its message appears in the effects or [`Core::has_offer`] returns false.
     pub fn snapshot_taken(
         &mut self,
         to: u64,
         applied: Applied,
         conf_state: Option<&Bytes>,
     ) -> bool {
-        let asked = self.shipping.asked.remove(&to);
+        let requested = self.outgoing_snapshots.requested.remove(&to);
         let leads = self.role() == Role::Leader && self.raw.raft.prs().get(to).is_some();
         let Some(conf_state) = self.conf_state_of(conf_state) else {
             return false;
         };
-        if !asked || !leads || applied.index == 0 {
+        if !requested || !leads || applied.index == 0 {
             return false;
         }
         let snapshot = Snapshot {
@@ -101,10 +99,10 @@ impl Core {
         true
     }
 
-    /// No snapshot could be taken for a member.
+    /// Reports that no snapshot could be taken for a member.
     pub fn snapshot_not_taken(&mut self, to: u64) {
-        if self.shipping.asked.remove(&to) {
-            self.rest_shipping(to);
+        if self.outgoing_snapshots.requested.remove(&to) {
+            self.back_off(to);
         }
     }
 
@@ -113,40 +111,44 @@ impl Core {
         self.raw.store().offered().has(to)
     }
 
-    /// How sending a snapshot ended. Without this the member would get nothing any more.
+    /// Reports the outcome of a snapshot transfer. Replication to the member is paused until then.
     pub fn snapshot_sent(&mut self, to: u64, delivered: bool) {
-        let Some(shipment) = self.shipping.shipments.get_mut(&to) else {
+        let Some(outgoing) = self.outgoing_snapshots.in_flight.get_mut(&to) else {
             return;
         };
-        if shipment.delivered {
+        if outgoing.delivered {
             return;
         }
-        shipment.delivered = delivered;
+        outgoing.delivered = delivered;
         let status = if delivered {
-            self.shipping.resting.remove(&to);
+            self.outgoing_snapshots.backoffs.remove(&to);
             SnapshotStatus::Finish
         } else {
-            self.shipping.shipments.remove(&to);
-            self.rest_shipping(to);
+            self.outgoing_snapshots.in_flight.remove(&to);
+            self.back_off(to);
             SnapshotStatus::Failure
         };
         self.raw.report_snapshot(to, status);
         self.settle();
     }
 
-    /// The log behind this index is still needed by members that receive a snapshot.
+    /// Lowest index of the outgoing snapshots. Their receivers still need the entries after it.
     pub fn shipped_index(&self) -> Option<u64> {
-        let shipped = self.shipping.shipments.values().map(|sent| sent.index);
+        let shipped = self
+            .outgoing_snapshots
+            .in_flight
+            .values()
+            .map(|sent| sent.index);
         shipped
             .chain(self.raw.store().offered().oldest_index())
             .min()
     }
 
-    /// A message with a snapshot has arrived, and its bytes are staged: whole, verified and durable. Returns
-    /// whether they are to be installed; the write that says so comes with the effects.
+    /// Handles a snapshot message whose data is staged (complete, verified and durable). Returns whether the snapshot
+    /// will be installed, in which case the write appears in the effects.
     ///
     /// # Errors
-    /// [`StepError`] if no honest member sends this now; it changed nothing.
+    /// [`StepError`] if the message is invalid in the current state; nothing is changed then.
     pub fn step_snapshot(
         &mut self,
         message: Message,
@@ -158,13 +160,13 @@ impl Core {
             // raft-rs would let the second overtake the first.
             return Err(StepError::Busy);
         }
-        if self.is_alone() {
+        if self.is_sole_voter() {
             return Err(StepError::Sender(message.from));
         }
         let members = check::check_snapshot(&message, self.receiver(), applied)?;
         let staged = self.conf_state_of(conf_state);
         if staged.as_ref().map(sorted) != Some(sorted(&members)) {
-            return Err(StepError::Snapshot("has another membership than its state"));
+            return Err(StepError::Snapshot("membership does not match its state"));
         }
         let knows_sender = self.raw.raft.prs().get(message.from).is_some()
             || [&members.voters, &members.voters_outgoing, &members.learners]
@@ -174,30 +176,30 @@ impl Core {
             return Err(StepError::Sender(message.from));
         }
         let from = message.from;
-        self.heard_of(from);
+        self.record_contact(from);
         if let Err(error) = self.raw.step(message) {
-            ::log::warn!(target: "raft", "a snapshot of node {from} was not stepped: {error}");
+            ::log::warn!(target: "raft", "failed to step a snapshot from node {from}: {error}");
         }
         let taken = self.raw.raft.raft_log.unstable_snapshot().is_some();
         self.settle();
         Ok(taken)
     }
 
-    /// Collects what raft-rs asked of the log since the last call.
-    pub(super) fn want_snapshots(&mut self) {
+    /// Turns the snapshot requests that raft-rs made of the log into effects.
+    pub(super) fn request_snapshots(&mut self) {
         for to in self.raw.mut_store().offers().take_wanted() {
-            let is_new = !self.shipping.asked.contains(&to);
-            let rest = self.shipping.resting.get(&to);
-            let may_try = rest.is_none_or(|rest| rest.ticks == 0);
+            let is_new = !self.outgoing_snapshots.requested.contains(&to);
+            let backoff = self.outgoing_snapshots.backoffs.get(&to);
+            let may_try = backoff.is_none_or(|backoff| backoff.ticks == 0);
             if is_new && may_try && self.role() == Role::Leader {
-                self.shipping.asked.insert(to);
+                self.outgoing_snapshots.requested.insert(to);
                 self.effects.snapshots.push(to);
             }
         }
     }
 
-    /// Takes messages with a snapshot out of what is to be sent: they go another way.
-    pub(super) fn ship(&mut self, messages: impl IntoIterator<Item = Message>) {
+    /// Queues messages for sending. Snapshot messages go to their own list.
+    pub(super) fn queue_messages(&mut self, messages: impl IntoIterator<Item = Message>) {
         for message in messages {
             if message.0.msg_type != MessageType::MsgSnapshot as i32 {
                 self.effects.send.push(message);
@@ -206,21 +208,20 @@ impl Core {
             let index = message.snapshot().map_or(0, |position| position.index);
             let to = message.to();
             self.raw.mut_store().offers().withdraw(to);
-            let shipment = Shipment {
+            let outgoing = OutgoingSnapshot {
                 index,
                 age_ticks: 0,
                 delivered: false,
             };
-            self.shipping.shipments.insert(to, shipment);
+            self.outgoing_snapshots.in_flight.insert(to, outgoing);
             self.effects.send_snapshots.push(message);
         }
     }
 
-    /// One tick: what was sent long ago and never reported counts as lost, what nobody needs any more is
-    /// forgotten.
+    /// Advances the timers: fails transfers that timed out and drops state that is no longer needed.
     pub(super) fn tick_snapshots(&mut self) {
         if self.role() != Role::Leader {
-            self.shipping = Shipping::default();
+            self.outgoing_snapshots = OutgoingSnapshots::default();
             self.raw.mut_store().offers().withdraw_all();
             return;
         }
@@ -231,27 +232,27 @@ impl Core {
             let peer = progress.iter().find(|peer| peer.node_id == id);
             peer.is_none_or(|peer| peer.replication == Replication::Replicate)
         };
-        self.shipping.resting.retain(|to, rest| {
-            rest.ticks = rest.ticks.saturating_sub(1);
+        self.outgoing_snapshots.backoffs.retain(|to, backoff| {
+            backoff.ticks = backoff.ticks.saturating_sub(1);
             !replicates(*to)
         });
-        self.wake_needed();
+        self.cap_backoff_without_quorum();
         let ticks_max = self.config.snapshot_ticks_max;
         let mut lost = Vec::new();
-        self.shipping.shipments.retain(|to, shipment| {
-            shipment.age_ticks += 1;
-            if shipment.age_ticks > ticks_max && !shipment.delivered {
+        self.outgoing_snapshots.in_flight.retain(|to, outgoing| {
+            outgoing.age_ticks += 1;
+            if outgoing.age_ticks > ticks_max && !outgoing.delivered {
                 lost.push(*to);
             }
-            !(shipment.delivered && (replicates(*to) || shipment.age_ticks > ticks_max))
+            !(outgoing.delivered && (replicates(*to) || outgoing.age_ticks > ticks_max))
         });
         for to in lost {
-            ::log::warn!(target: "raft", "the snapshot for node {to} was never reported delivered; it is sent again");
+            ::log::warn!(target: "raft", "snapshot transfer to node {to} timed out; retrying");
             self.snapshot_sent(to, false);
         }
     }
 
-    /// Queues the write that replaces the log by the snapshot raft-rs took.
+    /// Resets the log to the snapshot that raft-rs accepted and returns the mark for the write.
     pub(super) fn begin_install(&mut self, number: u64, snapshot: &Snapshot) -> SnapshotMark {
         let metadata = snapshot.metadata.clone().unwrap_or_default();
         let position = Position {
@@ -275,8 +276,8 @@ impl Core {
         }
     }
 
-    /// The log is reset durably and the state machine holds the state of the snapshot; that is durable too.
-    /// Everything handed out before is part of it.
+    /// Reports that the log reset and the snapshot's state are durable. The snapshot covers all entries emitted before
+    /// it.
     ///
     /// # Panics
     /// If no snapshot is being installed.
@@ -284,7 +285,7 @@ impl Core {
         let install = self
             .installing
             .take()
-            .expect("only the driver of a core installs what the core told it to");
+            .expect("a snapshot is being installed");
         self.release_until(install.number.max(install.durable));
         self.apply_backlog.clear();
         self.apply_backlog_bytes = 0;
@@ -299,7 +300,7 @@ impl Core {
         self.installing.is_some()
     }
 
-    /// The membership a snapshot holds; that of the founding if nobody changed it since.
+    /// Decodes a snapshot's membership. Without one, the initial membership is still in effect.
     fn conf_state_of(&self, conf_state: Option<&Bytes>) -> Option<ConfState> {
         match conf_state {
             Some(bytes) => codec::decode_conf_state(bytes).ok(),
@@ -307,45 +308,47 @@ impl Core {
         }
     }
 
-    /// Members whose last snapshots failed, and how many in a row.
+    /// Members whose last snapshots failed, with their consecutive failure counts.
     pub fn snapshots_failing(&self) -> Vec<(u64, u32)> {
-        let resting = self.shipping.resting.iter();
-        resting.map(|(to, rest)| (*to, rest.failures)).collect()
+        let backoffs = self.outgoing_snapshots.backoffs.iter();
+        backoffs
+            .map(|(to, backoff)| (*to, backoff.failures))
+            .collect()
     }
 
-    /// How many snapshots to a member failed in a row, and ticks until it may be sent another.
+    /// Consecutive snapshot failures of a member, and ticks until the next attempt.
     pub fn snapshot_rest(&self, to: u64) -> (u32, u32) {
-        let rest = self.shipping.resting.get(&to);
-        rest.map_or((0, 0), |rest| (rest.failures, rest.ticks))
+        let backoff = self.outgoing_snapshots.backoffs.get(&to);
+        backoff.map_or((0, 0), |backoff| (backoff.failures, backoff.ticks))
     }
 
-    /// One election timeout after the first failure, twice as long after each further one.
-    fn rest_shipping(&mut self, to: u64) {
-        let rest = self.shipping.resting.entry(to).or_default();
-        let elections = 1_u32.checked_shl(rest.failures).unwrap_or(u32::MAX);
-        rest.ticks = elections.min(REST_ELECTIONS_MAX) * self.config.election_ticks as u32;
-        rest.failures = rest.failures.saturating_add(1);
+    /// Backs off for one election timeout after the first failure, doubling with each further one.
+    fn back_off(&mut self, to: u64) {
+        let backoff = self.outgoing_snapshots.backoffs.entry(to).or_default();
+        let elections = 1_u32.checked_shl(backoff.failures).unwrap_or(u32::MAX);
+        backoff.ticks = elections.min(BACKOFF_ELECTIONS_MAX) * self.config.election_ticks as u32;
+        backoff.failures = backoff.failures.saturating_add(1);
     }
 
-    /// Where the members that replicate are no majority, those that rest are needed: their rests end soon.
-    fn wake_needed(&mut self) {
-        let resting = &self.shipping.resting;
-        if resting.is_empty() {
+    /// Caps backoffs at one election timeout if the replicating members do not form a quorum.
+    fn cap_backoff_without_quorum(&mut self) {
+        let backoffs = &self.outgoing_snapshots.backoffs;
+        if backoffs.is_empty() {
             return;
         }
         let election_ticks = self.config.election_ticks as u32;
         let replicates = |peer: &PeerProgress| {
-            let is_present = |ticks| ticks < u64::from(election_ticks);
-            !resting.contains_key(&peer.node_id)
+            let is_reachable = |ticks| ticks < u64::from(election_ticks);
+            !backoffs.contains_key(&peer.node_id)
                 && peer.replication != Replication::Snapshot
-                && peer.silent_ticks.is_some_and(is_present)
+                && peer.silent_ticks.is_some_and(is_reachable)
         };
         let others = self.progress().into_iter().filter(replicates);
         let ids = others.map(|peer| peer.node_id);
         let serving = ids.chain([self.config.node_id]).collect();
         if !self.raw.raft.prs().has_quorum(&serving) {
-            for rest in self.shipping.resting.values_mut() {
-                rest.ticks = rest.ticks.min(election_ticks);
+            for backoff in self.outgoing_snapshots.backoffs.values_mut() {
+                backoff.ticks = backoff.ticks.min(election_ticks);
             }
         }
     }
@@ -361,7 +364,7 @@ impl Core {
     }
 }
 
-/// A membership in an order that two nodes agree on.
+/// Sorts a membership so that it can be compared.
 fn sorted(state: &ConfState) -> ConfState {
     let mut state = state.clone();
     state.voters.sort_unstable();

@@ -1,5 +1,5 @@
-//! Tests of the core: several cores passing messages, with durability and application reported when
-//! the test says so. Each trap of raft-rs that a guard closes has a test that fails without it.
+//! Tests of the core. Several cores exchange messages, and the test controls when writes and applies are reported.
+//! Every guard against a raft-rs pitfall has a test that fails without it.
 
 mod harness;
 

@@ -1,17 +1,16 @@
-//! Requests of control under way: at most one membership change (Raft allows no more) and one hand-over of
-//! leadership.
+//! Control requests in progress: at most one membership change (as Raft requires) and one leadership transfer.
 
 use crate::control::{ChangeError, ChangeTx, Control, TransferError, TransferTx};
 use crate::core::{ChangeRefused, Core, MemberChange, Position, ProposalRefused};
 use crate::status::Role;
 use bytes::Bytes;
 
-/// A proposed change: done when its entry is applied and, if it is a joint one, its second half too.
+/// A proposed change. Complete once its entry is applied and any joint membership has been left.
 struct Change {
     position: Position,
     committed: bool,
     reply_tx: ChangeTx,
-    /// Ticks since this node does not lead.
+    /// Ticks since this member lost leadership.
     unresolved_ticks: u32,
 }
 
@@ -21,11 +20,11 @@ struct Transfer {
     reply_txs: Vec<TransferTx>,
 }
 
-/// What is under way.
+/// The control requests in progress.
 pub(super) struct Controls {
     change: Option<Change>,
     transfer: Option<Transfer>,
-    /// Ticks a change may stay unresolved after leadership was lost, and a hand-over may take.
+    /// Ticks that a change may stay unresolved after leadership was lost.
     unresolved_ticks_max: u32,
     transfer_ticks_max: u32,
 }
@@ -37,7 +36,7 @@ impl Controls {
             change: None,
             transfer: None,
             unresolved_ticks_max: ticks.saturating_mul(4),
-            // raft-rs gives a hand-over up after an election timeout.
+            // raft-rs aborts a transfer after an election timeout.
             transfer_ticks_max: ticks.saturating_add(1),
         }
     }
@@ -78,7 +77,7 @@ impl Controls {
                 Err(ProposalRefused::ChangeImpossible) => ChangeRefused::Malformed,
             },
             Err(ChangeRefused::Leads) => {
-                // Whoever asked finds the next leader and asks there.
+                // The caller retries on the next leader.
                 self.transfer(core, None, None);
                 ChangeRefused::Leads
             }
@@ -87,7 +86,7 @@ impl Controls {
         let _ = reply_tx.send(Err(refused.into()));
     }
 
-    /// Starts a hand-over, or joins one to the same member.
+    /// Starts a leadership transfer, or joins one with the same target.
     pub(super) fn transfer(
         &mut self,
         core: &mut Core,
@@ -123,12 +122,12 @@ impl Controls {
         }
     }
 
-    /// Whether a hand-over is under way.
+    /// Whether a leadership transfer is in progress.
     pub(super) fn is_transferring(&self) -> bool {
         self.transfer.is_some()
     }
 
-    /// An entry committed.
+    /// Handles a committed entry.
     pub(super) fn committed(&mut self, position: Position, leader: Option<u64>) {
         let Some(change) = self.change.as_mut() else {
             return;
@@ -140,15 +139,15 @@ impl Controls {
         }
     }
 
-    /// A snapshot that holds everything up to `index` was installed.
-    pub(super) fn swallowed(&mut self, index: u64) {
-        let is_swallowed = |change: &Change| change.position.index <= index;
-        if self.change.as_ref().is_some_and(is_swallowed) {
+    /// Handles an installed snapshot that covers all entries up to `index`.
+    pub(super) fn snapshot_installed(&mut self, index: u64) {
+        let is_covered = |change: &Change| change.position.index <= index;
+        if self.change.as_ref().is_some_and(is_covered) {
             self.end_change(Err(ChangeError::OutcomeUnknown));
         }
     }
 
-    /// Entries up to `index` are applied, and the membership is joint or is not.
+    /// Handles entries applied up to `index`. `is_joint` describes the current membership.
     pub(super) fn applied(&mut self, index: u64, is_joint: bool) {
         if let Some(change) = &self.change
             && change.committed
@@ -160,8 +159,8 @@ impl Controls {
         }
     }
 
-    /// Who leads may have changed.
-    pub(super) fn led_by(&mut self, leader: Option<u64>, node_id: u64) {
+    /// Handles a possible leader change.
+    pub(super) fn leader_changed(&mut self, leader: Option<u64>, node_id: u64) {
         if let Some(leader) = leader
             && leader != node_id
         {
@@ -191,7 +190,7 @@ impl Controls {
         }
     }
 
-    /// Answers everyone: the group ends.
+    /// Fails all requests because the group is stopping.
     pub(super) fn fail_all(&mut self) {
         self.end_change(Err(ChangeError::Stopping));
         self.end_transfer(|reply_tx, _| {
@@ -201,15 +200,15 @@ impl Controls {
 
     fn end_change(&mut self, result: Result<Position, ChangeError>) {
         if let Some(change) = self.change.take() {
-            // Whoever asked may have given up.
+            // The caller may have given up.
             let _ = change.reply_tx.send(result);
         }
     }
 
-    fn end_transfer(&mut self, answer: impl Fn(TransferTx, u64)) {
+    fn end_transfer(&mut self, reply: impl Fn(TransferTx, u64)) {
         if let Some(transfer) = self.transfer.take() {
             for reply_tx in transfer.reply_txs {
-                answer(reply_tx, transfer.to);
+                reply(reply_tx, transfer.to);
             }
         }
     }

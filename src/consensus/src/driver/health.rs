@@ -1,23 +1,23 @@
-//! Whether this node is in too much trouble to lead: its disk has been slow for a while, or its state machine
-//! has fallen behind. A decision from figures alone, without a clock: the driver looks about once a second.
+//! Leader health check: detects a persistently slow disk or a lagging state machine. Reads no clock; the driver
+//! supplies a sample about once a second.
 
 use std::collections::VecDeque;
 use std::fmt;
 
-/// Looks taken together. One slow sync, or a compaction that holds up the disk for a moment, is no reason
-/// to move leadership; ten seconds of it are.
+/// Samples in the sliding window. One slow sync or a brief compaction stall should not move leadership; ten seconds of
+/// them should.
 const WINDOW: usize = 10;
-/// Bad ones among them.
-const BAD_LOOKS: usize = 8;
-/// Looks after which what is committed counts as long overdue in the state machine.
-const OVERDUE_LOOKS: usize = 5;
-/// Looks after one decision before the next: if the disks of all are slow, leadership must not wander.
-const REST_LOOKS: u32 = 60;
+/// Bad samples in the window that trigger a transfer.
+const BAD_SAMPLES: usize = 8;
+/// The state machine counts as lagging if it has not applied what was committed this many samples ago.
+const OVERDUE_SAMPLES: usize = 5;
+/// Samples to wait after a decision, so that leadership does not keep moving when all disks are slow.
+const COOLDOWN_SAMPLES: u32 = 60;
 
-/// What is known at a look.
+/// Counters at the time of one check.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Figures {
-    /// Syncs since the start, and those among them that were slow.
+pub(super) struct HealthSample {
+    /// Total syncs since startup, and how many of them were slow.
     pub(super) syncs: u64,
     pub(super) slow_syncs: u64,
     /// The oldest write that is not durable yet.
@@ -37,58 +37,57 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Reason::SlowDisk => "syncs of the log have been slow for a while",
-            Reason::SlowApply => "the state machine is seconds behind what is committed",
+            Reason::SlowApply => "the state machine is seconds behind the commit index",
         })
     }
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Strain {
-    last: Figures,
-    /// `(slow disk, slow apply)` at each look.
-    looks: VecDeque<(bool, bool)>,
-    /// Committed index at each look.
+pub(super) struct LeaderHealth {
+    last: HealthSample,
+    /// `(slow disk, slow apply)` for each sample.
+    samples: VecDeque<(bool, bool)>,
+    /// Commit index at each sample.
     committed: VecDeque<u64>,
-    rest: u32,
+    cooldown: u32,
 }
 
-impl Strain {
-    /// This node does not lead: nothing to hand over.
+impl LeaderHealth {
+    /// Clears the window while this member is not the leader.
     pub(super) fn idle(&mut self) {
-        self.looks.clear();
+        self.samples.clear();
         self.committed.clear();
-        self.rest = self.rest.saturating_sub(1);
+        self.cooldown = self.cooldown.saturating_sub(1);
     }
 
-    /// Another look at a leader. Returns why leadership should move, if it should; then not again for a
-    /// while.
-    pub(super) fn look(&mut self, figures: Figures) -> Option<Reason> {
-        let syncs = figures.syncs - self.last.syncs;
-        let slow = figures.slow_syncs - self.last.slow_syncs;
-        // Not one sync ended, and the one under way is the one of the last look.
+    /// Records a sample. Returns a reason if leadership should move, and then none during the cooldown.
+    pub(super) fn check(&mut self, sample: HealthSample) -> Option<Reason> {
+        let syncs = sample.syncs - self.last.syncs;
+        let slow = sample.slow_syncs - self.last.slow_syncs;
+        // No sync completed, and the same write was already pending at the previous sample.
         let is_stuck = syncs == 0
-            && figures.oldest_write.is_some()
-            && figures.oldest_write == self.last.oldest_write;
-        // The 99th percentile since the last look is a slow one.
+            && sample.oldest_write.is_some()
+            && sample.oldest_write == self.last.oldest_write;
+        // Slow if the 99th percentile since the previous sample is slow.
         let is_slow = is_stuck || slow * 100 > syncs;
         let overdue = self.committed.front().copied();
-        let is_behind = self.committed.len() == OVERDUE_LOOKS
-            && overdue.is_some_and(|committed| figures.applied_index < committed);
-        self.last = figures;
-        push(&mut self.committed, figures.committed_index, OVERDUE_LOOKS);
-        push(&mut self.looks, (is_slow, is_behind), WINDOW);
-        if self.rest > 0 {
-            self.rest -= 1;
+        let is_behind = self.committed.len() == OVERDUE_SAMPLES
+            && overdue.is_some_and(|committed| sample.applied_index < committed);
+        self.last = sample;
+        push(&mut self.committed, sample.committed_index, OVERDUE_SAMPLES);
+        push(&mut self.samples, (is_slow, is_behind), WINDOW);
+        if self.cooldown > 0 {
+            self.cooldown -= 1;
             return None;
         }
         let reason = self.reason()?;
-        self.rest = REST_LOOKS;
+        self.cooldown = COOLDOWN_SAMPLES;
         Some(reason)
     }
 
     fn reason(&self) -> Option<Reason> {
         let is_bad = |of: fn(&(bool, bool)) -> bool| {
-            self.looks.iter().filter(|look| of(look)).count() >= BAD_LOOKS
+            self.samples.iter().filter(|entry| of(entry)).count() >= BAD_SAMPLES
         };
         if is_bad(|(slow, _)| *slow) {
             Some(Reason::SlowDisk)
@@ -111,13 +110,16 @@ fn push<T>(queue: &mut VecDeque<T>, value: T, length: usize) {
 mod tests {
     use super::*;
 
-    /// Looks until leadership should move, at most 100.
-    fn moves(strain: &mut Strain, at: impl Fn(u64) -> Figures) -> Option<(u64, Reason)> {
-        (1..=100).find_map(|number| Some((number, strain.look(at(number))?)))
+    /// Feeds up to 100 samples and returns the first decision to move leadership.
+    fn first_transfer(
+        health: &mut LeaderHealth,
+        at: impl Fn(u64) -> HealthSample,
+    ) -> Option<(u64, Reason)> {
+        (1..=100).find_map(|number| Some((number, health.check(at(number))?)))
     }
 
-    fn healthy(number: u64) -> Figures {
-        Figures {
+    fn healthy(number: u64) -> HealthSample {
+        HealthSample {
             syncs: 1000 * number,
             slow_syncs: number,
             oldest_write: Some(number),
@@ -127,34 +129,34 @@ mod tests {
     }
 
     #[test]
-    fn a_healthy_leader_leads_on() {
-        assert_eq!(moves(&mut Strain::default(), healthy), None);
+    fn healthy_leader_keeps_leadership() {
+        assert_eq!(first_transfer(&mut LeaderHealth::default(), healthy), None);
     }
 
     #[test]
-    fn a_disk_that_stays_slow_moves_leadership_once_a_while() {
-        let slow = |number| Figures {
+    fn slow_disk_moves_leadership_with_cooldown() {
+        let slow = |number| HealthSample {
             syncs: 10 * number,
             slow_syncs: 3 * number,
             ..healthy(number)
         };
-        let mut strain = Strain::default();
-        let first = moves(&mut strain, slow);
-        assert_eq!(first, Some((BAD_LOOKS as u64, Reason::SlowDisk)));
-        let again = (9..=200).filter(|number| strain.look(slow(*number)).is_some());
+        let mut health = LeaderHealth::default();
+        let first = first_transfer(&mut health, slow);
+        assert_eq!(first, Some((BAD_SAMPLES as u64, Reason::SlowDisk)));
+        let again = (9..=200).filter(|number| health.check(slow(*number)).is_some());
         assert!(again.count() <= 3, "leadership wanders");
     }
 
     #[test]
-    fn a_disk_that_hangs_moves_leadership() {
-        let hanging = |number: u64| Figures {
+    fn hung_disk_moves_leadership() {
+        let hanging = |number: u64| HealthSample {
             syncs: 7,
             slow_syncs: 0,
             oldest_write: Some(8),
             committed_index: 9,
             applied_index: 9.min(number + 9),
         };
-        let moved = moves(&mut Strain::default(), hanging);
+        let moved = first_transfer(&mut LeaderHealth::default(), hanging);
         assert!(
             matches!(moved, Some((8..=10, Reason::SlowDisk))),
             "{moved:?}"
@@ -162,46 +164,49 @@ mod tests {
     }
 
     #[test]
-    fn a_short_spell_does_not() {
-        let spell = |number: u64| Figures {
+    fn brief_slowdown_keeps_leadership() {
+        let spell = |number: u64| HealthSample {
             syncs: 10 * number,
             slow_syncs: 10 * (number % 20).min(5) + 50 * (number / 20),
             ..healthy(number)
         };
-        assert_eq!(moves(&mut Strain::default(), spell), None);
+        assert_eq!(first_transfer(&mut LeaderHealth::default(), spell), None);
     }
 
     #[test]
-    fn a_state_machine_that_stays_behind_moves_leadership() {
-        let behind = |number: u64| Figures {
+    fn lagging_state_machine_moves_leadership() {
+        let behind = |number: u64| HealthSample {
             applied_index: (1000 * number).saturating_sub(7000),
             ..healthy(number)
         };
-        let moved = moves(&mut Strain::default(), behind);
+        let moved = first_transfer(&mut LeaderHealth::default(), behind);
         assert!(
             matches!(moved, Some((13.., Reason::SlowApply))),
             "{moved:?}"
         );
-        let keeping_up = |number: u64| Figures {
+        let keeping_up = |number: u64| HealthSample {
             applied_index: (1000 * number).saturating_sub(3000),
             ..healthy(number)
         };
-        assert_eq!(moves(&mut Strain::default(), keeping_up), None);
+        assert_eq!(
+            first_transfer(&mut LeaderHealth::default(), keeping_up),
+            None
+        );
     }
 
     #[test]
-    fn what_another_leader_saw_does_not_count() {
-        let slow = |number| Figures {
+    fn losing_leadership_clears_samples() {
+        let slow = |number| HealthSample {
             syncs: 10 * number,
             slow_syncs: 10 * number,
             ..healthy(number)
         };
-        let mut strain = Strain::default();
+        let mut health = LeaderHealth::default();
         for number in 1..50 {
             if number % 7 == 0 {
-                strain.idle();
+                health.idle();
             }
-            assert_eq!(strain.look(slow(number)), None);
+            assert_eq!(health.check(slow(number)), None);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! What arrives from other members, into the core. A message the core refuses is counted and logged, but no
-//! more often than once a second per sender: a broken or hostile peer must not fill the disk.
+//! Feeds messages from peers into the core. Rejected messages are counted, and logged at most about once a second per
+//! sender so that a faulty or hostile peer cannot fill the disk.
 
 use super::Driver;
 use crate::core::{Core, Message, StepError};
@@ -8,39 +8,39 @@ use crate::status::Counters;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-/// Ticks between two log lines about one sender: ten heartbeats are a second by default.
+/// Minimum ticks between log lines about one sender; one second with the default heartbeat.
 const LOG_PERIOD_TICKS: u32 = 10;
-/// Senders remembered. More than a cluster ever has; a liar may name any.
+/// Maximum number of senders tracked. Larger than any cluster, but sender IDs can be forged.
 const SENDERS_MAX: usize = 64;
 
 #[derive(Default)]
-pub(super) struct Refusals {
-    /// Ticks until a sender is worth a line again, and its refusals since the last one.
+pub(super) struct RejectionLog {
+    /// Per sender: ticks until the next log line is allowed, and rejections since the last one.
     senders: BTreeMap<u64, (u32, u64)>,
 }
 
-impl Refusals {
+impl RejectionLog {
     /// Steps a message.
     pub(super) fn step(&mut self, core: &mut Core, message: Message, counters: &Counters) {
         let from = message.from();
         match core.step(message) {
-            // Busy: the leader sends again.
+            // On `Busy`, the leader resends.
             Ok(()) | Err(StepError::Busy) => {}
             Err(error) => {
                 counters.messages_refused.fetch_add(1, Ordering::Relaxed);
-                self.refused(from, &error);
+                self.record(from, &error);
             }
         }
     }
 
-    fn refused(&mut self, from: u64, error: &StepError) {
+    fn record(&mut self, from: u64, error: &StepError) {
         if self.senders.len() >= SENDERS_MAX && !self.senders.contains_key(&from) {
             return;
         }
         let (ticks, count) = self.senders.entry(from).or_default();
         *count += 1;
         if *ticks == 0 {
-            ::log::warn!(target: "raft", "{count} messages of node {from} were refused, the last one because {error}");
+            ::log::warn!(target: "raft", "rejected {count} messages from node {from}; last error: {error}");
             (*ticks, *count) = (LOG_PERIOD_TICKS, 0);
         }
     }
@@ -59,7 +59,7 @@ impl<R: Send + 'static> Driver<R> {
             Inbound::Messages(messages) => {
                 for message in messages {
                     let counters = &self.shared.counters;
-                    self.refusals.step(&mut self.core, message, counters);
+                    self.rejections.step(&mut self.core, message, counters);
                 }
             }
             Inbound::Unreachable(node_id) => self.core.unreachable(node_id),

@@ -1,9 +1,9 @@
-//! When the slow duties are due: flushing the state, saving the watermark, truncating the log. The
-//! keeper thread performs the first two, the log writer the third.
+//! Schedules maintenance: flushing the state, saving the watermark and truncating the log. The maintenance thread
+//! performs the first two, the log writer the third.
 
 use crate::config::Config;
 use crate::core::Core;
-use crate::maintenance::{Duty, Save};
+use crate::maintenance::{Save, Task};
 use crate::status::Counters;
 use crate::writer::Job;
 use crossbeam_channel::Sender;
@@ -12,29 +12,29 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::Record;
 
-/// Applied payload after which the state is flushed: what a start after a crash replays at most,
-/// together with what arrives during one flush.
+/// Applied payload bytes that trigger a state flush. Bounds the replay after a crash, together with whatever arrives
+/// during one flush.
 const UNFLUSHED_BYTES_MAX: u64 = 64 << 20;
-/// Applied commands after which the state is flushed, for the same reason.
+/// Applied commands that trigger a state flush, for the same reason.
 const UNFLUSHED_COMMANDS_MAX: u64 = 100_000;
-/// Changes are flushed at the latest after this time, so that the log of a quiet node is freed.
+/// Maximum age of unflushed changes, so that the log of an idle member is truncated too.
 const FLUSH_PERIOD: Duration = Duration::from_secs(60);
-/// The watermark follows the log at this distance.
+/// Interval between watermark saves.
 const WATERMARK_PERIOD: Duration = Duration::from_secs(1);
-/// How many times the retention the log may grow to while a member receives a snapshot.
+/// Multiple of the retention limits that the log may grow to while a member receives a snapshot.
 const HOLD_FACTOR: u64 = 8;
-/// Log bytes between two remembered sizes: the precision of retention by bytes.
+/// Log bytes between two size marks. Determines the precision of retention by bytes.
 const MARK_BYTES: u64 = 256 << 10;
 
-pub(super) struct Duties {
-    duties_tx: Sender<Duty>,
+pub(super) struct Maintenance {
+    tasks_tx: Sender<Task>,
     in_progress: bool,
     flush_period_ticks: u32,
     watermark_period_ticks: u32,
     ticks_since_flush: u32,
     ticks_since_watermark: u32,
     watermark: u64,
-    /// Applied bytes and commands when the last flush was asked for.
+    /// Applied bytes and commands at the time of the last flush request.
     flushed_bytes: u64,
     flushed_commands: u64,
     flushed_index: u64,
@@ -43,14 +43,14 @@ pub(super) struct Duties {
     sizes: LogSizes,
 }
 
-impl Duties {
-    pub(super) fn new(config: &Config, duties_tx: Sender<Duty>, flushed_index: u64) -> Self {
+impl Maintenance {
+    pub(super) fn new(config: &Config, tasks_tx: Sender<Task>, flushed_index: u64) -> Self {
         let ticks = |period: Duration| {
             u32::try_from(period.as_nanos().div_ceil(config.heartbeat.as_nanos()))
                 .unwrap_or(u32::MAX)
         };
-        Duties {
-            duties_tx,
+        Maintenance {
+            tasks_tx,
             in_progress: false,
             flush_period_ticks: ticks(FLUSH_PERIOD),
             watermark_period_ticks: ticks(WATERMARK_PERIOD),
@@ -70,12 +70,12 @@ impl Duties {
         self.flushed_index
     }
 
-    /// The log grew.
+    /// Records appended entries.
     pub(super) fn appended(&mut self, records: &[Record]) {
         self.sizes.appended(records);
     }
 
-    /// One tick; gives the keeper a duty if one is due and it has none.
+    /// Advances one tick, and submits a task if one is due and none is in progress.
     pub(super) fn tick(&mut self, counters: &Counters, watermark: u64) {
         self.ticks_since_flush = self.ticks_since_flush.saturating_add(1);
         self.ticks_since_watermark = self.ticks_since_watermark.saturating_add(1);
@@ -94,8 +94,8 @@ impl Duties {
             return;
         }
         let save = Save { flush, watermark };
-        if self.duties_tx.try_send(Duty::Save(save)).is_err() {
-            // It has enough to do, or died; then its report with the reason ends the driver.
+        if self.tasks_tx.try_send(Task::Save(save)).is_err() {
+            // The thread is busy or has died. In the latter case, its error report stops the driver.
             return;
         }
         self.in_progress = true;
@@ -109,18 +109,19 @@ impl Duties {
         }
     }
 
-    /// Has the keeper record that entries up to `index` were lost, and end the group. Called at every tick until then.
+    /// Tells the maintenance thread to record the loss of entries up to `index` and stop the group. Called on every
+    /// tick until the group stops.
     pub(super) fn halt(&self, index: u64) {
-        let _ = self.duties_tx.try_send(Duty::Halt { index });
+        let _ = self.tasks_tx.try_send(Task::Halt { index });
     }
 
-    /// The keeper is done; returns the truncation of the log that its flush allows, if any.
-    pub(super) fn kept(&mut self, core: &mut Core, flushed_index: u64) -> Option<Job> {
+    /// Handles a completed task. Returns the log truncation that its flush allows, if any.
+    pub(super) fn saved(&mut self, core: &mut Core, flushed_index: u64) -> Option<Job> {
         self.in_progress = false;
         if flushed_index <= self.flushed_index {
             return None;
         }
-        // The keeper may know of an applied index before the driver does.
+        // The maintenance thread may see an applied index before the driver does.
         self.flushed_index = flushed_index.min(core.applied_index());
         let first = self.truncation(core)?;
         match core.compact(first, self.flushed_index) {
@@ -134,37 +135,37 @@ impl Duties {
                 })
             }
             Err(error) => {
-                // The log is still whole; the next flush tries again.
-                ::log::warn!(target: "raft", "truncate the log at {first}: {error}");
+                // The log is intact; the next flush retries.
+                ::log::warn!(target: "raft", "failed to truncate the log at {first}: {error}");
                 None
             }
         }
     }
 
-    /// A snapshot replaced the log and the state, durably.
+    /// Handles a snapshot that has durably replaced the log and the state.
     pub(super) fn installed(&mut self, index: u64) {
         self.flushed_index = self.flushed_index.max(index);
         self.sizes = LogSizes::default();
     }
 
-    /// First index to keep: what either bound of retention lets go, and the flushed state covers.
+    /// First index to keep. Only entries beyond a retention limit and covered by the flushed state are dropped.
     fn truncation(&self, core: &Core) -> Option<u64> {
-        // Members that receive a snapshot need what comes after it, or they would need another one at once;
-        // but they do not stop the log from being cut for ever.
-        let mut retained = self.beyond(core, 1);
+        // A snapshot's receiver needs the entries after it, or it would need another snapshot at once. Keep them, up to
+        // `HOLD_FACTOR` times the retention.
+        let mut retained = self.first_retained(core, 1);
         if let Some(shipped) = core.shipped_index() {
             retained = retained
                 .min(shipped + 1)
-                .max(self.beyond(core, HOLD_FACTOR));
+                .max(self.first_retained(core, HOLD_FACTOR));
         }
-        // The newest durable entry stays: it carries the term and time stamp the next leader needs.
+        // Keep the newest durable entry: it carries the term and timestamp that the next leader needs.
         let newest = core.persisted_index().min(core.committed_index());
         let first = retained.min(self.flushed_index + 1).min(newest);
         (first > core.first_index()).then_some(first)
     }
 
-    /// First index within `factor` times the bounds of retention.
-    fn beyond(&self, core: &Core, factor: u64) -> u64 {
+    /// First index within `factor` times the retention limits.
+    fn first_retained(&self, core: &Core, factor: u64) -> u64 {
         let entries = self.retention_entries.saturating_mul(factor);
         let by_entries = core.last_index().saturating_sub(entries) + 1;
         let bytes = self.retention_bytes.saturating_mul(factor);
@@ -172,8 +173,8 @@ impl Duties {
     }
 }
 
-/// Roughly how many bytes of log lie behind an index. Entries from before the start count nothing:
-/// the bound on entries, or what is appended after them, lets them go.
+/// Approximate size of the log after a given index. Entries from before startup count as zero bytes; they are released
+/// by the entry limit or by later appends.
 #[derive(Default)]
 struct LogSizes {
     /// `(index, bytes appended up to and including it)`, both increasing.
@@ -206,7 +207,7 @@ impl LogSizes {
         }
     }
 
-    /// First index such that at most `bytes_max` lie from it on, to the precision of the marks.
+    /// First index from which the log holds at most `bytes_max`, to the precision of the marks.
     fn first_within(&self, bytes_max: u64) -> u64 {
         let excess = self.bytes.saturating_sub(bytes_max);
         let passed = self.marks.partition_point(|(_, bytes)| *bytes <= excess);

@@ -1,6 +1,6 @@
-//! The driver: the one task that owns the core. It turns events (a tick, commands, readers, reports
-//! of the threads) into inputs of the core and performs the effects. It never blocks and never
-//! touches the disk; those who wait for a command wait here until its entry commits.
+//! The driver: the single task that owns the core. It turns events (ticks, commands, reads, reports from the worker
+//! threads) into core inputs and performs the effects. It never blocks or touches the disk, and it holds each command's
+//! waiter until the entry commits.
 
 mod batch_delay;
 mod batching;
@@ -21,15 +21,15 @@ use crate::control::Control;
 use crate::core::{Core, Effects, Persist, ReadOutcome};
 use crate::error::{FatalError, ProposeError, ReadError};
 use crate::handle::{Inbox, Proposal, ReadTx, Shared};
-use crate::maintenance::Duty;
+use crate::maintenance::Task;
 use crate::peers::{Inbound, Links, Peers};
 use crate::status::{PeerProgress, Role};
 use crate::writer::Job;
-use batching::{Gathering, PROPOSALS_PER_TURN_MAX, READS_PER_TURN_MAX};
+use batching::{PROPOSAL_BATCH_MAX, ProposalBatch, READ_BATCH_MAX};
 use control::Controls;
-use health::{Figures, Strain};
-use inbound::Refusals;
-use maintenance::Duties;
+use health::{HealthSample, LeaderHealth};
+use inbound::RejectionLog;
+use maintenance::Maintenance;
 use outbox::Outbox;
 use pending::Pending;
 pub(crate) use publish::status;
@@ -43,39 +43,39 @@ use storage::Snapshot;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Interval;
 
-/// Applied batches waiting for the driver; the apply thread waits when it is that far ahead.
+/// Capacity of the applied-batch queue. The apply thread blocks when it is this far ahead of the driver.
 pub(crate) const APPLIED_MAX: usize = 64;
-/// Batches of peers taken into one turn; what they bring shares a write.
-const INBOUND_PER_TURN_MAX: usize = 64;
-/// Reports of the threads waiting for the driver. Each thread has only a few under way.
+/// Maximum peer message batches per iteration. Their entries share one write.
+const INBOUND_BATCH_MAX: usize = 64;
+/// Capacity of the report queue. Each thread has only a few reports outstanding.
 pub(crate) const REPORTS_MAX: usize = 1024;
 
-/// What the threads tell the driver.
+/// A report from a worker thread to the driver.
 #[derive(Debug)]
 pub(crate) enum Report {
-    /// The log writer: this write and all before it are durable.
+    /// From the log writer: this write and all earlier ones are durable.
     Persisted { number: u64 },
-    /// The log writer: the snapshot of this write is in the place of log and state.
+    /// From the log writer: this write's snapshot has replaced the log and state.
     Installed { number: u64 },
-    /// The keeper: done; a crash now would keep the state up to here.
-    Kept {
+    /// From the maintenance thread: a task is done, and the state is durable up to `flushed_index`.
+    Saved {
         flushed_index: u64,
-        /// Time stamp of the oldest entry of the log.
+        /// Timestamp of the oldest log entry.
         oldest_ms: Option<u64>,
     },
-    /// The keeper: the snapshot for a member, if one could be taken.
+    /// From the maintenance thread: the snapshot for a member, if one could be taken.
     Taken { to: u64, snapshot: Option<Snapshot> },
     /// A thread died.
     Failed(FatalError),
 }
 
-/// Asks the driver to stop once what is in flight is answered, or the time is over.
+/// Asks the driver to stop once all requests in flight are answered or the deadline passes.
 #[derive(Debug)]
 pub(crate) struct Stop {
     pub(crate) deadline: Duration,
 }
 
-/// What the driver leaves behind.
+/// Final state of the driver.
 #[derive(Debug)]
 pub(crate) struct DriverEnd {
     /// The log is durable and committed up to here.
@@ -85,38 +85,38 @@ pub(crate) struct DriverEnd {
 }
 
 /// The driver's ends of the channels to its threads.
-pub(crate) struct Lines<R> {
+pub(crate) struct Channels<R> {
     pub(crate) jobs_tx: crossbeam_channel::Sender<Job>,
     pub(crate) work_tx: crossbeam_channel::Sender<Work<R>>,
-    pub(crate) duties_tx: crossbeam_channel::Sender<Duty>,
+    pub(crate) tasks_tx: crossbeam_channel::Sender<Task>,
     pub(crate) reports_rx: mpsc::Receiver<Report>,
     pub(crate) applied_rx: mpsc::Receiver<AppliedBatch<R>>,
     pub(crate) stop_rx: oneshot::Receiver<Stop>,
 }
 
-/// Where everything the driver hears of comes in, and what it sends goes out.
+/// All inputs and outputs of the driver.
 pub(crate) struct Ports<R> {
     pub(crate) inbox: Inbox<R>,
-    pub(crate) lines: Lines<R>,
+    pub(crate) channels: Channels<R>,
     pub(crate) links: Links,
 }
 
-/// One turn's reason.
+/// The event that starts an iteration.
 enum Event<R> {
     Tick,
     Report(Report),
     Applied(AppliedBatch<R>),
-    /// Commands are in `proposals`; false: none will come any more.
+    /// Commands were received into `proposals`. `open` is false once the channel is closed.
     Proposals {
         open: bool,
     },
-    /// Readers are in `readers_in`.
+    /// Readers were received into `readers_in`.
     Reads,
-    /// Messages of peers are in `inbound`.
+    /// Peer messages were received into `inbound`.
     Inbound,
     Control(Control),
     Stop(Option<Stop>),
-    /// The time to stop is over, or that to gather commands or readers.
+    /// The shutdown deadline passed, or the wait for more commands or readers ended.
     Deadline,
 }
 
@@ -131,23 +131,23 @@ pub(crate) struct Driver<R> {
     inbox_rx: mpsc::Receiver<Inbound>,
     inbox_open: bool,
     inbound: Vec<Inbound>,
-    refusals: Refusals,
+    rejections: RejectionLog,
     controls: Controls,
     progress: Vec<PeerProgress>,
     jobs: Outbox<Job>,
     items: Outbox<Work<R>>,
     snapshots: Snapshots,
-    strain: Strain,
-    look_ticks: u32,
-    ticks_to_look: u32,
+    health: LeaderHealth,
+    health_check_ticks: u32,
+    ticks_to_health_check: u32,
     oldest_ms: Option<u64>,
-    duties: Duties,
+    maintenance: Maintenance,
     ticker: Interval,
     /// Ticks a proposal may stay unresolved after leadership was lost.
     unresolved_ticks_max: u32,
     proposals: Vec<Proposal<R>>,
     proposals_open: bool,
-    gathering: Gathering,
+    batch: ProposalBatch,
     readers_in: Vec<ReadTx>,
     pending: Pending<R>,
     readers: Readers,
@@ -160,7 +160,7 @@ pub(crate) struct Driver<R> {
 }
 
 impl<R> Drop for Driver<R> {
-    /// However the driver ends, by a panic too: no handle may believe that it still serves.
+    /// Marks the group as stopped for all handles, even if the driver panics.
     fn drop(&mut self) {
         self.shared.stopping.store(true, Ordering::Release);
         self.shared.reads_locally.store(false, Ordering::Release);
@@ -171,7 +171,7 @@ impl<R: Send + 'static> Driver<R> {
     pub(crate) fn new(config: &Config, core: Core, shared: Arc<Shared>, ports: Ports<R>) -> Self {
         let Ports {
             inbox,
-            lines,
+            channels,
             links,
         } = ports;
         let flushed_index = shared.status.load().flushed_index;
@@ -182,28 +182,28 @@ impl<R: Send + 'static> Driver<R> {
             unresolved_ticks_max: u32::try_from(4 * config.election_ticks()).unwrap_or(u32::MAX),
             core,
             inbox,
-            reports_rx: lines.reports_rx,
-            applied_rx: lines.applied_rx,
-            stop_rx: lines.stop_rx,
+            reports_rx: channels.reports_rx,
+            applied_rx: channels.applied_rx,
+            stop_rx: channels.stop_rx,
             peers: links.peers,
             inbox_rx: links.inbox.inbox_rx,
             inbox_open: true,
             inbound: Vec::new(),
-            refusals: Refusals::default(),
-            snapshots: Snapshots::new(lines.duties_tx.clone(), config.heartbeat, &shared),
+            rejections: RejectionLog::default(),
+            snapshots: Snapshots::new(channels.tasks_tx.clone(), config.heartbeat, &shared),
             controls: Controls::new(config.election_ticks()),
             progress: Vec::new(),
-            jobs: Outbox::new(lines.jobs_tx),
-            items: Outbox::new(lines.work_tx),
-            duties: Duties::new(config, lines.duties_tx, flushed_index),
-            strain: Strain::default(),
-            look_ticks: config.ticks(config.tuning.fitness_interval),
-            ticks_to_look: config.ticks(config.tuning.fitness_interval),
+            jobs: Outbox::new(channels.jobs_tx),
+            items: Outbox::new(channels.work_tx),
+            maintenance: Maintenance::new(config, channels.tasks_tx, flushed_index),
+            health: LeaderHealth::default(),
+            health_check_ticks: config.ticks(config.tuning.fitness_interval),
+            ticks_to_health_check: config.ticks(config.tuning.fitness_interval),
             oldest_ms: None,
             shared,
             proposals: Vec::new(),
             proposals_open: true,
-            gathering: Gathering::start(),
+            batch: ProposalBatch::start(),
             readers_in: Vec::new(),
             pending: Pending::default(),
             readers: Readers::default(),
@@ -213,17 +213,17 @@ impl<R: Send + 'static> Driver<R> {
         }
     }
 
-    /// Runs until told to stop or a thread dies.
+    /// Runs until it is stopped or a worker thread dies.
     pub(crate) async fn run(mut self) -> Result<DriverEnd, FatalError> {
-        self.finish_turn();
+        self.finish_iteration();
         while !self.is_done() {
             let event = self.next_event().await;
             if matches!(event, Event::Reads) && !self.readers.has_round() {
-                // A woken task runs next. Those that are ready, too, may bring readers for the same round.
+                // Yield first: other ready tasks may add readers to the same round.
                 continue;
             }
             self.handle(event)?;
-            // What the threads reported meanwhile belongs to the same turn; bounded by the queue.
+            // Handle pending thread reports in the same iteration, at most one queue's worth.
             for _ in 0..REPORTS_MAX {
                 let Ok(report) = self.reports_rx.try_recv() else {
                     break;
@@ -233,7 +233,7 @@ impl<R: Send + 'static> Driver<R> {
             while let Ok(batch) = self.applied_rx.try_recv() {
                 self.handle(Event::Applied(batch))?;
             }
-            self.finish_turn();
+            self.finish_iteration();
         }
         self.applied_rx.close();
         while let Ok(batch) = self.applied_rx.try_recv() {
@@ -242,7 +242,7 @@ impl<R: Send + 'static> Driver<R> {
         self.pending.fail_all(|| ProposeError::Stopping {
             outcome_unknown: true,
         });
-        self.refuse_queued();
+        self.reject_queued();
         self.readers.fail_all(&ReadError::Stopping);
         self.controls.fail_all();
         Ok(DriverEnd {
@@ -255,23 +255,23 @@ impl<R: Send + 'static> Driver<R> {
         let takes_proposals = self.takes_proposals();
         let has_readers = !self.readers_in.is_empty();
         let takes_readers = !has_readers && self.readers.takes_more();
-        let (stop_by, held_until) = (self.stopping, self.gathering.deadline());
+        let (stop_by, held_until) = (self.stopping, self.batch.deadline());
         tokio::select! {
             biased;
-            // Not left to the ticks, which may be far apart.
+            // Deadlines have their own timers because ticks may be far apart.
             () = clock::passed(stop_by) => Event::Deadline,
             () = clock::passed(held_until) => Event::Deadline,
             _ = self.ticker.tick() => Event::Tick,
             stop = &mut self.stop_rx, if self.stopping.is_none() => Event::Stop(stop.ok()),
             Some(report) = self.reports_rx.recv() => Event::Report(report),
             Some(batch) = self.applied_rx.recv() => Event::Applied(batch),
-            count = self.inbox_rx.recv_many(&mut self.inbound, INBOUND_PER_TURN_MAX), if self.inbox_open
+            count = self.inbox_rx.recv_many(&mut self.inbound, INBOUND_BATCH_MAX), if self.inbox_open
                 => { self.inbox_open = count > 0; Event::Inbound }
             Some(control) = self.inbox.controls_rx.recv() => Event::Control(control),
-            count = self.inbox.proposals_rx.recv_many(&mut self.proposals, PROPOSALS_PER_TURN_MAX), if takes_proposals
+            count = self.inbox.proposals_rx.recv_many(&mut self.proposals, PROPOSAL_BATCH_MAX), if takes_proposals
                 => Event::Proposals { open: count > 0 },
             () = tokio::task::yield_now(), if has_readers => Event::Deadline,
-            count = self.inbox.reads_rx.recv_many(&mut self.readers_in, READS_PER_TURN_MAX), if takes_readers
+            count = self.inbox.reads_rx.recv_many(&mut self.readers_in, READ_BATCH_MAX), if takes_readers
                 => { if count == 0 { self.readers.close(); } Event::Reads }
         }
     }
@@ -289,7 +289,7 @@ impl<R: Send + 'static> Driver<R> {
             }
             Event::Control(control) => self.controls.take(&mut self.core, control),
             Event::Stop(stop) => self.stop(stop),
-            // The end of the turn sees it.
+            // Handled at the end of the iteration.
             Event::Reads | Event::Deadline => {}
         }
         Ok(())
@@ -300,7 +300,7 @@ impl<R: Send + 'static> Driver<R> {
         self.readers.applied(batch.index);
         let is_joint = !self.core.outgoing().is_empty();
         self.controls.applied(batch.index, is_joint);
-        self.gathering.applied(self.shared.pending());
+        self.batch.applied(self.shared.pending());
         batch.answer();
     }
 
@@ -312,12 +312,12 @@ impl<R: Send + 'static> Driver<R> {
             }
             Report::Installed { number } => self.installed(number),
             Report::Taken { to, snapshot } => self.snapshots.taken(&mut self.core, to, snapshot),
-            Report::Kept {
+            Report::Saved {
                 flushed_index,
                 oldest_ms,
             } => {
                 self.oldest_ms = oldest_ms;
-                if let Some(job) = self.duties.kept(&mut self.core, flushed_index) {
+                if let Some(job) = self.maintenance.saved(&mut self.core, flushed_index) {
                     self.jobs.push(job);
                 }
             }
@@ -332,66 +332,67 @@ impl<R: Send + 'static> Driver<R> {
         }
     }
 
-    /// A snapshot is in the place of log and state. Whoever waits for something before it is answered.
+    /// Handles an installed snapshot and answers all waiters for entries that it covers.
     fn installed(&mut self, number: u64) {
-        // What was applied before belongs before it, also in the core's book-keeping.
+        // The core must see earlier applied batches before the snapshot.
         while let Ok(batch) = self.applied_rx.try_recv() {
             self.applied(batch);
         }
         self.written(number);
         self.core.installed();
         let index = self.core.applied_index();
-        self.duties.installed(index);
-        self.pending.swallowed(index, self.leader);
-        self.controls.swallowed(index);
+        self.maintenance.installed(index);
+        self.pending.snapshot_installed(index, self.leader);
+        self.controls.snapshot_installed(index);
         self.readers.applied(index);
         self.snapshots.installed();
     }
 
     fn tick(&mut self) {
         if let Some(index) = self.core.lost_entries() {
-            return self.duties.halt(index);
+            return self.maintenance.halt(index);
         }
         self.core.tick();
         self.snapshots.tick(&self.core);
-        self.refusals.tick();
+        self.rejections.tick();
         self.readers.tick();
         self.controls.tick(self.role == Role::Leader);
         self.progress = self.core.progress();
         if self.role != Role::Leader {
             self.pending.tick(self.unresolved_ticks_max, self.leader);
         }
-        self.ticks_to_look -= 1;
-        if self.ticks_to_look == 0 {
-            self.ticks_to_look = self.look_ticks;
-            self.lead_on();
+        self.ticks_to_health_check -= 1;
+        if self.ticks_to_health_check == 0 {
+            self.ticks_to_health_check = self.health_check_ticks;
+            self.check_leader_health();
         }
         let watermark = self.watermark();
-        self.duties.tick(&self.shared.counters, watermark);
+        self.maintenance.tick(&self.shared.counters, watermark);
     }
 
-    /// Looks at itself: hands leadership over if this node is in no state to lead, and another one is.
-    fn lead_on(&mut self) {
+    /// Checks this leader's health, and transfers leadership if it is unhealthy and another voter has caught up.
+    fn check_leader_health(&mut self) {
         if self.role != Role::Leader || self.controls.is_transferring() {
-            return self.strain.idle();
+            return self.health.idle();
         }
         let syncs = &self.shared.counters.sync_duration;
-        let reason = self.strain.look(Figures {
+        let reason = self.health.check(HealthSample {
             syncs: syncs.count(),
             slow_syncs: syncs.slow(),
             oldest_write: self.writes.front().copied(),
             committed_index: self.core.committed_index(),
             applied_index: self.core.applied_index(),
         });
-        let heir = self.core.successor();
-        let heir = heir.filter(|heir| self.core.has_caught_up(*heir));
-        if let (Some(reason), Some(heir)) = (reason, heir) {
-            ::log::warn!(target: "raft", "handing leadership to node {heir}: {reason}");
-            self.controls.transfer(&mut self.core, Some(heir), None);
+        let successor = self.core.successor();
+        let successor = successor.filter(|successor| self.core.has_caught_up(*successor));
+        if let (Some(reason), Some(successor)) = (reason, successor) {
+            ::log::warn!(target: "raft", "transferring leadership to node {successor}: {reason}");
+            self.controls
+                .transfer(&mut self.core, Some(successor), None);
         }
     }
 
-    /// `None`: the group was dropped without a shutdown, and has no time to give.
+    /// Begins the shutdown. `None` means that the group was dropped, so there is no grace period.
     fn stop(&mut self, stop: Option<Stop>) {
         self.is_abandoned = stop.is_none();
         self.inbox.proposals_rx.close();
@@ -399,16 +400,16 @@ impl<R: Send + 'static> Driver<R> {
         self.inbox.controls_rx.close();
         let deadline = stop.map_or(Duration::ZERO, |stop| stop.deadline);
         self.stopping = Some((Stopwatch::start(), deadline));
-        // A leader that leaves without a word costs the others an election timeout.
+        // Without a transfer, the other members would wait for an election timeout.
         self.controls.transfer(&mut self.core, None, None);
     }
 
-    /// Performs the effects and shows the new state.
-    fn finish_turn(&mut self) {
-        self.propose_gathered();
-        self.read_gathered();
-        // Performing may open a read round for those who came during the last one; there is at most
-        // one more per turn, because no reader arrives within it.
+    /// Performs the effects and publishes the new status.
+    fn finish_iteration(&mut self) {
+        self.propose_batch();
+        self.read_batch();
+        // Performing effects may open a round for readers that arrived during the previous one. That happens at most
+        // once, because no readers arrive within an iteration.
         loop {
             let effects = self.core.take_effects();
             if effects.is_empty() {
@@ -416,14 +417,14 @@ impl<R: Send + 'static> Driver<R> {
             }
             self.perform(effects);
         }
-        self.send_gathered(Vec::new());
+        self.send_batched(Vec::new());
         self.jobs.flush();
         self.items.flush();
         self.publish();
     }
 
     fn perform(&mut self, effects: Effects) {
-        self.send_gathered(effects.send);
+        self.send_batched(effects.send);
         for message in effects.send_snapshots {
             let peers = &mut *self.peers;
             self.snapshots.send(&mut self.core, peers, message);
@@ -458,10 +459,10 @@ impl<R: Send + 'static> Driver<R> {
 
     fn persist(&mut self, persist: Persist) {
         self.writes.extend(persist.number);
-        self.duties.appended(&persist.records);
+        self.maintenance.appended(&persist.records);
         let job = if persist.snapshot.is_some() {
             let staged = self.snapshots.take_staged();
-            let staged = staged.expect("the core takes no snapshot that was not staged here");
+            let staged = staged.expect("the core only installs staged snapshots");
             Job::Install { persist, staged }
         } else {
             Job::Persist(persist)
@@ -485,8 +486,8 @@ impl<R: Send + 'static> Driver<R> {
         drained || since.elapsed() >= deadline
     }
 
-    /// Commands that were admitted but never proposed.
-    fn refuse_queued(&mut self) {
+    /// Rejects commands that were admitted but never proposed.
+    fn reject_queued(&mut self) {
         let queued = std::iter::from_fn(|| self.inbox.proposals_rx.try_recv().ok());
         for proposal in self.proposals.drain(..).chain(queued) {
             proposal.waiter.answer(Err(ProposeError::Stopping {

@@ -1,5 +1,5 @@
-//! A queue to a thread that never blocks the sender: what the channel does not take waits here. What
-//! may wait is bounded by those who produce it (see the users of each).
+//! A non-blocking queue to a worker thread. Items that do not fit in the channel wait here; the producers bound their
+//! number.
 
 use crossbeam_channel::{Sender, TrySendError};
 use std::collections::VecDeque;
@@ -21,12 +21,12 @@ impl<T> Outbox<T> {
         self.waiting.push_back(item);
     }
 
-    /// Whether the channel has taken everything.
+    /// Whether all items have been sent.
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    /// Sends in order while the channel takes it.
+    /// Sends items in order until the channel is full.
     pub(super) fn flush(&mut self) {
         while let Some(item) = self.waiting.pop_front() {
             match self.tx.try_send(item) {
@@ -35,7 +35,7 @@ impl<T> Outbox<T> {
                     self.waiting.push_front(item);
                     return;
                 }
-                // The thread died; its report with the reason is under way and ends the driver.
+                // The thread died; its error report will stop the driver.
                 Err(TrySendError::Disconnected(_)) => return,
             }
         }

@@ -1,5 +1,5 @@
-//! Commands between proposal and commit: packing them into entries, and who waits for which. An
-//! index is resolved when an entry commits at it: the same term is ours, another took its place.
+//! Commands between proposal and commit: packs them into entries and tracks their waiters. An index is resolved when an
+//! entry commits at it. If the term matches, the entry is ours; otherwise ours was overwritten.
 
 use crate::core::{Core, Position, ProposalRefused};
 use crate::error::ProposeError;
@@ -7,11 +7,10 @@ use crate::handle::{Proposal, Waiter};
 use crate::payload::{Encoder, FRAME_BYTES};
 use std::collections::VecDeque;
 
-/// Payload of an entry that packs several commands; a larger command travels alone. One message to
-/// a peer takes about as much.
+/// Maximum payload of an entry with several commands. A larger command gets an entry of its own.
 const ENTRY_BYTES_MAX: usize = 1 << 20;
 
-/// The entry a group of waiters waits for.
+/// A proposed entry and its waiters.
 struct Entry<R> {
     position: Position,
     waiters: Vec<Waiter<R>>,
@@ -20,7 +19,7 @@ struct Entry<R> {
 /// Proposed entries that did not commit yet, in log order.
 pub(super) struct Pending<R> {
     entries: VecDeque<Entry<R>>,
-    /// Ticks since this node does not lead while entries are unresolved.
+    /// Ticks without leadership while entries are unresolved.
     unresolved_ticks: u32,
 }
 
@@ -38,7 +37,7 @@ impl<R> Pending<R> {
         self.entries.is_empty()
     }
 
-    /// Proposes the commands, as few entries as possible, and empties the list. `time_ms` is the time of the log.
+    /// Drains `proposals` into as few entries as possible. `time_ms` is the current log time.
     pub(super) fn propose(
         &mut self,
         core: &mut Core,
@@ -48,7 +47,7 @@ impl<R> Pending<R> {
         if proposals.is_empty() {
             return;
         }
-        // Stamps never decrease along the log, whatever the clocks of successive leaders say.
+        // Timestamps never decrease along the log, even if successive leaders' clocks disagree.
         let time_ms = time_ms.max(core.time_ms());
         let framed = |proposal: &Proposal<R>| proposal.command.len() + FRAME_BYTES;
         let mut bytes_left: usize = proposals.iter().map(framed).sum();
@@ -81,10 +80,10 @@ impl<R> Pending<R> {
         }
     }
 
-    /// An entry committed: returns who waits for it, and answers those whose entry it replaced.
+    /// Handles a committed entry: returns its waiters and fails those of overwritten entries.
     pub(super) fn committed(&mut self, position: Position, leader: Option<u64>) -> Vec<Waiter<R>> {
-        // Terms never fall along the log: what an earlier leadership of this node proposed behind this entry
-        // is lost too, and must not stand before what it proposes now.
+        // Terms never decrease along the log, so our later entries from an earlier term are lost too. Remove them, or
+        // they would block the entries of the current term.
         let is_decided = |ours: Position| ours.index <= position.index || ours.term < position.term;
         while self
             .entries
@@ -101,7 +100,7 @@ impl<R> Pending<R> {
             let error = if entry.position.index >= position.index {
                 ProposeError::Superseded { leader }
             } else {
-                // The log jumped over it: a snapshot came in its place.
+                // A snapshot skipped over this index.
                 ProposeError::OutcomeUnknown { leader }
             };
             for waiter in entry.waiters {
@@ -111,9 +110,8 @@ impl<R> Pending<R> {
         Vec::new()
     }
 
-    /// A snapshot that holds everything up to `index` was installed: what became of ours among it is not known
-    /// here.
-    pub(super) fn swallowed(&mut self, index: u64, leader: Option<u64>) {
+    /// Handles a snapshot installed up to `index`. The outcome of our entries that it covers is unknown.
+    pub(super) fn snapshot_installed(&mut self, index: u64, leader: Option<u64>) {
         while let Some(entry) = self
             .entries
             .pop_front_if(|entry| entry.position.index <= index)
@@ -124,8 +122,8 @@ impl<R> Pending<R> {
         }
     }
 
-    /// One tick without leadership: whether an entry of ours survives is decided by the next leader,
-    /// usually soon. A client is not kept waiting longer than `ticks_max`.
+    /// Advances one tick without leadership. The next leader usually decides our entries soon; waiters fail after
+    /// `ticks_max`.
     pub(super) fn tick(&mut self, ticks_max: u32, leader: Option<u64>) {
         if self.entries.is_empty() {
             self.unresolved_ticks = 0;
@@ -137,7 +135,7 @@ impl<R> Pending<R> {
         }
     }
 
-    /// Answers everyone with an error.
+    /// Fails all waiters.
     pub(super) fn fail_all(&mut self, error: impl Fn() -> ProposeError) {
         for entry in self.entries.drain(..) {
             for waiter in entry.waiters {

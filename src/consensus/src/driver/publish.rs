@@ -1,4 +1,4 @@
-//! What the driver shows of the group after each turn.
+//! Publishes the group's status after each driver iteration.
 
 use super::Driver;
 use crate::core::Core;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl<R: Send + 'static> Driver<R> {
-    /// Shows role, leader and indexes to the handles.
+    /// Publishes role, leader and indexes to the handles.
     pub(super) fn publish(&mut self) {
         let (role, leader) = (self.core.role(), self.core.leader());
         if leader != self.leader {
@@ -18,7 +18,7 @@ impl<R: Send + 'static> Driver<R> {
                     .fetch_add(1, Ordering::Relaxed);
             }
             self.inbox.leader_tx.send_replace(leader.unwrap_or(0));
-            self.controls.led_by(leader, self.core.node_id());
+            self.controls.leader_changed(leader, self.core.node_id());
         }
         (self.role, self.leader) = (role, leader);
         let leads_in = (role == Role::Leader).then(|| self.core.term());
@@ -34,7 +34,7 @@ impl<R: Send + 'static> Driver<R> {
             oldest_entry_ms: self.oldest_ms,
             ..status(
                 &self.core,
-                self.duties.flushed_index(),
+                self.maintenance.flushed_index(),
                 self.shared.pending(),
             )
         };

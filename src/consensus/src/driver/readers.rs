@@ -1,20 +1,20 @@
-//! Readers waiting for their barrier: all who wait share one round, those who come during it share
-//! the next, and after a round each waits until its index is applied.
+//! Readers waiting for a read barrier. All waiting readers share one round, and those that arrive during it share the
+//! next. After the round, each waits until the read index is applied.
 
 use crate::core::{Core, ReadRound};
 use crate::error::ReadError;
 use crate::handle::ReadTx;
 use std::collections::VecDeque;
 
-/// Readers that may wait for a round or for its index to be applied; what is beyond stays in the handles' channel,
-/// which refuses more when it is full.
+/// Maximum readers waiting for a round or for apply. Further ones stay in the handles' channel, which rejects reads
+/// when full.
 const WAITING_MAX: usize = 65_536;
 
 #[derive(Default)]
 pub(super) struct Readers {
     round: Option<(ReadRound, Vec<ReadTx>)>,
     waiting: Vec<ReadTx>,
-    /// Those who wait until their read index is applied. It does not fall from one round to the next.
+    /// Readers waiting for their read index to be applied, in non-decreasing index order.
     unapplied: VecDeque<(u64, ReadTx)>,
     closed: bool,
 }
@@ -24,7 +24,7 @@ impl Readers {
         self.round.is_none() && self.waiting.is_empty() && self.unapplied.is_empty()
     }
 
-    /// Whether a round is under way: who comes now waits for the next.
+    /// Whether a round is in flight, so that new readers wait for the next.
     pub(super) fn has_round(&self) -> bool {
         self.round.is_some()
     }
@@ -34,12 +34,12 @@ impl Readers {
         !self.closed && self.waiting.len() + self.unapplied.len() < WAITING_MAX
     }
 
-    /// No reader will come any more.
+    /// Marks the channel as closed: no more readers will arrive.
     pub(super) fn close(&mut self) {
         self.closed = true;
     }
 
-    /// Takes new readers and opens a round for all who wait, unless one is under way.
+    /// Adds new readers and opens a round, unless one is in flight.
     pub(super) fn join(&mut self, core: &mut Core, arrived: &mut Vec<ReadTx>) {
         self.waiting.append(arrived);
         self.open_round(core);
@@ -52,7 +52,7 @@ impl Readers {
         }
     }
 
-    /// A round was confirmed at `index`.
+    /// Handles a round confirmed at `index`.
     pub(super) fn ready(&mut self, core: &mut Core, round: ReadRound, index: u64) {
         let (readers, others) = self
             .take(round)
@@ -68,26 +68,26 @@ impl Readers {
         self.open_round(core);
     }
 
-    /// A round came to nothing.
+    /// Handles a failed round.
     pub(super) fn failed(&mut self, core: &mut Core, round: ReadRound, error: ReadError) {
         answer(self.take(round), &Err(error));
         self.open_round(core);
     }
 
-    /// The state machine reached `index`.
+    /// Releases the readers whose read index is at most `index`.
     pub(super) fn applied(&mut self, index: u64) {
         while let Some((_, reader)) = self.unapplied.pop_front_if(|(wanted, _)| *wanted <= index) {
             reader.answer(Ok(()));
         }
     }
 
-    /// Forgets who gave up: a member that lags may take long to apply what they wait for.
+    /// Drops cancelled readers, which could pile up on a lagging member.
     pub(super) fn tick(&mut self) {
         self.unapplied
             .retain(|(_, reader)| !reader.ready_tx.is_closed());
     }
 
-    /// Answers everyone with an error.
+    /// Fails all readers.
     pub(super) fn fail_all(&mut self, error: &ReadError) {
         let in_round = self.round.take().map(|(_, readers)| readers);
         let unapplied = self.unapplied.drain(..).map(|(_, reader)| reader);
@@ -117,7 +117,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     #[test]
-    fn readers_of_a_member_that_lags_are_bounded_and_may_give_up() {
+    fn waiting_readers_are_bounded_and_dropped_when_cancelled() {
         let mut readers = Readers::default();
         let mut waiting = Vec::new();
         for _ in 0..WAITING_MAX {
@@ -132,7 +132,7 @@ mod tests {
         assert!(!readers.takes_more());
         waiting.truncate(1);
         readers.tick();
-        assert!(readers.takes_more(), "those who gave up keep their places");
+        assert!(readers.takes_more(), "cancelled readers still count");
         readers.applied(6);
         assert!(!readers.is_empty());
         readers.applied(7);

@@ -1,11 +1,11 @@
-//! Snapshots as the driver sees them: those taken for others, those on their way, and the one being installed
-//! here. What is to be done when is the core's business, and how the bytes travel the transport's.
+//! The driver's snapshot state: snapshots taken for peers, in transit, or being installed here. The core decides what
+//! happens when, and the transport moves the data.
 
 use crate::clock::Stopwatch;
 use crate::core::{Core, Message};
 use crate::handle::Shared;
-use crate::maintenance::Duty;
-use crate::peers::{Arrival, InstallTx, Peers};
+use crate::maintenance::Task;
+use crate::peers::{InstallTx, Peers, ReceivedSnapshot};
 use crate::status::{SnapshotDirection, SnapshotTransfer};
 use crossbeam_channel::Sender;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::{Snapshot, StagedSnapshot};
 
-/// A snapshot on its way.
+/// A snapshot in transit.
 struct Sending {
     since: Stopwatch,
     index: u64,
@@ -26,28 +26,28 @@ struct Installing {
     from: u64,
     index: u64,
     bytes: u64,
-    /// Until the log writer gets it.
+    /// Held until it is passed to the log writer.
     staged: Option<StagedSnapshot>,
     reply_tx: InstallTx,
 }
 
 pub(super) struct Snapshots {
-    duties_tx: Sender<Duty>,
-    /// Until the message for it comes, by receiver.
+    tasks_tx: Sender<Task>,
+    /// Snapshots waiting for their message, by receiver.
     taken: BTreeMap<u64, Snapshot>,
     sending: BTreeMap<u64, Sending>,
     installing: Option<Installing>,
     last: Option<SnapshotTransfer>,
     /// Length of a tick.
     tick: Duration,
-    /// Where what became of them is counted.
+    /// Holds the snapshot counters.
     shared: Arc<Shared>,
 }
 
 impl Snapshots {
-    pub(super) fn new(duties_tx: Sender<Duty>, tick: Duration, shared: &Arc<Shared>) -> Snapshots {
+    pub(super) fn new(tasks_tx: Sender<Task>, tick: Duration, shared: &Arc<Shared>) -> Snapshots {
         Snapshots {
-            duties_tx,
+            tasks_tx,
             taken: BTreeMap::new(),
             sending: BTreeMap::new(),
             installing: None,
@@ -57,29 +57,29 @@ impl Snapshots {
         }
     }
 
-    /// The last one that was delivered or installed.
+    /// The last snapshot that was delivered or installed.
     pub(super) fn last(&self) -> Option<SnapshotTransfer> {
         self.last
     }
 
-    /// Whether one is being installed.
+    /// Whether a snapshot is being installed.
     pub(super) fn is_installing(&self) -> bool {
         self.installing.is_some()
     }
 
-    /// Receivers of those under way.
+    /// Receivers of the snapshots in transit.
     pub(super) fn receivers(&self) -> Vec<u64> {
         self.sending.keys().copied().collect()
     }
 
-    /// Has one taken for a member.
+    /// Requests a snapshot for a member from the maintenance thread.
     pub(super) fn wanted(&mut self, core: &mut Core, to: u64) {
-        if self.duties_tx.try_send(Duty::Snapshot { to }).is_err() {
+        if self.tasks_tx.try_send(Task::Snapshot { to }).is_err() {
             core.snapshot_not_taken(to);
         }
     }
 
-    /// One was taken, or could not be.
+    /// Handles the result of taking a snapshot.
     pub(super) fn taken(&mut self, core: &mut Core, to: u64, snapshot: Option<Snapshot>) {
         let Some(snapshot) = snapshot else {
             return core.snapshot_not_taken(to);
@@ -89,7 +89,7 @@ impl Snapshots {
         }
     }
 
-    /// The message for one has come.
+    /// Sends the snapshot that belongs to `message`.
     pub(super) fn send(&mut self, core: &mut Core, peers: &mut dyn Peers, message: Message) {
         let to = message.to();
         let index = message.snapshot().map_or(0, |position| position.index);
@@ -110,7 +110,7 @@ impl Snapshots {
         }
     }
 
-    /// The transport says how sending one ended.
+    /// Handles the transport's report on a transfer.
     pub(super) fn sent(&mut self, core: &mut Core, to: u64, delivered: bool) {
         core.snapshot_sent(to, delivered);
         let Some(sending) = self.sending.remove(&to) else {
@@ -121,8 +121,8 @@ impl Snapshots {
         if !delivered {
             counters.failed();
             let (failures, ticks) = core.snapshot_rest(to);
-            let rest = self.tick * ticks;
-            ::log::warn!(target: "raft", "the snapshot for node {to} was not delivered, {failures} in a row; the next is tried in {rest:?}");
+            let backoff = self.tick * ticks;
+            ::log::warn!(target: "raft", "snapshot transfer to node {to} failed ({failures} in a row); retrying in {backoff:?}");
             return;
         }
         ::log::info!(target: "raft", "node {to} has installed the snapshot at entry {} after {took:?}", sending.index);
@@ -135,9 +135,9 @@ impl Snapshots {
         });
     }
 
-    /// One has arrived and is staged.
-    pub(super) fn arrived(&mut self, core: &mut Core, arrival: Arrival) {
-        let Arrival {
+    /// Handles a received and staged snapshot.
+    pub(super) fn arrived(&mut self, core: &mut Core, arrival: ReceivedSnapshot) {
+        let ReceivedSnapshot {
             message,
             staged,
             reply_tx,
@@ -145,7 +145,7 @@ impl Snapshots {
         let from = message.from();
         let (index, bytes) = (staged.applied().index, staged.bytes());
         let stepped = core.step_snapshot(message, staged.applied(), staged.conf_state());
-        let answer = match stepped {
+        let result = match stepped {
             Ok(true) => {
                 ::log::info!(target: "raft", "installing a snapshot of node {from} at entry {index}");
                 self.installing = Some(Installing {
@@ -160,21 +160,21 @@ impl Snapshots {
             }
             Ok(false) => Ok(()),
             Err(error) => {
-                ::log::warn!(target: "raft", "a snapshot of node {from} was refused: {error}");
+                ::log::warn!(target: "raft", "rejected a snapshot from node {from}: {error}");
                 Err(error.into())
             }
         };
         self.shared.counters.snapshots_received.failed();
-        // Whoever delivered it may have given up.
-        let _ = reply_tx.send(answer);
+        // The sender may have given up.
+        let _ = reply_tx.send(result);
     }
 
-    /// The staged bytes of the one that is to be installed now.
+    /// Takes the staged data of the snapshot being installed.
     pub(super) fn take_staged(&mut self) -> Option<StagedSnapshot> {
         self.installing.as_mut()?.staged.take()
     }
 
-    /// It is installed.
+    /// Handles a completed installation.
     pub(super) fn installed(&mut self) {
         let Some(installing) = self.installing.take() else {
             return;
@@ -192,11 +192,11 @@ impl Snapshots {
             bytes,
             took,
         });
-        // Whoever delivered it may have given up.
+        // The sender may have given up.
         let _ = installing.reply_tx.send(Ok(()));
     }
 
-    /// Gives back what nobody will be sent any more.
+    /// Drops snapshots that will no longer be sent.
     pub(super) fn tick(&mut self, core: &Core) {
         self.taken.retain(|to, _| core.has_offer(*to));
     }

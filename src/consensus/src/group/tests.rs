@@ -1,4 +1,4 @@
-//! Tests of the whole group on one node: driver, threads and stores together, with faults.
+//! Tests of whole groups (driver, threads and stores together), with fault injection.
 
 mod fixture;
 mod rig;

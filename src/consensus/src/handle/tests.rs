@@ -1,4 +1,4 @@
-//! What a client finds at the moment its reply wakes it.
+//! Tests of admission control and priorities.
 
 use super::*;
 use crate::status::Role;
@@ -43,7 +43,7 @@ fn shared(proposals_count_max: usize) -> Arc<Shared> {
     Arc::new(Shared::new(&config, status, vec![1]))
 }
 
-/// Notes what was pending when it was woken.
+/// A waker that records the number of pending commands when it is woken.
 struct Witness {
     shared: Arc<Shared>,
     pending: AtomicUsize,
@@ -56,7 +56,7 @@ impl Wake for Witness {
 }
 
 #[test]
-fn a_reply_means_room_for_the_next_command() {
+fn permit_is_released_before_reply() {
     let shared = shared(1);
     let (handle, mut inbox) = Handle::<u64>::new(Arc::clone(&shared));
     let mut reply = handle.submit(Bytes::from_static(b"first")).unwrap();
@@ -73,13 +73,13 @@ fn a_reply_means_room_for_the_next_command() {
     assert_eq!(
         witness.pending.load(Ordering::Relaxed),
         0,
-        "woken before its room was free"
+        "woken before its permit was released"
     );
     assert_eq!(Pin::new(&mut reply).poll(&mut context), Poll::Ready(Ok(7)));
 }
 
 #[test]
-fn a_refused_command_takes_no_room() {
+fn rejected_command_holds_no_permit() {
     let shared = shared(2);
     let (handle, inbox) = Handle::<u64>::new(Arc::clone(&shared));
     drop(inbox);
@@ -91,7 +91,7 @@ fn a_refused_command_takes_no_room() {
 }
 
 #[test]
-fn a_flood_of_clients_leaves_room_for_what_matters_more() {
+fn count_limit_reserves_capacity_for_higher_priorities() {
     let shared = shared(80);
     let (handle, _inbox) = Handle::<u64>::new(Arc::clone(&shared));
     let fill = |priority| {
@@ -105,7 +105,7 @@ fn a_flood_of_clients_leaves_room_for_what_matters_more() {
 }
 
 #[test]
-fn large_commands_leave_room_too() {
+fn byte_limit_reserves_capacity_for_higher_priorities() {
     let shared = shared(1000);
     let (handle, _inbox) = Handle::<u64>::new(Arc::clone(&shared));
     let submit = |priority| handle.submit_as(priority, Bytes::from_static(&[0; 100]));
@@ -117,14 +117,14 @@ fn large_commands_leave_room_too() {
 }
 
 #[test]
-fn many_readers_leave_room_for_what_matters_more() {
+fn read_queue_reserves_capacity_for_higher_priorities() {
     let (handle, _inbox) = Handle::<u64>::new(shared(1));
     let begin = |handle: &Handle<u64>| {
         let mut reading = Box::pin(handle.read_barrier());
         let context = &mut Context::from_waker(Waker::noop());
         reading.as_mut().poll(context)
     };
-    // A reader that gives up keeps its place until the driver looks.
+    // A cancelled reader keeps its slot until the driver drains the queue.
     let refused = std::iter::repeat_with(|| begin(&handle)).find(Poll::is_ready);
     assert_eq!(refused, Some(Poll::Ready(Err(ReadError::Overloaded))));
     let vital = handle.with_priority(Priority::Vital);

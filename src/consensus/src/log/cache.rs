@@ -1,6 +1,5 @@
-//! The newest entries of the log in memory. Holds at least everything that is not yet both durable
-//! and applied, so that raft-rs can read an entry while it is still on its way to the disk; beyond
-//! that, as much as the byte bound allows.
+//! In-memory cache of the log's tail. It always holds the entries that are not yet both durable and applied, so that
+//! raft-rs can read them while they are being written, plus older ones up to the byte limit.
 
 use raft::eraftpb::Entry;
 use std::collections::VecDeque;
@@ -13,7 +12,7 @@ pub(crate) struct EntryCache {
     bytes_max: usize,
 }
 
-/// What an entry costs in memory, roughly.
+/// Approximate memory size of an entry.
 fn weight(entry: &Entry) -> usize {
     std::mem::size_of::<Entry>() + entry.data.len() + entry.context.len()
 }
@@ -37,7 +36,7 @@ impl EntryCache {
         self.entries.front().map(|entry| entry.index)
     }
 
-    /// Appends entries, first dropping cached ones from the same index on: they lost an election.
+    /// Appends entries, replacing any cached suffix from the same index on.
     pub(crate) fn append(&mut self, entries: Vec<Entry>) {
         let Some(first) = entries.first().map(|entry| entry.index) else {
             return;
@@ -104,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_suffix_replaces_the_old_one() {
+    fn append_replaces_conflicting_suffix() {
         let mut cache = EntryCache::new(1 << 20);
         cache.append((1..=5).map(|index| entry(index, 1)).collect());
         cache.append(vec![entry(3, 2)]);
@@ -116,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn eviction_keeps_what_is_not_settled() {
+    fn eviction_keeps_unsettled_entries() {
         let mut cache = EntryCache::new(0);
         cache.append((1..=5).map(|index| entry(index, 1)).collect());
         cache.evict(3);
@@ -127,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn eviction_stops_at_the_bound() {
+    fn eviction_stops_at_limit() {
         let mut cache = EntryCache::new(3 * weight(&entry(1, 1)));
         cache.append((1..=5).map(|index| entry(index, 1)).collect());
         cache.evict(5);

@@ -1,5 +1,5 @@
-//! How entries, hard state, membership and the log's boundary are written as bytes: the protobuf
-//! encoding of raft-rs, whose prost differs from the one the rest of the product uses.
+//! Encoding of entries, hard state, membership and the log boundary. Uses the protobuf types of raft-rs, whose prost
+//! version differs from the rest of the product's.
 
 use bytes::Bytes;
 use raft::eraftpb::{
@@ -11,15 +11,15 @@ use storage::Record;
 
 /// Named value of the log store: term, vote, commit.
 pub(crate) const HARD_STATE: &str = "hard_state";
-/// Named value of the log store: membership the directory was founded with.
+/// Named value of the log store: the initial membership.
 pub(crate) const FOUNDERS: &str = "founders";
 /// Named value of the log store: term of the entry before the first one. Written by the store.
 pub(crate) const BOUNDARY: &str = "boundary";
 
-/// Named value of the log store: newest time stamp of what a snapshot replaced.
+/// Named value of the log store: newest timestamp of the entries removed by a snapshot or truncation.
 pub(crate) const STAMP: &str = "stamp";
 
-/// Bytes of the log that are not what this code writes.
+/// Log data that cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum CodecError {
     /// Not a protobuf of the expected type.
@@ -27,11 +27,11 @@ pub enum CodecError {
     Decode {
         /// What was expected.
         what: &'static str,
-        /// What the decoder said.
+        /// The decoder's error.
         #[source]
         source: raft_prost::DecodeError,
     },
-    /// An entry that stands at another index than it says.
+    /// The entry's index differs from that of its record.
     #[error("the record at index {record} holds entry {entry}")]
     Misplaced {
         /// Index of the record.
@@ -39,15 +39,15 @@ pub enum CodecError {
         /// Index in the entry.
         entry: u64,
     },
-    /// An entry that says what raft-rs does not know; it would panic.
-    #[error("entry {0} is of a kind, or changes members in a way, that is not known")]
+    /// The entry or its membership change has a type that would make raft-rs panic.
+    #[error("entry {0} has an unknown entry or membership change type")]
     Unknown(u64),
-    /// A boundary that is not a term, or a time stamp that is none.
+    /// A boundary term or timestamp has the wrong length.
     #[error("a number of the log is {0} bytes long, expected 8")]
     Number(usize),
 }
 
-/// An entry as the log store keeps it.
+/// Encodes an entry as a log store record.
 pub(crate) fn encode_entry(entry: &Entry) -> Record {
     Record {
         index: entry.index,
@@ -55,7 +55,7 @@ pub(crate) fn encode_entry(entry: &Entry) -> Record {
     }
 }
 
-/// Reads an entry and checks that it stands where it should.
+/// Decodes an entry and checks its index and type.
 pub(crate) fn decode_entry(record: &Record) -> Result<Entry, CodecError> {
     let entry = Entry::decode(record.payload.as_ref()).map_err(|source| CodecError::Decode {
         what: "a log entry",
@@ -73,7 +73,7 @@ pub(crate) fn decode_entry(record: &Record) -> Result<Entry, CodecError> {
     Ok(entry)
 }
 
-/// Whether raft-rs can take the entry in. It panics on numbers that stand for nothing it knows.
+/// Whether raft-rs can process the entry. It panics on unknown enum values.
 pub(crate) fn is_well_formed(entry: &Entry) -> bool {
     let is_known = |kind: i32| ConfChangeType::from_i32(kind).is_some();
     match EntryType::from_i32(entry.entry_type) {

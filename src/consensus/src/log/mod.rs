@@ -1,5 +1,5 @@
-//! The Raft log as raft-rs reads it: the log store for what was written long ago, the entry cache
-//! for what is new or still on its way to the disk. Reads only; writing is the log writer's business.
+//! The read side of the Raft log, as raft-rs sees it: older entries come from the log store, recent and not yet durable
+//! ones from the entry cache. The log writer does all writing.
 
 mod cache;
 pub(crate) mod codec;
@@ -15,22 +15,22 @@ use raft_prost::Message as _;
 use std::cell::Cell;
 use storage::LogStore;
 
-/// Memory the cache may use for entries that are durable and applied already. Followers that keep
-/// up are served from it, so a few messages of 1 MiB must fit.
+/// Cache memory for entries that are already durable and applied. Up-to-date followers are served from the cache, so it
+/// must hold a few 1 MiB messages.
 pub(crate) const CACHE_BYTES_MAX: usize = 4 << 20;
-/// Records are scanned in pieces of this size when raft-rs looks for membership changes.
+/// Chunk size for scanning the log for membership changes.
 const SCAN_BYTES: usize = 1 << 20;
 
-/// A part of the log that cannot be read.
+/// Why the log could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// The log store failed.
     #[error("read the log")]
     Store(#[from] storage::Error),
-    /// The log holds bytes this code does not understand.
-    #[error("understand the log")]
+    /// The log cannot be decoded.
+    #[error("decode the log")]
     Codec(#[from] CodecError),
-    /// The log was truncated but does not say at which term.
+    /// The log was truncated, but the boundary term is missing.
     #[error("the log starts at {first_index} but its boundary is missing")]
     BoundaryMissing {
         /// First index of the log.
@@ -61,18 +61,18 @@ pub(crate) struct LogView {
     last_index: u64,
     hard_state: HardState,
     conf_state: ConfState,
-    /// The last answer of `term` that came from the store: it is asked again and again for the same
-    /// index right after a start, before anything is cached.
+    /// The last `(index, term)` read from the store. Right after startup, with an empty cache, raft-rs asks for the
+    /// same index repeatedly.
     term_read: Cell<(u64, u64)>,
-    /// Membership the directory was founded with, if it says so.
+    /// The initial membership, if stored.
     founders: Option<ConfState>,
     offers: Offers,
-    /// Newest time stamp of what a snapshot replaced.
+    /// Newest timestamp of the entries removed by a snapshot or truncation.
     stamp: u64,
 }
 
 impl LogView {
-    /// Looks at what the store holds. `conf_state` is the membership as of the applied index.
+    /// Loads the log's metadata. `conf_state` is the membership as of the applied index.
     pub(crate) fn open(
         store: LogStore,
         conf_state: ConfState,
@@ -121,8 +121,7 @@ impl LogView {
         &self.conf_state
     }
 
-    /// Newest time stamp among the last `entries_max` entries, or of the snapshot before them; 0 if none
-    /// carries one.
+    /// Newest timestamp among the last `entries_max` entries and the removed prefix; 0 if there is none.
     pub(crate) fn newest_stamp(&self, entries_max: u64) -> Result<u64, LogError> {
         let oldest = self
             .first_index
@@ -147,7 +146,7 @@ impl LogView {
         self.last_index
     }
 
-    /// Sets the commit index a start continues from; see `core::open`.
+    /// Sets the commit index to start from; see `core::open`.
     pub(crate) fn set_commit(&mut self, commit: u64) {
         self.hard_state.commit = commit;
     }
@@ -163,14 +162,14 @@ impl LogView {
         );
         assert!(
             first.index >= self.first_index,
-            "an entry that was applied and forgotten is not replaced"
+            "an entry that was applied and compacted is not replaced"
         );
         self.last_index = last.index;
         self.term_read.set((0, 0));
         self.cache.append(entries);
     }
 
-    /// Forgets everything: a snapshot that ends at `position` comes in its place.
+    /// Drops all entries in favour of a snapshot that ends at `position`.
     pub(crate) fn reset(&mut self, position: Position) {
         self.cache.clear();
         self.term_read.set((0, 0));
@@ -179,17 +178,17 @@ impl LogView {
         self.boundary_term = position.term;
     }
 
-    /// Membership the directory was founded with.
+    /// The initial membership.
     pub(crate) fn founders(&self) -> Option<ConfState> {
         self.founders.clone()
     }
 
-    /// Snapshots for members, and who wants one.
+    /// Mutable access to the snapshot offers and requests.
     pub(crate) fn offers(&mut self) -> &mut Offers {
         &mut self.offers
     }
 
-    /// Looks at the snapshots for members.
+    /// The snapshot offers.
     pub(crate) fn offered(&self) -> &Offers {
         &self.offers
     }
@@ -199,7 +198,7 @@ impl LogView {
         self.cache.evict(index);
     }
 
-    /// Forgets the entries below `first` and returns the boundary to store with the truncation.
+    /// Drops the entries below `first` and returns the boundary to store with the truncation.
     pub(crate) fn compact(&mut self, first: u64) -> Result<bytes::Bytes, LogError> {
         assert!(
             first > self.first_index && first <= self.last_index,
@@ -214,7 +213,7 @@ impl LogView {
         Ok(codec::encode_boundary(self.boundary_term))
     }
 
-    /// Term of an entry of `first - 1..=last`.
+    /// Term of the entry at an index in `first - 1..=last`.
     pub(crate) fn term_at(&self, index: u64) -> Result<u64, LogError> {
         if index + 1 == self.first_index {
             return Ok(self.boundary_term);
@@ -237,7 +236,7 @@ impl LogView {
         Ok(term)
     }
 
-    /// Entries of `low..high` while they stay within `bytes_max` encoded bytes, at least one.
+    /// Entries of `low..high`, up to `bytes_max` encoded bytes but at least one.
     fn read(&self, low: u64, high: u64, bytes_max: u64) -> Result<Vec<Entry>, LogError> {
         #[cfg(feature = "mutants")]
         let low = crate::core::mutation::read_from(low, high);
@@ -268,11 +267,11 @@ impl LogView {
         Ok(entries)
     }
 
-    /// The membership changes of `low..high` without their data, read in bounded pieces.
+    /// The membership changes in `low..high`, without their data, read in bounded chunks.
     ///
-    /// raft-rs asks for all unapplied entries at once before it campaigns, only to count membership
-    /// changes (its issue 530): after a crash that would be the whole tail of the log in memory.
-    /// The core steps nothing while entries are unstable, so a short answer hides none from it.
+    /// Before campaigning, raft-rs requests all unapplied entries just to count membership changes (raft-rs issue 530).
+    /// After a crash, that would load the whole tail of the log into memory. The core steps nothing while entries are
+    /// unstable, so the shortened result hides none from raft-rs.
     fn membership_changes(&self, low: u64, high: u64) -> Result<Vec<Entry>, LogError> {
         let mut changes = Vec::new();
         let mut next = low;
@@ -337,7 +336,7 @@ impl raft::Storage for LogView {
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
-        // One that ends before the log begins would leave its receiver with a gap.
+        // A snapshot that ends before the log starts would leave a gap on the receiver.
         let index_min = request_index.max(self.first_index - 1);
         let offer = self.offers.get(to, index_min);
         offer.ok_or_else(|| StorageError::SnapshotTemporarilyUnavailable.into())

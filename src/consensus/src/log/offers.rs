@@ -1,5 +1,5 @@
-//! Snapshots that were taken for members and not sent yet, and members that want one. raft-rs asks the log
-//! for a snapshot and cannot wait: the first answer is no, and the asker is remembered.
+//! Snapshots taken for members but not sent yet, and pending requests for them. raft-rs asks the log for a snapshot
+//! synchronously, so the first request is recorded and answered with "temporarily unavailable".
 
 use raft::eraftpb::Snapshot;
 use std::cell::RefCell;
@@ -18,7 +18,7 @@ fn index(snapshot: &Snapshot) -> u64 {
 }
 
 impl Offers {
-    /// A snapshot for a member that reaches `index_min` at least; otherwise the wish is noted.
+    /// Returns the member's snapshot if it reaches `index_min`; otherwise records a request.
     pub(super) fn get(&self, to: u64, index_min: u64) -> Option<Snapshot> {
         let snapshot = self.taken.get(&to).map(|(snapshot, _)| snapshot);
         let fit = snapshot.filter(|snapshot| index(snapshot) >= index_min);
@@ -28,7 +28,7 @@ impl Offers {
         fit.cloned()
     }
 
-    /// Members that asked since the last call.
+    /// Members for which a snapshot was requested since the last call.
     pub(crate) fn take_wanted(&mut self) -> BTreeSet<u64> {
         std::mem::take(self.wanted.get_mut())
     }
@@ -50,7 +50,7 @@ impl Offers {
         self.wanted.get_mut().clear();
     }
 
-    /// One tick; what nobody took for `ticks_max` is withdrawn.
+    /// Advances one tick and withdraws offers older than `ticks_max`.
     pub(crate) fn tick(&mut self, ticks_max: u32) {
         self.taken.retain(|_, (_, age)| {
             *age += 1;
@@ -58,7 +58,7 @@ impl Offers {
         });
     }
 
-    /// Where the oldest one stands.
+    /// Lowest index among the offers.
     pub(crate) fn oldest_index(&self) -> Option<u64> {
         self.taken
             .values()

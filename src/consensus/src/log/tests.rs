@@ -1,4 +1,4 @@
-//! What raft-rs may rely on when it reads the log.
+//! Tests of the `raft::Storage` contract.
 
 use super::*;
 use raft::Storage as _;
@@ -70,7 +70,7 @@ fn ranges_are_bounded_by_size_and_hold_at_least_one() {
 }
 
 #[test]
-fn terms_are_known_from_the_boundary_to_the_end() {
+fn terms_are_available_from_boundary_to_last_index() {
     let mut view = view(5, 10);
     let unavailable = raft::Error::Store(StorageError::Unavailable);
     let compacted = || raft::Error::Store(StorageError::Compacted);
@@ -86,7 +86,7 @@ fn terms_are_known_from_the_boundary_to_the_end() {
 }
 
 #[test]
-fn a_replaced_suffix_is_read_from_the_cache() {
+fn replaced_suffix_is_read_from_cache() {
     let mut view = view(5, 5);
     assert_eq!(view.term(4), Ok(1));
     view.append(vec![Entry {
@@ -99,7 +99,7 @@ fn a_replaced_suffix_is_read_from_the_cache() {
 }
 
 #[test]
-fn a_campaign_reads_no_payloads() {
+fn campaign_reads_no_payloads() {
     let mut view = view(500, 500);
     view.append(vec![
         entry(501, EntryType::EntryConfChangeV2),
@@ -114,11 +114,11 @@ fn a_campaign_reads_no_payloads() {
         "the membership change, nothing else"
     );
     let bytes: usize = entries.iter().map(raft_prost::Message::encoded_len).sum();
-    assert!(bytes < 20, "{bytes} bytes for a question of yes or no");
+    assert!(bytes < 20, "{bytes} bytes just to count changes");
 }
 
 #[test]
-fn a_misplaced_entry_is_corruption() {
+fn misplaced_entry_is_reported_as_corrupt() {
     let store = storage::memory_stores(&[]).log;
     let record = storage::Record {
         index: 1,

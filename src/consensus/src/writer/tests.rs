@@ -1,4 +1,4 @@
-//! Several writes as one.
+//! Tests of write merging and log truncation.
 
 use super::*;
 use storage::Record;
@@ -20,11 +20,11 @@ fn persist(number: u64, indexes: std::ops::RangeInclusive<u64>, text: &'static [
 }
 
 #[test]
-fn a_later_write_replaces_the_suffix_of_an_earlier_one() {
-    let mut group = Group::default();
-    group.add(persist(1, 5..=9, b"old"));
-    group.add(persist(2, 7..=8, b"new"));
-    let records: Vec<_> = group
+fn later_write_replaces_suffix_of_earlier_one() {
+    let mut merged = MergedWrite::default();
+    merged.add(persist(1, 5..=9, b"old"));
+    merged.add(persist(2, 7..=8, b"new"));
+    let records: Vec<_> = merged
         .write
         .records
         .iter()
@@ -34,19 +34,19 @@ fn a_later_write_replaces_the_suffix_of_an_earlier_one() {
         records,
         [(5, &b"old"[..]), (6, b"old"), (7, b"new"), (8, b"new")]
     );
-    assert_eq!(group.number, Some(2));
+    assert_eq!(merged.number, Some(2));
 }
 
 #[test]
-fn the_newest_hard_state_and_ballot_win() {
-    let mut group = Group::default();
+fn newest_hard_state_and_ballot_win() {
+    let mut merged = MergedWrite::default();
     let ballot = Some(Ballot { term: 3, vote: 1 });
-    group.add(Persist {
+    merged.add(Persist {
         hard_state: Some(Bytes::from_static(b"a")),
         ballot,
         ..persist(1, 1..=1, b"x")
     });
-    group.add(Persist {
+    merged.add(Persist {
         number: None,
         records: Vec::new(),
         hard_state: Some(Bytes::from_static(b"b")),
@@ -55,19 +55,19 @@ fn the_newest_hard_state_and_ballot_win() {
         snapshot: None,
     });
     assert_eq!(
-        group.write.values,
+        merged.write.values,
         [(codec::HARD_STATE, Bytes::from_static(b"b"))]
     );
     assert_eq!(
-        (group.number, group.ballot, group.must_sync),
+        (merged.number, merged.ballot, merged.must_sync),
         (Some(1), ballot, true)
     );
 }
 
-/// Found by the simulator: entries without a stamp were all that was left, and a restarted leader stamped
-/// below what was applied.
+/// Regression found by the simulator: only entries without a timestamp remained, so a restarted leader stamped below
+/// what was applied.
 #[test]
-fn a_truncated_log_keeps_the_newest_stamp() {
+fn truncation_keeps_newest_timestamp() {
     let disk = storage::MemoryDisk::new();
     let (_, stores) = disk.open(&[]).unwrap();
     let write = LogWrite {

@@ -1,11 +1,11 @@
-//! Elections: alone at once, exact in simulation, no vote before it is durable.
+//! Election tests: sole voters, determinism, and vote durability.
 
 use super::harness::*;
 use crate::core::*;
 use raft::eraftpb::MessageType;
 
 #[test]
-fn a_sole_voter_leads_at_once() {
+fn sole_voter_becomes_leader_immediately() {
     let mut member = Member::new(1, &[1]);
     assert_eq!(member.core.role(), Role::Leader);
     assert_eq!(
@@ -13,18 +13,18 @@ fn a_sole_voter_leads_at_once() {
         1,
         "vote and first entry are one write"
     );
-    member.rest();
+    member.settle();
     assert_eq!(member.core.applied_index(), 1);
     assert!(member.core.reads_locally());
 }
 
 #[test]
-fn the_same_inputs_give_the_same_trace() {
+fn same_inputs_produce_same_trace() {
     let run = || {
         let mut cluster = Cluster::new(&[1, 2, 3]);
         for step in 0..400 {
-            // The leader falls silent now and then, so that elections with fresh draws happen.
-            cluster.cut.clear();
+            // Isolate the leader periodically to force elections with new timeouts.
+            cluster.dropped_links.clear();
             if step % 80 > 40 {
                 let leader = cluster
                     .members
@@ -34,7 +34,7 @@ fn the_same_inputs_give_the_same_trace() {
                 cluster.isolate(leader.unwrap_or(1));
             }
             cluster.tick_all();
-            cluster.rest();
+            cluster.settle();
         }
         let terms: Vec<u64> = cluster
             .members
@@ -50,18 +50,18 @@ fn the_same_inputs_give_the_same_trace() {
     let first = run();
     assert!(first.len() > 300);
     for _ in 0..3 {
-        assert!(run() == first, "another trace");
+        assert!(run() == first, "traces differ");
     }
 }
 
 #[test]
-fn no_vote_leaves_before_it_is_durable() {
+fn vote_is_not_sent_before_it_is_durable() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     for _ in 0..2 * ELECTION_TICKS {
         cluster.member(1).core.tick();
         cluster.member(1).take();
     }
-    // Pre-votes promise nothing; let them through until node 1 wants a real vote.
+    // Pre-votes need no write. Deliver them until node 1 requests real votes.
     for _ in 0..4 {
         let candidate = cluster.member(1);
         let asked = candidate
@@ -90,24 +90,24 @@ fn no_vote_leaves_before_it_is_durable() {
             voter.persist();
         }
     }
-    cluster.rest();
+    cluster.settle();
     assert_eq!(cluster.member(1).core.role(), Role::Leader);
 }
 
 #[test]
-fn a_voter_keeps_its_vote_until_the_write_is_reported() {
+fn vote_is_held_until_write_is_reported() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
-    // Node 1 campaigns for real; node 2 is asked.
+    // Node 1 starts a real election and requests node 2's vote.
     for _ in 0..2 * ELECTION_TICKS {
         cluster.member(1).core.tick();
     }
     for _ in 0..3 {
-        cluster.member(1).rest();
+        cluster.member(1).settle();
         cluster.deliver();
         if !cluster.member(2).unwritten.is_empty() {
             break;
         }
-        cluster.member(2).rest();
+        cluster.member(2).settle();
         cluster.deliver();
     }
     let voter = cluster.member(2);
@@ -123,9 +123,9 @@ fn a_voter_keeps_its_vote_until_the_write_is_reported() {
 }
 
 #[test]
-fn a_sole_voter_waits_for_unapplied_membership_before_it_campaigns() {
+fn sole_voter_applies_membership_before_campaigning() {
     let mut member = Member::new(1, &[1]);
-    member.rest();
+    member.settle();
     member
         .core
         .propose_members(&[MemberChange::AddLearner(2)], &[])

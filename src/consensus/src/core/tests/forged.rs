@@ -1,4 +1,4 @@
-//! Messages no honest member sends are errors, never panics.
+//! Forged messages must produce errors, never panics.
 
 use super::harness::*;
 use crate::core::*;
@@ -26,7 +26,7 @@ fn entry(index: u64, term: u64) -> Entry {
 }
 
 #[test]
-fn each_forgery_is_refused() {
+fn forged_messages_are_rejected() {
     use MessageType as Kind;
     let forgeries = [
         message(Kind::MsgHup, |_| {}),
@@ -64,7 +64,7 @@ fn each_forgery_is_refused() {
                 ..entry(1, 1)
             }]
         }),
-        // A change of membership of a kind, and in a way, that nobody knows.
+        // Membership changes with an unknown change type and an unknown transition.
         message(Kind::MsgAppend, |m| {
             m.entries = vec![Entry {
                 entry_type: 2,
@@ -115,9 +115,9 @@ fn each_forgery_is_refused() {
 }
 
 #[test]
-fn a_deposed_sole_voter_campaigns_only_with_a_durable_log() {
+fn deposed_sole_voter_campaigns_only_with_durable_log() {
     let mut member = Member::new(1, &[1]);
-    member.rest();
+    member.settle();
     let index = member.core.last_index();
     let intruder = message(MessageType::MsgAppend, |m| {
         (m.index, m.log_term) = (index, 1);
@@ -143,19 +143,19 @@ fn a_deposed_sole_voter_campaigns_only_with_a_durable_log() {
 }
 
 #[test]
-fn a_response_of_a_stranger_is_refused() {
+fn response_from_non_member_is_rejected() {
     let mut cluster = Cluster::led_by_one();
-    let stranger = message(MessageType::MsgAppendResponse, |m| {
+    let non_member = message(MessageType::MsgAppendResponse, |m| {
         (m.from, m.term) = (9, 2)
     });
     assert_eq!(
-        cluster.member(1).core.step(stranger),
+        cluster.member(1).core.step(non_member),
         Err(StepError::Sender(9))
     );
 }
 
 #[test]
-fn a_term_has_one_leader() {
+fn second_leader_in_same_term_is_rejected() {
     let mut cluster = Cluster::led_by_one();
     let leader = &cluster.member(1).core;
     let (term, last_index, committed) =

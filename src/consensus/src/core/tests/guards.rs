@@ -1,4 +1,4 @@
-//! Guards around single messages that raft-rs would take at their word.
+//! Tests of the guards against messages that raft-rs would trust.
 
 use super::harness::*;
 use crate::core::*;
@@ -15,11 +15,11 @@ fn message(kind: MessageType, from: u64, to: u64, term: u64) -> RaftMessage {
 }
 
 #[test]
-fn a_rejection_overtaken_by_its_acknowledgement_is_ignored() {
+fn stale_rejection_is_ignored() {
     let mut cluster = Cluster::led_by_one();
     for number in 0..10 {
         cluster.member(1).propose(&number.to_string());
-        cluster.rest();
+        cluster.settle();
     }
     let matched = cluster.member(1).core.last_index();
     let term = cluster.member(1).core.term();
@@ -37,7 +37,7 @@ fn a_rejection_overtaken_by_its_acknowledgement_is_ignored() {
         leader
             .core
             .step(Message(rejection))
-            .expect("such messages exist");
+            .expect("a valid message");
         leader.take();
         let append = MessageType::MsgAppend as i32;
         let mut sent = leader
@@ -46,13 +46,13 @@ fn a_rejection_overtaken_by_its_acknowledgement_is_ignored() {
             .filter(|sent| sent.0.msg_type == append);
         assert!(
             sent.all(|sent| sent.to() != 3 || sent.0.index >= matched),
-            "it is sent again what it holds, after a rejection at {index} with the hint {reject_hint}"
+            "matched entries were resent after a rejection at {index} with the hint {reject_hint}"
         );
     }
 }
 
 #[test]
-fn only_the_leader_of_the_term_may_call_an_election() {
+fn timeout_now_is_only_accepted_from_current_leader() {
     let mut cluster = Cluster::led_by_one();
     let term = cluster.member(1).core.term();
     let call = |from, term| Message(message(MessageType::MsgTimeoutNow, from, 3, term));
@@ -69,12 +69,12 @@ fn only_the_leader_of_the_term_may_call_an_election() {
         .core
         .step(call(1, term))
         .expect("from the leader");
-    cluster.rest();
+    cluster.settle();
     assert_eq!(cluster.member(3).core.role(), Role::Leader);
 }
 
 #[test]
-fn a_stranger_cannot_ask_for_reads() {
+fn read_request_from_non_member_is_rejected() {
     let mut cluster = Cluster::led_by_one();
     let mut context = Vec::new();
     for word in [9_u64, 1, 1] {
@@ -92,7 +92,7 @@ fn a_stranger_cannot_ask_for_reads() {
 }
 
 #[test]
-fn entries_that_are_not_taken_do_not_move_the_clock() {
+fn rejected_entries_do_not_advance_log_time() {
     let mut cluster = Cluster::led_by_one();
     cluster.isolate(1);
     let leader = cluster.elect_other(1);
@@ -118,13 +118,13 @@ fn entries_that_are_not_taken_do_not_move_the_clock() {
         })
     };
     let before = cluster.member(follower).core.time_ms();
-    // One of a leader of the past, one behind a hole in the log.
+    // One append from a previous leader, and one that would leave a gap in the log.
     for message in [
         append(1, term - 1, last_index),
         append(leader, term, last_index + 10),
     ] {
         let member = cluster.member(follower);
-        member.core.step(message).expect("such messages exist");
+        member.core.step(message).expect("a valid message");
         member.take();
         assert_eq!(member.core.time_ms(), before);
         assert_eq!(member.core.last_index(), last_index);
@@ -136,7 +136,7 @@ fn entries_that_are_not_taken_do_not_move_the_clock() {
 }
 
 #[test]
-fn leadership_moves_to_the_voter_that_is_asked() {
+fn transfer_moves_leadership_to_target() {
     let mut cluster = Cluster::led_by_one();
     assert!(!cluster.member(1).core.transfer(9), "no member");
     assert!(!cluster.member(1).core.transfer(1), "itself");
@@ -145,7 +145,7 @@ fn leadership_moves_to_the_voter_that_is_asked() {
     assert!(cluster.member(1).core.transfer(3));
     let refused = cluster.member(1).core.propose(payload("during"));
     assert_eq!(refused, Err(ProposalRefused::NotLeader { leader: None }));
-    cluster.rest();
+    cluster.settle();
     assert_eq!(cluster.member(3).core.role(), Role::Leader);
     cluster.assert_same_history();
 }
@@ -160,7 +160,7 @@ fn heartbeat_beyond_the_log(cluster: &mut Cluster) -> Message {
 }
 
 #[test]
-fn a_follower_that_lost_acknowledged_entries_halts_and_does_not_vote() {
+fn follower_that_lost_acknowledged_entries_halts() {
     let mut cluster = Cluster::led_by_one();
     for _ in 0..3 {
         let heartbeat = heartbeat_beyond_the_log(&mut cluster);
@@ -182,24 +182,24 @@ fn a_follower_that_lost_acknowledged_entries_halts_and_does_not_vote() {
 }
 
 #[test]
-fn bad_heartbeats_between_good_ones_halt_nothing() {
+fn isolated_bad_heartbeats_do_not_halt_follower() {
     let mut cluster = Cluster::led_by_one();
     for _ in 0..10 {
         let heartbeat = heartbeat_beyond_the_log(&mut cluster);
         assert!(cluster.member(2).core.step(heartbeat).is_err());
         cluster.tick_all();
-        cluster.rest();
+        cluster.settle();
     }
     assert_eq!(cluster.member(2).core.lost_entries(), None);
 }
 
 #[test]
-fn a_member_that_only_campaigns_does_not_count_as_caught_up() {
+fn pre_vote_does_not_count_as_contact() {
     let mut cluster = Cluster::led_by_one();
     cluster.isolate(2);
     for _ in 0..30 {
         cluster.tick_all();
-        cluster.rest();
+        cluster.settle();
     }
     let leader = &mut cluster.member(1).core;
     let request = message(MessageType::MsgRequestPreVote, 2, 1, leader.term() + 1);

@@ -1,4 +1,4 @@
-//! Cores that pass messages to each other under the test's control.
+//! Test harness: cores that exchange messages under the test's control.
 
 use crate::core::*;
 use crate::log::codec;
@@ -6,16 +6,16 @@ use raft::eraftpb::ConfState;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use storage::{Applied, LogWrite, Snapshot, StagedSnapshot, StateWriter};
 
-/// Rounds of message passing before a test is told that it does not come to rest.
+/// Message rounds after which a cluster that is still active fails the test.
 const ROUNDS_MAX: usize = 200;
 pub(super) const ELECTION_TICKS: usize = 10;
 pub(super) const SNAPSHOT_TICKS_MAX: u32 = 100;
 
-/// One member: a core, its log, and what it was asked to do and has not done yet.
+/// One member: a core, its log, and the effects it has not performed yet.
 pub(super) struct Member {
     pub(super) core: Core,
     pub(super) log: LogStore,
-    /// Holds the applied position and the membership, and only what a snapshot needs of them.
+    /// Holds only the applied position and the membership, which is enough for a snapshot.
     state: StateWriter,
     voters: Vec<u64>,
     incarnation: u64,
@@ -28,10 +28,10 @@ pub(super) struct Member {
     pub(super) history: BTreeMap<u64, (Position, u64)>,
     pub(super) conf_state: Option<Bytes>,
     pub(super) outgoing: Vec<Message>,
-    /// Snapshots taken for others, until the message for them comes.
+    /// Snapshots taken for peers, kept until their message is emitted.
     taken: BTreeMap<u64, Snapshot>,
-    pub(super) shipments: Vec<(Message, Snapshot)>,
-    /// Whether no snapshot can be taken, and how many were wanted.
+    pub(super) outgoing_snapshots: Vec<(Message, Snapshot)>,
+    /// Makes taking a snapshot fail. `snapshots_wanted` counts the attempts.
     pub(super) no_snapshots: bool,
     pub(super) snapshots_wanted: u32,
     staged: Option<StagedSnapshot>,
@@ -90,7 +90,7 @@ impl Member {
             conf_state: None,
             outgoing: Vec::new(),
             taken: BTreeMap::new(),
-            shipments: Vec::new(),
+            outgoing_snapshots: Vec::new(),
             no_snapshots: false,
             snapshots_wanted: 0,
             staged: None,
@@ -100,7 +100,7 @@ impl Member {
         member
     }
 
-    /// Crash and start again: what was not written is lost, the state is kept.
+    /// Crashes and restarts the member. Unwritten effects are lost; the state is kept.
     pub(super) fn restart(&mut self) {
         self.incarnation += 1;
         let config = CoreConfig {
@@ -119,7 +119,7 @@ impl Member {
         self.unapplied.clear();
         self.outgoing.clear();
         self.taken.clear();
-        self.shipments.clear();
+        self.outgoing_snapshots.clear();
         self.staged = None;
         self.reads.clear();
         self.take();
@@ -131,13 +131,13 @@ impl Member {
         self.outgoing.extend(effects.send);
         for message in effects.send_snapshots {
             let snapshot = self.taken.remove(&message.to());
-            let snapshot = snapshot.expect("what is sent was taken before");
+            let snapshot = snapshot.expect("the snapshot was taken before it is sent");
             assert_eq!(
                 message.snapshot().map(|position| position.index),
                 Some(snapshot.applied().index),
                 "the message goes with its own snapshot"
             );
-            self.shipments.push((message, snapshot));
+            self.outgoing_snapshots.push((message, snapshot));
         }
         for to in effects.snapshots {
             self.take_snapshot(to);
@@ -168,7 +168,7 @@ impl Member {
         self.take();
     }
 
-    /// The state as of what is applied.
+    /// A snapshot of the applied state.
     pub(super) fn snapshot(&mut self) -> Snapshot {
         let store = self.state.store().clone();
         if self.applied.index > store.applied().index {
@@ -181,9 +181,13 @@ impl Member {
         store.snapshot().expect("something was applied")
     }
 
-    /// Receives the bytes of a snapshot.
+    /// Stages the data of a snapshot.
     pub(super) fn stage(&mut self, snapshot: &Snapshot) -> StagedSnapshot {
-        let mut stage = self.state.store().stage().expect("nobody else stages");
+        let mut stage = self
+            .state
+            .store()
+            .stage()
+            .expect("no other snapshot is being staged");
         for chunk in snapshot.chunks() {
             stage
                 .push(&chunk.expect("a memory store"))
@@ -210,7 +214,7 @@ impl Member {
         taken
     }
 
-    /// Puts the staged state in the place of log and state.
+    /// Replaces the log and state with the staged snapshot.
     fn install(&mut self, mark: SnapshotMark, hard_state: Option<Bytes>) {
         let staged = self.staged.take().expect("what is marked was staged");
         let applied = staged.applied();
@@ -293,7 +297,7 @@ impl Member {
         self.take();
     }
 
-    pub(super) fn rest(&mut self) {
+    pub(super) fn settle(&mut self) {
         for _ in 0..4 {
             self.take();
             self.persist();
@@ -323,9 +327,9 @@ pub(super) fn payload(text: &str) -> Vec<u8> {
 /// Members and the network between them.
 pub(super) struct Cluster {
     pub(super) members: BTreeMap<u64, Member>,
-    /// Directed links that lose everything.
-    pub(super) cut: BTreeSet<(u64, u64)>,
-    /// Which messages to keep back instead of delivering.
+    /// Directed links that drop all messages.
+    pub(super) dropped_links: BTreeSet<(u64, u64)>,
+    /// Selects messages to hold back instead of delivering.
     pub(super) hold: fn(&Message) -> bool,
     pub(super) held: Vec<Message>,
     /// Every message delivered, in order.
@@ -340,14 +344,14 @@ impl Cluster {
             .collect();
         Cluster {
             members,
-            cut: BTreeSet::new(),
+            dropped_links: BTreeSet::new(),
             hold: |_| false,
             held: Vec::new(),
             trace: Vec::new(),
         }
     }
 
-    /// A cluster of three that node 1 leads, at rest.
+    /// An idle three-member cluster with node 1 as leader.
     pub(super) fn led_by_one() -> Self {
         let mut cluster = Cluster::new(&[1, 2, 3]);
         cluster.elect(1);
@@ -362,7 +366,7 @@ impl Cluster {
     pub(super) fn elect(&mut self, id: u64) {
         for _ in 0..4 * ELECTION_TICKS {
             self.member(id).core.tick();
-            self.rest();
+            self.settle();
             if self.member(id).core.role() == Role::Leader {
                 return;
             }
@@ -380,7 +384,7 @@ impl Cluster {
             {
                 member.core.tick();
             }
-            self.rest();
+            self.settle();
             let leads = |member: &&Member| {
                 member.core.node_id() != id && member.core.role() == Role::Leader
             };
@@ -400,25 +404,25 @@ impl Cluster {
             .filter(|other| *other != id)
             .collect();
         for other in others {
-            self.cut.insert((id, other));
-            self.cut.insert((other, id));
+            self.dropped_links.insert((id, other));
+            self.dropped_links.insert((other, id));
         }
     }
 
-    /// Persists, applies and delivers until nothing moves.
-    pub(super) fn rest(&mut self) {
+    /// Persists, applies and delivers until the cluster is idle.
+    pub(super) fn settle(&mut self) {
         for _ in 0..ROUNDS_MAX {
             for member in self.members.values_mut() {
-                member.rest();
+                member.settle();
             }
             if !self.deliver() {
                 return;
             }
         }
-        panic!("the cluster does not come to rest");
+        panic!("the cluster does not become idle");
     }
 
-    /// Delivers what was sent; returns whether there was anything.
+    /// Delivers all pending messages and returns whether there were any.
     pub(super) fn deliver(&mut self) -> bool {
         let sent: Vec<Message> = self
             .members
@@ -428,29 +432,29 @@ impl Cluster {
         let shipped: Vec<(Message, Snapshot)> = self
             .members
             .values_mut()
-            .flat_map(|member| std::mem::take(&mut member.shipments))
+            .flat_map(|member| std::mem::take(&mut member.outgoing_snapshots))
             .collect();
         let any = !sent.is_empty() || !shipped.is_empty();
         for (message, snapshot) in shipped {
-            self.ship(&message, &snapshot);
+            self.deliver_snapshot(&message, &snapshot);
         }
         for message in sent {
-            if self.cut.contains(&(message.from(), message.to())) {
+            if self.dropped_links.contains(&(message.from(), message.to())) {
                 continue;
             }
             if (self.hold)(&message) {
                 self.held.push(message);
                 continue;
             }
-            self.hand_over(message);
+            self.deliver_message(message);
         }
         any
     }
 
-    /// Delivers a snapshot and reports how it went.
-    fn ship(&mut self, message: &Message, snapshot: &Snapshot) {
+    /// Delivers a snapshot and reports the outcome to the sender.
+    fn deliver_snapshot(&mut self, message: &Message, snapshot: &Snapshot) {
         let (from, to) = (message.from(), message.to());
-        let delivered = !self.cut.contains(&(from, to))
+        let delivered = !self.dropped_links.contains(&(from, to))
             && self
                 .members
                 .get_mut(&to)
@@ -460,7 +464,7 @@ impl Cluster {
         sender.take();
     }
 
-    pub(super) fn hand_over(&mut self, message: Message) {
+    pub(super) fn deliver_message(&mut self, message: Message) {
         self.trace.push(message.encode());
         let message = Message::decode(&message.encode()).expect("a message survives the wire");
         if let Some(member) = self.members.get_mut(&message.to()) {
@@ -482,7 +486,7 @@ impl Cluster {
         }
     }
 
-    /// Every entry applied by two members is the same, and so is everything before it.
+    /// Asserts that all members applied the same entry, with the same chain hash, at each index.
     pub(super) fn assert_same_history(&self) {
         let mut seen: BTreeMap<u64, (Position, u64)> = BTreeMap::new();
         for (id, member) in &self.members {

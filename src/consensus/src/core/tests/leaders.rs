@@ -1,5 +1,5 @@
-//! Who may lead while members come and go: leaving a joint membership, a vote taken away, members that join,
-//! were cut off or removed.
+//! Leadership across membership changes: joint consensus, and members that are demoted, joining, partitioned or
+//! removed.
 
 use super::harness::*;
 use crate::core::*;
@@ -10,9 +10,9 @@ fn with_learner() -> Cluster {
     let mut cluster = Cluster::led_by_one();
     cluster.members.insert(4, Member::new(4, &[1, 2, 3]));
     propose(&mut cluster, 1, &[MemberChange::AddLearner(4)]);
-    cluster.rest();
+    cluster.settle();
     cluster.member(1).core.tick();
-    cluster.rest();
+    cluster.settle();
     assert!(cluster.member(1).core.has_caught_up(4));
     cluster
 }
@@ -28,21 +28,24 @@ fn propose(cluster: &mut Cluster, leader: u64, changes: &[MemberChange]) -> Posi
 fn tick_all(cluster: &mut Cluster, ticks: u32) {
     for _ in 0..ticks {
         cluster.tick_all();
-        cluster.rest();
+        cluster.settle();
     }
 }
 
-/// Ticks and delivers; unlike `Cluster::rest` it lets members refuse messages, as they do those of one that
-/// was removed.
-fn tick_and_pass_on(cluster: &mut Cluster) {
+/// Ticks and delivers. Unlike `Cluster::settle`, tolerates rejected messages, such as those of a removed member.
+fn tick_and_deliver(cluster: &mut Cluster) {
     cluster.tick_all();
     for _ in 0..20 {
         let mut sent = Vec::new();
         for member in cluster.members.values_mut() {
-            member.rest();
+            member.settle();
             sent.append(&mut member.outgoing);
         }
-        sent.retain(|message| !cluster.cut.contains(&(message.from(), message.to())));
+        sent.retain(|message| {
+            !cluster
+                .dropped_links
+                .contains(&(message.from(), message.to()))
+        });
         if sent.is_empty() {
             return;
         }
@@ -53,20 +56,20 @@ fn tick_and_pass_on(cluster: &mut Cluster) {
 }
 
 #[test]
-fn a_member_that_joins_never_campaigns() {
+fn joining_member_never_campaigns() {
     let mut joining = Member::new(4, &[1, 2, 3]);
     for _ in 0..20 * ELECTION_TICKS {
         joining.core.tick();
-        joining.rest();
+        joining.settle();
     }
     assert_eq!(joining.core.role(), Role::Follower);
-    assert!(joining.outgoing.is_empty(), "it asks nobody for votes");
+    assert!(joining.outgoing.is_empty(), "it requests no votes");
 }
 
 #[test]
-fn a_new_leader_leaves_the_joint_membership_of_its_predecessor() {
+fn new_leader_leaves_inherited_joint_membership() {
     let mut cluster = with_learner();
-    // The old leader disappears when the joint membership is committed everywhere and not left yet.
+    // The old leader disappears after the joint membership is committed everywhere, but before it is left.
     propose(
         &mut cluster,
         1,
@@ -77,7 +80,7 @@ fn a_new_leader_leaves_the_joint_membership_of_its_predecessor() {
         if [2, 3, 4].into_iter().all(|id| joint(&cluster.members[&id])) {
             break;
         }
-        // The leader is not told what it applied: it would leave the joint membership at once.
+        // Do not apply on the leader: it would leave the joint membership immediately.
         for member in cluster.members.values_mut() {
             member.take();
             member.persist();
@@ -100,8 +103,8 @@ fn a_new_leader_leaves_the_joint_membership_of_its_predecessor() {
 }
 
 #[test]
-fn pre_votes_elect_a_leader_amid_a_joint_change() {
-    // Terms have moved on at one member only; the others must still find a leader among them.
+fn pre_vote_elects_leader_during_joint_change() {
+    // Only one member has advanced its term; the others must still elect a leader.
     let mut cluster = with_learner();
     cluster.isolate(3);
     propose(
@@ -109,11 +112,11 @@ fn pre_votes_elect_a_leader_amid_a_joint_change() {
         1,
         &[MemberChange::AddVoter(4), MemberChange::Remove(3)],
     );
-    cluster.rest();
-    cluster.cut.clear();
+    cluster.settle();
+    cluster.dropped_links.clear();
     cluster.isolate(1);
     for _ in 0..3 * ELECTION_TICKS {
-        tick_and_pass_on(&mut cluster);
+        tick_and_deliver(&mut cluster);
     }
     let leaders = cluster
         .members
@@ -123,17 +126,17 @@ fn pre_votes_elect_a_leader_amid_a_joint_change() {
 }
 
 #[test]
-fn a_leader_whose_vote_is_taken_away_stops_leading() {
+fn leader_steps_down_when_no_longer_voter() {
     let mut cluster = Cluster::led_by_one();
-    // Proposed while node 1 led; leadership moves to the very member it removes before it commits.
+    // Node 1 proposes removing node 2, which becomes leader before the removal commits.
     propose(&mut cluster, 1, &[MemberChange::Remove(2)]);
     cluster.member(1).take();
     let removal: Vec<Message> = std::mem::take(&mut cluster.member(1).outgoing);
     for message in removal {
-        cluster.hand_over(message);
+        cluster.deliver_message(message);
     }
-    cluster.member(2).rest();
-    cluster.member(3).rest();
+    cluster.member(2).settle();
+    cluster.member(3).settle();
     for member in cluster.members.values_mut() {
         member.outgoing.clear();
     }
@@ -141,12 +144,12 @@ fn a_leader_whose_vote_is_taken_away_stops_leading() {
     for _ in 0..4 * ELECTION_TICKS {
         cluster.member(2).core.tick();
         cluster.member(3).core.tick();
-        // Only node 2 may ask.
+        // Only node 2 may campaign.
         cluster.member(3).outgoing.retain(|message| {
             let kind = message.0.msg_type;
             kind != MessageType::MsgRequestPreVote as i32
         });
-        cluster.rest();
+        cluster.settle();
         let core = &cluster.member(2).core;
         let votes = core.voters().contains(&2);
         assert!(
@@ -159,14 +162,14 @@ fn a_leader_whose_vote_is_taken_away_stops_leading() {
         [1, 3],
         "it led, and committed it"
     );
-    cluster.cut.clear();
+    cluster.dropped_links.clear();
     tick_all(&mut cluster, 4 * ELECTION_TICKS as u32);
     let leader = cluster.member(3).core.leader();
     assert!(matches!(leader, Some(1 | 3)), "{leader:?}");
 }
 
 #[test]
-fn a_removed_member_disturbs_nobody() {
+fn removed_member_does_not_disrupt_leader() {
     let mut cluster = Cluster::led_by_one();
     cluster.isolate(3);
     let remove = [MemberChange::Remove(3)];
@@ -175,24 +178,24 @@ fn a_removed_member_disturbs_nobody() {
         .core
         .propose_members(&remove, &[])
         .expect("no change is pending");
-    cluster.rest();
-    // It does not know, and asks for votes again and again.
-    cluster.cut.clear();
+    cluster.settle();
+    // Node 3 is unaware of its removal and keeps requesting votes.
+    cluster.dropped_links.clear();
     let term = cluster.member(1).core.term();
     for _ in 0..10 * ELECTION_TICKS {
-        tick_and_pass_on(&mut cluster);
+        tick_and_deliver(&mut cluster);
     }
     let leader = &cluster.member(1).core;
     assert_eq!((leader.role(), leader.term()), (Role::Leader, term));
 }
 
 #[test]
-fn a_member_that_was_cut_off_returns_without_an_election() {
+fn partitioned_member_rejoins_without_election() {
     let mut cluster = Cluster::led_by_one();
     let term = cluster.member(1).core.term();
     cluster.isolate(3);
     tick_all(&mut cluster, 10 * ELECTION_TICKS as u32);
-    cluster.cut.clear();
+    cluster.dropped_links.clear();
     tick_all(&mut cluster, 3 * ELECTION_TICKS as u32);
     let leader = &cluster.member(1).core;
     assert_eq!((leader.role(), leader.term()), (Role::Leader, term));
@@ -200,18 +203,18 @@ fn a_member_that_was_cut_off_returns_without_an_election() {
 }
 
 #[test]
-fn a_leader_without_a_quorum_steps_down() {
+fn leader_without_quorum_steps_down() {
     let mut cluster = Cluster::led_by_one();
     cluster.isolate(1);
     for _ in 0..=2 * ELECTION_TICKS {
         cluster.member(1).core.tick();
-        cluster.rest();
+        cluster.settle();
     }
     assert_ne!(cluster.member(1).core.role(), Role::Leader);
 }
 
 #[test]
-fn the_next_leader_is_found_at_the_first_attempt() {
+fn failover_takes_one_election() {
     for (leader, others) in [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])] {
         let mut cluster = Cluster::new(&[1, 2, 3]);
         cluster.elect(leader);
@@ -225,10 +228,10 @@ fn the_next_leader_is_found_at_the_first_attempt() {
         {
             ticks += 1;
             assert!(ticks <= ELECTION_TICKS + 1, "no leader after {ticks} ticks");
-            // Their ticks are out of step by up to one, as those of any two machines.
+            // Their ticks differ by up to one, as on real machines.
             for id in others {
                 cluster.member(id).core.tick();
-                cluster.rest();
+                cluster.settle();
             }
         }
         assert!(
@@ -240,17 +243,17 @@ fn the_next_leader_is_found_at_the_first_attempt() {
 }
 
 #[test]
-fn an_entry_is_acknowledged_once_and_again_if_that_was_lost() {
+fn entry_is_reacknowledged_only_if_ack_was_lost() {
     let mut cluster = Cluster::led_by_one();
     cluster.hold = |message| message.from() == 3;
     let index = cluster.member(1).propose("x").index;
-    cluster.rest();
+    cluster.settle();
     assert_eq!(cluster.member(3).core.committed_index(), index);
     assert_eq!(cluster.held.len(), 1, "{:?}", cluster.held);
 
     cluster.hold = |_| false;
     cluster.tick_all();
-    cluster.rest();
+    cluster.settle();
     let progress = cluster.member(1).core.progress();
     assert!(progress.iter().all(|peer| peer.matched == index));
 }

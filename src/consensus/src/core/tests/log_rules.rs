@@ -1,5 +1,4 @@
-//! Durability and order: what may leave when, what is read while it is on its way to the disk, what
-//! a restart accepts.
+//! Durability and ordering: when messages may be sent, reads of entries that are not durable yet, and startup checks.
 
 use super::harness::*;
 use crate::core::*;
@@ -18,7 +17,7 @@ fn appends_to(member: &Member, to: u64) -> Vec<usize> {
 }
 
 #[test]
-fn proposals_of_one_turn_travel_in_one_message() {
+fn consecutive_proposals_share_one_message() {
     let mut cluster = Cluster::led_by_one();
     let leader = cluster.member(1);
     for i in 0..100 {
@@ -30,7 +29,7 @@ fn proposals_of_one_turn_travel_in_one_message() {
     assert_eq!(leader.unwritten[0].records.len(), 100);
 }
 
-/// Node 3 misses `count` entries of `bytes` and comes back; sizes of the append messages it is sent.
+/// Node 3 misses `count` entries of `bytes` each and reconnects. Returns the sizes of the appends sent to it.
 fn catch_up(count: usize, bytes: usize) -> Vec<usize> {
     let mut cluster = Cluster::led_by_one();
     cluster.isolate(3);
@@ -38,14 +37,14 @@ fn catch_up(count: usize, bytes: usize) -> Vec<usize> {
     for i in 0..count {
         cluster.member(1).propose(&text);
         if i % 10 == 0 {
-            cluster.rest();
+            cluster.settle();
         }
     }
-    cluster.rest();
-    cluster.cut.clear();
+    cluster.settle();
+    cluster.dropped_links.clear();
     cluster.trace.clear();
     cluster.member(1).core.tick();
-    cluster.rest();
+    cluster.settle();
     assert_eq!(cluster.member(3).core.applied_index(), 1 + count as u64);
     let messages = cluster
         .trace
@@ -56,13 +55,13 @@ fn catch_up(count: usize, bytes: usize) -> Vec<usize> {
 }
 
 #[test]
-fn a_late_follower_catches_up_in_few_messages() {
+fn lagging_follower_catches_up_in_few_messages() {
     let sizes = catch_up(1000, 10);
     assert!(sizes.len() <= 2, "{} messages", sizes.len());
 }
 
 #[test]
-fn no_message_to_a_late_follower_is_larger_than_a_link_takes() {
+fn catch_up_messages_respect_size_limit() {
     let sizes = catch_up(100, 10 << 10);
     let limit = (128 << 10) + 1000;
     assert!(sizes.iter().all(|size| *size <= limit), "{sizes:?}");
@@ -70,7 +69,7 @@ fn no_message_to_a_late_follower_is_larger_than_a_link_takes() {
 }
 
 #[test]
-fn an_acknowledgement_waits_for_the_write() {
+fn acknowledgement_waits_for_write() {
     let mut cluster = Cluster::led_by_one();
     cluster.member(1).propose("x");
     cluster.member(1).take();
@@ -86,10 +85,10 @@ fn an_acknowledgement_waits_for_the_write() {
 }
 
 #[test]
-fn the_leader_sends_what_is_not_yet_durable_here() {
+fn leader_replicates_before_its_own_write_is_durable() {
     let mut cluster = Cluster::led_by_one();
     let before = cluster.member(1).core.committed_index();
-    // Two turns whose writes the leader's disk has not finished; followers are faster.
+    // Two writes that the followers finish before the leader does.
     for text in ["a", "b"] {
         cluster.member(1).propose(text);
         cluster.member(1).take();
@@ -103,20 +102,20 @@ fn the_leader_sends_what_is_not_yet_durable_here() {
     assert_eq!(
         cluster.member(1).core.committed_index(),
         before + 2,
-        "a quorum without the leader is one"
+        "the followers alone form a quorum"
     );
     assert!(
         cluster.member(1).unapplied.is_empty(),
         "not applied before it is durable here"
     );
-    cluster.rest();
+    cluster.settle();
     assert_eq!(cluster.member(1).core.applied_index(), before + 2);
 }
 
-/// Found by the simulator: the only voter left led, sent entries to a learner, crashed before its vote was
-/// durable, and voted for another leader of the same term.
+/// Regression found by the simulator: the sole voter became leader, sent entries to a learner, crashed before its vote
+/// was durable, and then voted for another leader in the same term.
 #[test]
-fn the_only_voter_sends_nothing_before_its_own_vote_is_durable() {
+fn sole_voter_sends_nothing_before_its_vote_is_durable() {
     let mut cluster = Cluster::new(&[1]);
     cluster.elect(1);
     let learner = [MemberChange::AddLearner(2)];
@@ -124,7 +123,7 @@ fn the_only_voter_sends_nothing_before_its_own_vote_is_durable() {
     leader
         .propose_members(&learner, &[])
         .expect("none is pending");
-    cluster.rest();
+    cluster.settle();
     let alone = cluster.member(1);
     let term = alone.core.term();
     alone.restart();
@@ -150,9 +149,9 @@ fn the_only_voter_sends_nothing_before_its_own_vote_is_durable() {
 }
 
 #[test]
-fn entries_are_readable_before_raft_is_told() {
+fn entries_are_readable_after_raft_advances() {
     let mut member = Member::new(1, &[1]);
-    member.rest();
+    member.settle();
     let position = member.propose("x");
     member.take();
     assert!(
@@ -166,7 +165,7 @@ fn entries_are_readable_before_raft_is_told() {
 
 #[test]
 #[should_panic(expected = "is not outstanding")]
-fn durability_reported_out_of_order_is_refused() {
+fn out_of_order_durability_report_panics() {
     let mut cluster = Cluster::led_by_one();
     let leader = cluster.member(1);
     let mut numbers = Vec::new();
@@ -181,21 +180,21 @@ fn durability_reported_out_of_order_is_refused() {
 
 #[test]
 #[should_panic(expected = "is not outstanding")]
-fn durability_of_an_unknown_write_is_refused() {
+fn durability_report_for_unknown_write_panics() {
     let mut member = Member::new(1, &[1]);
     member.core.persisted(1000);
 }
 
 #[test]
-fn a_commit_index_alone_needs_no_write_of_its_own() {
+fn commit_index_is_written_lazily() {
     let mut member = Member::new(1, &[1]);
-    member.rest();
+    member.settle();
     member.propose("x");
     member.take();
     member.persist();
     assert!(
         member.unwritten.is_empty(),
-        "the commit index waits for company"
+        "the commit index waits for the next write"
     );
     member.core.tick();
     member.take();
@@ -246,7 +245,7 @@ fn open_at(log: &LogStore, index: u64, term: u64) -> Result<Core, OpenError> {
 }
 
 #[test]
-fn the_state_may_be_ahead_of_the_persisted_commit() {
+fn state_may_be_ahead_of_persisted_commit() {
     let log = written_log(5, 1);
     let mut core = open_at(&log, 3, 1).expect("applied is within the log");
     assert_eq!(core.committed_index(), 3);
@@ -264,7 +263,7 @@ fn the_state_may_be_ahead_of_the_persisted_commit() {
 }
 
 #[test]
-fn replay_starts_from_the_applied_index_not_from_commit() {
+fn replay_starts_at_applied_index() {
     let log = written_log(5, 5);
     let mut core = open_at(&log, 2, 1).expect("applied is within the log");
     let indexes: Vec<u64> = core
@@ -277,7 +276,7 @@ fn replay_starts_from_the_applied_index_not_from_commit() {
 }
 
 #[test]
-fn a_state_that_does_not_fit_the_log_is_refused() {
+fn open_rejects_state_inconsistent_with_log() {
     let log = written_log(5, 1);
     assert!(matches!(
         open_at(&log, 6, 1),
@@ -307,14 +306,14 @@ fn a_state_that_does_not_fit_the_log_is_refused() {
 }
 
 #[test]
-fn a_log_without_membership_is_refused() {
+fn open_rejects_log_without_membership() {
     let result = Core::open(core_config(1), new_log());
     assert!(matches!(result, Err(OpenError::NoMembership)));
 }
 
 /// raft-rs panics on both.
 #[test]
-fn a_log_that_no_member_wrote_is_refused() {
+fn invalid_membership_and_entry_type_are_rejected() {
     let contradiction = ConfState {
         voters: vec![1, 2],
         learners: vec![2],
@@ -326,13 +325,13 @@ fn a_log_that_no_member_wrote_is_refused() {
     };
     let result = Core::open(config, new_log());
     assert!(matches!(result, Err(OpenError::ImpossibleMembership)));
-    let stranger = codec::encode_entry(&Entry {
+    let unknown_type = codec::encode_entry(&Entry {
         entry_type: 16,
         index: 1,
         term: 1,
         ..Entry::default()
     });
-    let read = codec::decode_entry(&stranger);
+    let read = codec::decode_entry(&unknown_type);
     let expected = CodecError::Unknown(1);
     assert_eq!(
         read.err().map(|error| error.to_string()),
@@ -341,7 +340,7 @@ fn a_log_that_no_member_wrote_is_refused() {
 }
 
 #[test]
-fn a_follower_refuses_proposals() {
+fn follower_rejects_proposals() {
     let mut cluster = Cluster::led_by_one();
     let refused = cluster.member(2).core.propose(payload("x"));
     assert_eq!(refused, Err(ProposalRefused::NotLeader { leader: Some(1) }));
@@ -373,7 +372,7 @@ fn uncommitted_bytes_are_bounded() {
 
 #[test]
 #[should_panic(expected = "beyond the flushed state")]
-fn truncation_beyond_the_flushed_state_is_refused() {
+fn compaction_beyond_flushed_state_panics() {
     let mut core = open_at(&written_log(9, 5), 5, 1).expect("applied is within the log");
     let _ = core.compact(5, 3);
 }
@@ -392,7 +391,7 @@ fn truncation_keeps_the_boundary() {
 }
 
 #[test]
-fn replay_hands_out_a_bounded_amount() {
+fn replay_backlog_is_bounded() {
     let log = new_log();
     let data = vec![crate::payload::VERSION; 1 << 20];
     let entry = |index| Entry {
@@ -434,7 +433,7 @@ fn replay_hands_out_a_bounded_amount() {
 }
 
 #[test]
-fn a_follower_slow_to_apply_takes_no_more_entries() {
+fn follower_with_full_backlog_rejects_appends() {
     let mut member = Member::new(2, &[1, 2, 3]);
     let append = |index: u64| {
         let data = vec![crate::payload::VERSION; 1 << 20];
@@ -472,7 +471,7 @@ fn a_follower_slow_to_apply_takes_no_more_entries() {
 }
 
 #[test]
-fn stamps_are_known_after_a_restart() {
+fn timestamp_survives_restart() {
     let log = new_log();
     let mut encoder = crate::payload::Encoder::new(123_456, 0);
     encoder.push(b"x");

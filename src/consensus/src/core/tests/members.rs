@@ -1,10 +1,10 @@
-//! Membership changes: one at a time, in effect once, stored with the applied position.
+//! Membership changes: one at a time, applied once, and stored with the applied position.
 
 use super::harness::*;
 use crate::core::*;
 
 #[test]
-fn a_second_change_is_refused_while_one_is_pending() {
+fn second_change_is_rejected_while_one_is_pending() {
     let mut cluster = Cluster::led_by_one();
     let leader = cluster.member(1);
     leader
@@ -15,27 +15,27 @@ fn a_second_change_is_refused_while_one_is_pending() {
         .core
         .propose_members(&[MemberChange::AddLearner(5)], &[]);
     assert_eq!(second, Err(ProposalRefused::ChangePending));
-    cluster.rest();
+    cluster.settle();
     cluster
         .member(1)
         .core
         .propose_members(&[MemberChange::AddLearner(5)], &[])
         .expect("the first is applied");
-    cluster.rest();
+    cluster.settle();
     for id in 1..=3 {
         assert_eq!(cluster.member(id).core.learners(), [4, 5]);
     }
 }
 
 #[test]
-fn a_change_is_stored_with_the_position_and_survives_a_restart() {
+fn membership_change_survives_restart() {
     let mut cluster = Cluster::led_by_one();
     cluster
         .member(1)
         .core
         .propose_members(&[MemberChange::AddLearner(4)], &[])
         .expect("no change is pending");
-    cluster.rest();
+    cluster.settle();
     for id in 1..=3 {
         let member = cluster.member(id);
         assert!(
@@ -49,14 +49,14 @@ fn a_change_is_stored_with_the_position_and_survives_a_restart() {
 }
 
 #[test]
-fn a_change_replayed_after_a_crash_takes_effect_once() {
+fn replayed_change_takes_effect_once() {
     let mut cluster = Cluster::led_by_one();
     cluster
         .member(1)
         .core
         .propose_members(&[MemberChange::AddLearner(4)], &[])
         .expect("no change is pending");
-    cluster.rest();
+    cluster.settle();
     let member = cluster.member(2);
     // The state lost its last batch: the change is in the log, not in the state.
     member.applied = storage::Applied {
@@ -68,12 +68,12 @@ fn a_change_replayed_after_a_crash_takes_effect_once() {
     member.restart();
     assert_eq!(member.core.learners(), Vec::<u64>::new().as_slice());
     cluster.member(1).core.tick();
-    cluster.rest();
+    cluster.settle();
     assert_eq!(cluster.member(2).core.learners(), [4]);
 }
 
 #[test]
-fn several_changes_go_through_a_joint_membership() {
+fn multi_member_change_uses_joint_consensus() {
     let mut cluster = Cluster::led_by_one();
     cluster.members.insert(4, Member::new(4, &[1, 2, 3]));
     cluster
@@ -81,14 +81,14 @@ fn several_changes_go_through_a_joint_membership() {
         .core
         .propose_members(&[MemberChange::AddLearner(4)], &[])
         .expect("no change is pending");
-    cluster.rest();
+    cluster.settle();
     let swap = [MemberChange::AddVoter(4), MemberChange::Remove(3)];
     cluster
         .member(1)
         .core
         .propose_members(&swap, &[])
         .expect("no change is pending");
-    cluster.rest();
+    cluster.settle();
     for id in [1, 2, 4] {
         let mut voters = cluster.member(id).core.voters().to_vec();
         voters.sort_unstable();
@@ -98,7 +98,7 @@ fn several_changes_go_through_a_joint_membership() {
 }
 
 #[test]
-fn a_follower_and_a_senseless_change_are_refused() {
+fn change_on_follower_or_empty_change_is_rejected() {
     let mut cluster = Cluster::led_by_one();
     let refused = cluster
         .member(2)

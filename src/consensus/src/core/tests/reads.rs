@@ -1,4 +1,4 @@
-//! Read rounds: dropped requests, deposed leaders, answers that must not be believed.
+//! Read rounds: dropped requests, deposed leaders and stale responses.
 
 use super::harness::*;
 use crate::core::*;
@@ -9,12 +9,12 @@ fn is_heartbeat_ack_of_three(message: &Message) -> bool {
 }
 
 #[test]
-fn a_round_needs_a_quorum() {
+fn read_round_needs_quorum() {
     let mut cluster = Cluster::led_by_one();
     let committed = cluster.member(1).core.committed_index();
     let round = cluster.member(1).read();
     assert_eq!(cluster.member(1).reads.get(&round), None);
-    cluster.rest();
+    cluster.settle();
     assert_eq!(
         cluster.member(1).reads.get(&round),
         Some(&ReadOutcome::Ready { index: committed })
@@ -22,12 +22,12 @@ fn a_round_needs_a_quorum() {
 }
 
 #[test]
-fn a_follower_asks_the_leader() {
+fn follower_gets_read_index_from_leader() {
     let mut cluster = Cluster::led_by_one();
     let position = cluster.member(1).propose("x");
-    cluster.rest();
+    cluster.settle();
     let round = cluster.member(3).read();
-    cluster.rest();
+    cluster.settle();
     assert_eq!(
         cluster.member(3).reads.get(&round),
         Some(&ReadOutcome::Ready {
@@ -36,24 +36,24 @@ fn a_follower_asks_the_leader() {
     );
 }
 
-/// Whether node 1 answers the read request of a member, changed on its way, before it has heard anybody else.
+/// Whether node 1 grants a member's read request, modified by `change`, without a heartbeat round.
 fn is_granted_at_once(
     cluster: &mut Cluster,
-    asker: u64,
+    requester: u64,
     change: impl FnOnce(&mut Message),
 ) -> bool {
-    cluster.member(asker).read();
-    let mut request = cluster.member(asker).outgoing.pop().expect("a request");
+    cluster.member(requester).read();
+    let mut request = cluster.member(requester).outgoing.pop().expect("a request");
     change(&mut request);
     let leader = cluster.member(1);
-    leader.core.step(request).expect("such messages exist");
+    leader.core.step(request).expect("a valid message");
     leader.take();
     let mut sent = leader.outgoing.iter();
     sent.any(|message| message.0.msg_type == MessageType::MsgReadIndexResp as i32)
 }
 
 #[test]
-fn a_request_confirms_the_leader_only_where_the_two_are_a_majority() {
+fn request_skips_round_only_if_sender_and_leader_are_majority() {
     assert!(is_granted_at_once(&mut Cluster::led_by_one(), 3, |_| ()));
 
     let mut five = Cluster::new(&[1, 2, 3, 4, 5]);
@@ -64,12 +64,12 @@ fn a_request_confirms_the_leader_only_where_the_two_are_a_majority() {
     let leader = &mut with_learner.member(1).core;
     let demoted = leader.propose_members(&[MemberChange::Demote(3)], &[]);
     demoted.expect("no change is pending");
-    with_learner.rest();
+    with_learner.settle();
     assert!(!is_granted_at_once(&mut with_learner, 3, |_| ()));
 }
 
 #[test]
-fn a_request_of_another_term_or_of_none_confirms_nothing() {
+fn request_with_wrong_or_missing_term_needs_round() {
     for term in [0, 99] {
         let of_term = |request: &mut Message| request.0.log_term = term;
         assert!(!is_granted_at_once(&mut Cluster::led_by_one(), 3, of_term));
@@ -77,7 +77,7 @@ fn a_request_of_another_term_or_of_none_confirms_nothing() {
 }
 
 #[test]
-fn a_leader_that_has_committed_nothing_of_its_term_grants_no_read() {
+fn leader_grants_no_read_before_first_commit_in_term() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     cluster.hold = |message| message.0.msg_type == MessageType::MsgAppendResponse as i32;
     cluster.elect(1);
@@ -85,19 +85,19 @@ fn a_leader_that_has_committed_nothing_of_its_term_grants_no_read() {
 }
 
 #[test]
-fn a_request_dropped_in_silence_is_made_again() {
+fn dropped_read_request_is_retried() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     // Node 1 leads, but nothing of its term is committed: acknowledgements are held back.
     cluster.hold = |message| message.0.msg_type == MessageType::MsgAppendResponse as i32;
     cluster.elect(1);
     let round = cluster.member(1).read();
-    cluster.rest();
+    cluster.settle();
     assert_eq!(cluster.member(1).reads.get(&round), None);
     cluster.hold = |_| false;
     for message in std::mem::take(&mut cluster.held) {
-        cluster.hand_over(message);
+        cluster.deliver_message(message);
     }
-    cluster.rest();
+    cluster.settle();
     let outcome = cluster.member(1).reads.get(&round).copied();
     assert!(
         matches!(outcome, Some(ReadOutcome::Ready { .. })),
@@ -106,7 +106,7 @@ fn a_request_dropped_in_silence_is_made_again() {
 }
 
 #[test]
-fn without_a_leader_a_round_ends_in_bounded_time() {
+fn read_round_expires_without_leader() {
     let mut member = Member::new(1, &[1, 2, 3]);
     let round = member.read();
     for _ in 0..40 {
@@ -117,12 +117,12 @@ fn without_a_leader_a_round_ends_in_bounded_time() {
 }
 
 #[test]
-fn a_cut_off_leader_answers_no_read() {
+fn partitioned_leader_serves_no_read() {
     let mut cluster = Cluster::led_by_one();
     cluster.isolate(1);
     let other = cluster.elect_other(1);
     cluster.member(other).propose("unseen by node 1");
-    cluster.rest();
+    cluster.settle();
     assert_eq!(
         cluster.member(1).core.role(),
         Role::Leader,
@@ -131,7 +131,7 @@ fn a_cut_off_leader_answers_no_read() {
     let round = cluster.member(1).read();
     for _ in 0..40 {
         cluster.member(1).core.tick();
-        cluster.rest();
+        cluster.settle();
     }
     assert!(!matches!(
         cluster.member(1).reads.get(&round),
@@ -140,32 +140,32 @@ fn a_cut_off_leader_answers_no_read() {
 }
 
 #[test]
-fn late_acknowledgements_confirm_nothing_new() {
+fn late_acknowledgement_does_not_confirm_later_read() {
     let mut cluster = Cluster::led_by_one();
     let old = cluster.member(1).core.committed_index();
-    // The acknowledgement of node 3 for a first request is on its way for long.
+    // Delay node 3's acknowledgement of the first request.
     cluster.hold = is_heartbeat_ack_of_three;
-    cluster.cut.insert((2, 1));
+    cluster.dropped_links.insert((2, 1));
     let first = cluster.member(1).read();
-    cluster.rest();
+    cluster.settle();
     assert_eq!(cluster.member(1).reads.get(&first), None);
     assert_eq!(cluster.held.len(), 1);
-    // Node 1 is cut off; another leads and commits something node 1 does not know.
+    // Node 1 is partitioned; a new leader commits an entry that node 1 lacks.
     cluster.isolate(1);
     let other = cluster.elect_other(1);
     cluster.member(other).propose("acknowledged elsewhere");
-    cluster.rest();
+    cluster.settle();
     assert!(cluster.member(other).core.committed_index() > old);
-    // A new reader at node 1, whose first round is asked again after some ticks.
+    // A new read arrives at node 1, and the first round is retried after a few ticks.
     let second = cluster.member(1).read();
     for _ in 0..5 {
         cluster.member(1).core.tick();
-        cluster.rest();
+        cluster.settle();
     }
     assert_eq!(
         cluster.member(1).core.role(),
         Role::Leader,
-        "it still believes to lead"
+        "it still considers itself leader"
     );
     for message in std::mem::take(&mut cluster.held) {
         let _ = cluster.member(1).core.step(message);
@@ -176,7 +176,7 @@ fn late_acknowledgements_confirm_nothing_new() {
 }
 
 #[test]
-fn a_request_delivered_twice_is_served_once() {
+fn duplicate_read_request_is_rejected() {
     let mut cluster = Cluster::led_by_one();
     cluster.member(3).read();
     let request = cluster
@@ -192,7 +192,7 @@ fn a_request_delivered_twice_is_served_once() {
 }
 
 #[test]
-fn a_deposed_leader_passes_no_request_on() {
+fn deposed_leader_does_not_forward_read_request() {
     let mut cluster = Cluster::led_by_one();
     cluster.member(3).read();
     let late = cluster
@@ -201,19 +201,19 @@ fn a_deposed_leader_passes_no_request_on() {
         .pop()
         .expect("a follower forwards its request");
     assert!(cluster.member(1).core.transfer(2));
-    cluster.rest();
+    cluster.settle();
     let deposed = cluster.member(1);
     assert_eq!(deposed.core.leader(), Some(2));
-    deposed.core.step(late).expect("such messages exist");
+    deposed.core.step(late).expect("a valid message");
     deposed.take();
     assert!(
         deposed.outgoing.is_empty(),
-        "it speaks in the name of another member"
+        "it forwarded another member's request"
     );
 }
 
 #[test]
-fn a_member_of_several_does_not_read_locally() {
+fn only_sole_voter_reads_locally() {
     let mut cluster = Cluster::led_by_one();
     assert!(!cluster.member(1).core.reads_locally());
     let mut alone = Member::new(1, &[1]);
@@ -221,7 +221,7 @@ fn a_member_of_several_does_not_read_locally() {
         !alone.core.reads_locally(),
         "nothing of the term is applied"
     );
-    alone.rest();
+    alone.settle();
     assert!(alone.core.reads_locally());
     alone
         .core

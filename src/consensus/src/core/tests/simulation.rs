@@ -1,14 +1,14 @@
-//! A small random simulation: lost, delayed and doubled messages, slow disks, crashes. Safety after
-//! every step, progress once the network heals. The seed is printed on failure.
+//! A small randomized simulation with lost, delayed and duplicated messages, slow disks and crashes. Checks safety
+//! after every step, and liveness once the network heals. The seed is printed on failure.
 
 use super::harness::*;
 use crate::core::*;
 use std::collections::BTreeMap;
 
-/// Deterministic random numbers for the test alone.
-struct Dice(u64);
+/// Deterministic random number generator.
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, bound: u64) -> u64 {
         self.0 = self
             .0
@@ -20,7 +20,7 @@ impl Dice {
 
 struct Simulation {
     cluster: Cluster,
-    dice: Dice,
+    rng: Rng,
     in_flight: Vec<Message>,
     leaders: BTreeMap<u64, u64>,
     proposed: u64,
@@ -28,8 +28,8 @@ struct Simulation {
 
 impl Simulation {
     fn step(&mut self) {
-        let id = 1 + self.dice.below(3);
-        match self.dice.below(100) {
+        let id = 1 + self.rng.below(3);
+        match self.rng.below(100) {
             0..=29 => self.cluster.member(id).core.tick(),
             30..=69 => self.deliver_one(),
             70..=79 => self.cluster.member(id).write(),
@@ -53,17 +53,17 @@ impl Simulation {
             return;
         }
         let at =
-            usize::try_from(self.dice.below(self.in_flight.len() as u64)).expect("a small number");
+            usize::try_from(self.rng.below(self.in_flight.len() as u64)).expect("a small number");
         let message = self.in_flight.swap_remove(at);
-        if self.dice.below(100) < 5 {
+        if self.rng.below(100) < 5 {
             return;
         }
-        if self.dice.below(100) < 5 {
+        if self.rng.below(100) < 5 {
             self.in_flight.push(message.clone());
         }
         let member = self.cluster.member(message.to());
-        // A doubled read request is refused; a message to a restarted member may speak of a log end
-        // it has not reached again. Everything else must be acceptable.
+        // Rejections are expected: a duplicated read request, or a message to a restarted member that refers to entries
+        // it does not have again yet.
         let _ = member.core.step(message);
     }
 
@@ -87,7 +87,7 @@ impl Simulation {
 }
 
 #[test]
-fn random_faults_break_no_promise() {
+fn invariants_hold_under_random_faults() {
     for seed in 0..60 {
         let result = std::panic::catch_unwind(|| run(seed));
         assert!(result.is_ok(), "seed {seed}");
@@ -96,10 +96,10 @@ fn random_faults_break_no_promise() {
 
 fn run(seed: u64) {
     let cluster = Cluster::new(&[1, 2, 3]);
-    let dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) + 1);
+    let rng = Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) + 1);
     let mut simulation = Simulation {
         cluster,
-        dice,
+        rng,
         in_flight: Vec::new(),
         leaders: BTreeMap::new(),
         proposed: 0,
@@ -110,11 +110,11 @@ fn run(seed: u64) {
             simulation.cluster.assert_same_history();
         }
     }
-    // The network heals: someone must lead and bring everyone to the same state.
+    // Heal the network. A leader must emerge and all members must converge.
     let cluster = &mut simulation.cluster;
     for _ in 0..10 * ELECTION_TICKS {
         cluster.tick_all();
-        cluster.rest();
+        cluster.settle();
     }
     let leader = cluster
         .members
@@ -125,7 +125,7 @@ fn run(seed: u64) {
     let position = cluster.member(leader).propose("the last");
     for _ in 0..ELECTION_TICKS {
         cluster.tick_all();
-        cluster.rest();
+        cluster.settle();
     }
     cluster.assert_same_history();
     for member in cluster.members.values() {

@@ -1,4 +1,4 @@
-//! Snapshots to members that lack what the log no longer holds, and everything that may go wrong on the way.
+//! Snapshot transfers to members that need truncated entries, and their failure modes.
 
 use super::harness::*;
 use crate::core::*;
@@ -10,15 +10,15 @@ fn behind() -> Cluster {
     let mut cluster = Cluster::led_by_one();
     cluster.isolate(3);
     write_and_truncate(&mut cluster, 30);
-    cluster.cut.clear();
+    cluster.dropped_links.clear();
     cluster
 }
 
-/// The leader and node 2 write entries, and the leader keeps the last of its log alone.
+/// Writes entries on the leader and node 2, then truncates the leader's log to its last entry.
 fn write_and_truncate(cluster: &mut Cluster, entries: u32) {
     for number in 0..entries {
         cluster.member(1).propose(&number.to_string());
-        cluster.rest();
+        cluster.settle();
     }
     let leader = cluster.member(1);
     let (first, flushed) = (leader.core.last_index(), leader.applied.index);
@@ -39,7 +39,7 @@ fn applied(cluster: &Cluster, id: u64) -> Applied {
 fn tick_all(cluster: &mut Cluster, ticks: usize) {
     for _ in 0..ticks {
         cluster.tick_all();
-        cluster.rest();
+        cluster.settle();
     }
 }
 
@@ -53,9 +53,9 @@ fn sent_within(cluster: &mut Cluster, ticks: usize) -> (Message, storage::Snapsh
         cluster.member(1).core.tick();
         for _ in 0..20 {
             for member in cluster.members.values_mut() {
-                member.rest();
+                member.settle();
             }
-            if let Some(shipment) = cluster.member(1).shipments.pop() {
+            if let Some(shipment) = cluster.member(1).outgoing_snapshots.pop() {
                 return shipment;
             }
             if !cluster.deliver() {
@@ -67,7 +67,7 @@ fn sent_within(cluster: &mut Cluster, ticks: usize) -> (Message, storage::Snapsh
 }
 
 #[test]
-fn a_member_that_lacks_truncated_entries_gets_a_snapshot_and_goes_on() {
+fn lagging_member_catches_up_from_snapshot() {
     let mut cluster = behind();
     tick_all(&mut cluster, 3);
     let leader = applied(&cluster, 1);
@@ -76,7 +76,7 @@ fn a_member_that_lacks_truncated_entries_gets_a_snapshot_and_goes_on() {
     assert_eq!(follower.core.first_index(), leader.index + 1);
     assert_eq!(follower.core.applied_index(), leader.index);
     cluster.member(1).propose("next");
-    cluster.rest();
+    cluster.settle();
     assert_eq!(applied(&cluster, 3), applied(&cluster, 1));
     cluster.assert_same_history();
     cluster.member(3).restart();
@@ -91,7 +91,7 @@ fn a_member_that_lacks_truncated_entries_gets_a_snapshot_and_goes_on() {
 }
 
 #[test]
-fn a_member_that_joins_gets_the_membership_with_the_snapshot() {
+fn joining_member_gets_membership_from_snapshot() {
     let mut cluster = Cluster::led_by_one();
     let add = [MemberChange::AddLearner(4)];
     let leader = cluster.member(1);
@@ -99,7 +99,7 @@ fn a_member_that_joins_gets_the_membership_with_the_snapshot() {
         .core
         .propose_members(&add, b"who")
         .expect("no change is pending");
-    cluster.rest();
+    cluster.settle();
     write_and_truncate(&mut cluster, 5);
     cluster.members.insert(4, Member::new(4, &[1, 2, 3]));
     tick_all(&mut cluster, 3);
@@ -111,7 +111,7 @@ fn a_member_that_joins_gets_the_membership_with_the_snapshot() {
 }
 
 #[test]
-fn a_snapshot_that_nobody_reports_is_sent_again() {
+fn unreported_snapshot_is_resent() {
     let mut cluster = behind();
     drop(sent_snapshot(&mut cluster));
     tick_all(&mut cluster, SNAPSHOT_TICKS_MAX as usize / 2);
@@ -124,7 +124,7 @@ fn a_snapshot_that_nobody_reports_is_sent_again() {
 }
 
 #[test]
-fn a_snapshot_that_failed_is_sent_again_after_a_rest() {
+fn failed_snapshot_is_resent_after_backoff() {
     let mut cluster = behind();
     drop(sent_snapshot(&mut cluster));
     let leader = cluster.member(1);
@@ -140,7 +140,7 @@ fn a_snapshot_that_failed_is_sent_again_after_a_rest() {
 }
 
 #[test]
-fn a_snapshot_that_cannot_be_taken_is_asked_for_again() {
+fn snapshot_is_requested_again_when_taking_it_fails() {
     let mut cluster = behind();
     cluster.member(1).no_snapshots = true;
     tick_all(&mut cluster, 3 * ELECTION_TICKS);
@@ -155,16 +155,16 @@ fn a_snapshot_that_cannot_be_taken_is_asked_for_again() {
 }
 
 #[test]
-fn a_member_that_cannot_take_a_snapshot_is_sent_one_ever_more_rarely() {
+fn snapshot_retries_back_off_exponentially() {
     let mut cluster = behind();
     let mut attempts = Vec::new();
     for tick in 0..200 * ELECTION_TICKS {
         cluster.member(1).core.tick();
         for _ in 0..20 {
             for member in cluster.members.values_mut() {
-                member.rest();
+                member.settle();
             }
-            if cluster.member(1).shipments.pop().is_some() {
+            if cluster.member(1).outgoing_snapshots.pop().is_some() {
                 attempts.push(tick / ELECTION_TICKS);
                 // Its disk is full.
                 cluster.member(1).core.snapshot_sent(3, false);
@@ -183,14 +183,14 @@ fn a_member_that_cannot_take_a_snapshot_is_sent_one_ever_more_rarely() {
     let failures = attempts.len() as u32;
     let leader = cluster.member(1);
     assert_eq!(leader.core.snapshots_failing(), [(3, failures)]);
-    // There is room again.
+    // Disk space is available again.
     tick_all(&mut cluster, 34 * ELECTION_TICKS);
     assert_eq!(applied(&cluster, 3), applied(&cluster, 1));
     assert_eq!(cluster.member(1).core.snapshots_failing(), []);
 }
 
 #[test]
-fn a_member_without_which_nothing_is_committed_does_not_wait_long_for_a_snapshot() {
+fn backoff_is_capped_when_member_is_needed_for_quorum() {
     let mut cluster = behind();
     while cluster.member(1).core.snapshot_rest(3).0 < 8 {
         drop(sent_within(&mut cluster, 34 * ELECTION_TICKS));
@@ -205,7 +205,7 @@ fn a_member_without_which_nothing_is_committed_does_not_wait_long_for_a_snapshot
 }
 
 #[test]
-fn what_is_durable_after_a_snapshot_does_not_overtake_it() {
+fn later_write_is_not_acknowledged_before_snapshot_install() {
     let mut cluster = behind();
     let (message, snapshot) = sent_snapshot(&mut cluster);
     let index = snapshot.applied().index;
@@ -218,7 +218,7 @@ fn what_is_durable_after_a_snapshot_does_not_overtake_it() {
     let install = follower.unwritten.pop_front().expect("the install");
     assert!(install.snapshot.is_some());
     assert!(follower.core.is_installing());
-    // An entry behind the snapshot arrives and is durable before that is installed.
+    // An entry after the snapshot arrives and becomes durable before the snapshot is installed.
     cluster.member(1).propose("behind it");
     let follower = cluster.member(3);
     let position = message.snapshot().expect("it is one");
@@ -254,13 +254,13 @@ fn what_is_durable_after_a_snapshot_does_not_overtake_it() {
     assert!(follower.core.persisted_index() < index);
     assert!(follower.unapplied.is_empty());
     follower.unwritten.push_front(install);
-    follower.rest();
+    follower.settle();
     tick_all(&mut cluster, 2);
     assert_eq!(applied(&cluster, 3), applied(&cluster, 1));
 }
 
 #[test]
-fn a_member_that_installs_takes_no_second_snapshot_and_does_not_campaign() {
+fn installing_member_rejects_snapshots_and_does_not_campaign() {
     let mut cluster = behind();
     let (message, snapshot) = sent_snapshot(&mut cluster);
     let follower = cluster.member(3);
@@ -283,12 +283,12 @@ fn a_member_that_installs_takes_no_second_snapshot_and_does_not_campaign() {
         ..Default::default()
     };
     assert_eq!(follower.core.step(Message(call)), Err(StepError::Busy));
-    follower.rest();
+    follower.settle();
     assert_eq!(follower.applied, staged);
 }
 
 #[test]
-fn a_snapshot_the_member_does_not_need_is_not_installed() {
+fn unneeded_snapshot_is_not_installed() {
     let mut cluster = behind();
     let (message, snapshot) = sent_snapshot(&mut cluster);
     let before = applied(&cluster, 2);
@@ -297,13 +297,13 @@ fn a_snapshot_the_member_does_not_need_is_not_installed() {
         cluster.member(2).step_snapshot(&message, &snapshot),
         Ok(false)
     );
-    cluster.member(2).rest();
+    cluster.member(2).settle();
     assert_eq!(applied(&cluster, 2), before);
     assert_eq!(cluster.member(2).core.first_index(), 1);
 }
 
 #[test]
-fn stamps_do_not_go_back_behind_a_snapshot() {
+fn timestamp_survives_snapshot_install() {
     let mut cluster = behind();
     let stamped = {
         let mut encoder = crate::payload::Encoder::new(7_000, 1);
@@ -313,7 +313,7 @@ fn stamps_do_not_go_back_behind_a_snapshot() {
     cluster.isolate(3);
     cluster.member(1).core.propose(stamped).expect("it leads");
     write_and_truncate(&mut cluster, 3);
-    cluster.cut.clear();
+    cluster.dropped_links.clear();
     tick_all(&mut cluster, 3);
     let follower = cluster.member(3);
     assert_eq!(follower.core.time_ms(), 7_000);
@@ -326,7 +326,7 @@ fn stamps_do_not_go_back_behind_a_snapshot() {
 }
 
 #[test]
-fn the_log_behind_a_snapshot_is_held_until_its_receiver_replicates() {
+fn log_is_retained_until_snapshot_receiver_replicates() {
     let mut cluster = behind();
     assert_eq!(cluster.member(1).core.shipped_index(), None);
     let (message, snapshot) = sent_snapshot(&mut cluster);
@@ -347,27 +347,27 @@ fn the_log_behind_a_snapshot_is_held_until_its_receiver_replicates() {
 }
 
 #[test]
-fn a_snapshot_nobody_needs_any_more_is_given_back() {
+fn unused_snapshot_offer_is_withdrawn() {
     let mut cluster = behind();
     cluster.member(1).core.tick();
-    // The snapshot is taken, and the member is gone before the message for it is made.
+    // The snapshot is taken, but the member disappears before its message is created.
     cluster.isolate(3);
     for _ in 0..=2 * ELECTION_TICKS {
         cluster.member(1).core.tick();
         cluster.member(1).take();
-        cluster.rest();
+        cluster.settle();
     }
     assert!(!cluster.member(1).core.has_offer(3));
     let leader = cluster.member(1);
     let applied = leader.applied;
     assert!(
         !leader.core.snapshot_taken(3, applied, None),
-        "nobody asked"
+        "no snapshot was requested"
     );
 }
 
 #[test]
-fn a_membership_that_contradicts_itself_is_refused() {
+fn snapshot_with_inconsistent_membership_is_rejected() {
     let mut cluster = behind();
     let (message, snapshot) = sent_snapshot(&mut cluster);
     let forgeries: [fn(&mut ConfState); 6] = [
@@ -382,12 +382,13 @@ fn a_membership_that_contradicts_itself_is_refused() {
         let mut forged = message.0.clone();
         let members = forged.mut_snapshot().mut_metadata().mut_conf_state();
         forge(members);
-        // Its state says the same.
-        let said = crate::log::codec::encode_conf_state(members);
+        // The staged state carries the same membership.
+        let encoded = crate::log::codec::encode_conf_state(members);
         let follower = cluster.member(3);
-        let stepped = follower
-            .core
-            .step_snapshot(Message(forged), snapshot.applied(), Some(&said));
+        let stepped =
+            follower
+                .core
+                .step_snapshot(Message(forged), snapshot.applied(), Some(&encoded));
         assert!(
             matches!(stepped, Err(StepError::Snapshot(_))),
             "forgery {number}: {stepped:?}"
@@ -396,7 +397,7 @@ fn a_membership_that_contradicts_itself_is_refused() {
 }
 
 #[test]
-fn each_forged_snapshot_is_refused() {
+fn forged_snapshots_are_rejected() {
     let mut cluster = behind();
     let (message, snapshot) = sent_snapshot(&mut cluster);
     let staged = snapshot.applied();

@@ -1,4 +1,4 @@
-//! When duties are due and how far the log may be truncated.
+//! Tests of maintenance scheduling and log retention.
 
 use super::*;
 use bytes::Bytes;
@@ -14,7 +14,7 @@ fn records(indexes: std::ops::RangeInclusive<u64>, bytes: usize) -> Vec<Record> 
 }
 
 #[test]
-fn sizes_find_where_the_retained_bytes_begin() {
+fn log_sizes_find_first_retained_index() {
     let mut sizes = LogSizes::default();
     assert_eq!(sizes.first_within(0), 0);
     let mark = usize::try_from(MARK_BYTES).unwrap();
@@ -31,7 +31,7 @@ fn sizes_find_where_the_retained_bytes_begin() {
 }
 
 #[test]
-fn a_replaced_suffix_is_counted_anew() {
+fn replaced_suffix_drops_its_marks() {
     let mut sizes = LogSizes::default();
     let mark = usize::try_from(MARK_BYTES).unwrap();
     sizes.appended(&records(1..=10, mark));
@@ -40,7 +40,7 @@ fn a_replaced_suffix_is_counted_anew() {
     assert_eq!(indexes, [1, 2, 3, 4, 5]);
 }
 
-fn duties() -> (Duties, Receiver<Duty>) {
+fn maintenance() -> (Maintenance, Receiver<Task>) {
     let config = Config {
         node_id: 1,
         founding_voters: vec![1],
@@ -57,53 +57,53 @@ fn duties() -> (Duties, Receiver<Duty>) {
         log_retention_bytes: 1000,
         tuning: crate::Tuning::default(),
     };
-    let (tx, rx) = crossbeam_channel::bounded(crate::maintenance::DUTIES_MAX);
-    (Duties::new(&config, tx, 0), rx)
+    let (tx, rx) = crossbeam_channel::bounded(crate::maintenance::TASKS_MAX);
+    (Maintenance::new(&config, tx, 0), rx)
 }
 
 #[test]
-fn a_quiet_node_has_no_duties() {
-    let (mut duties, rx) = duties();
+fn idle_member_schedules_nothing() {
+    let (mut maintenance, rx) = maintenance();
     let counters = Counters::default();
     for _ in 0..2000 {
-        duties.tick(&counters, 0);
+        maintenance.tick(&counters, 0);
     }
     assert!(rx.try_recv().is_err());
 }
 
-fn asked(rx: &Receiver<Duty>) -> Option<Save> {
+fn next_save(rx: &Receiver<Task>) -> Option<Save> {
     match rx.try_recv().ok()? {
-        Duty::Save(save) => Some(save),
-        Duty::Snapshot { to } => panic!("nobody wants a snapshot for node {to}"),
-        Duty::Halt { index } => panic!("no entries up to {index} were lost"),
+        Task::Save(save) => Some(save),
+        Task::Snapshot { to } => panic!("unexpected snapshot task for node {to}"),
+        Task::Halt { index } => panic!("no entries up to {index} were lost"),
     }
 }
 
 #[test]
-fn the_watermark_is_saved_about_once_a_second() {
-    let (mut duties, rx) = duties();
+fn watermark_is_saved_once_per_second() {
+    let (mut maintenance, rx) = maintenance();
     let counters = Counters::default();
     let mut saved = 0;
     for tick in 1..=100 {
-        duties.tick(&counters, tick);
-        if let Some(save) = asked(&rx) {
+        maintenance.tick(&counters, tick);
+        if let Some(save) = next_save(&rx) {
             assert!(!save.flush);
             assert_eq!(save.watermark, tick);
             saved += 1;
-            duties.in_progress = false;
+            maintenance.in_progress = false;
         }
     }
     assert_eq!(saved, 10);
 }
 
 #[test]
-fn a_flush_is_due_by_bytes_by_commands_and_by_time() {
+fn flush_is_triggered_by_bytes_commands_or_time() {
     for (bytes, commands, ticks) in [
         (UNFLUSHED_BYTES_MAX, 1, 1),
         (1, UNFLUSHED_COMMANDS_MAX, 1),
         (1, 1, 600),
     ] {
-        let (mut duties, rx) = duties();
+        let (mut maintenance, rx) = maintenance();
         let counters = Counters::default();
         counters.applied_bytes.store(bytes, Ordering::Relaxed);
         counters
@@ -111,29 +111,29 @@ fn a_flush_is_due_by_bytes_by_commands_and_by_time() {
             .store(commands, Ordering::Relaxed);
         for tick in 1..=ticks {
             assert!(rx.try_recv().is_err(), "early, at tick {tick}");
-            duties.tick(&counters, 0);
+            maintenance.tick(&counters, 0);
         }
-        assert!(asked(&rx).is_some_and(|save| save.flush));
-        duties.in_progress = false;
-        duties.tick(&counters, 0);
+        assert!(next_save(&rx).is_some_and(|save| save.flush));
+        maintenance.in_progress = false;
+        maintenance.tick(&counters, 0);
         assert!(rx.try_recv().is_err(), "once");
     }
 }
 
 #[test]
-fn one_duty_at_a_time() {
-    let (mut duties, rx) = duties();
+fn one_task_runs_at_a_time() {
+    let (mut maintenance, rx) = maintenance();
     let counters = Counters::default();
     counters
         .applied_bytes
         .store(UNFLUSHED_BYTES_MAX, Ordering::Relaxed);
-    duties.tick(&counters, 0);
+    maintenance.tick(&counters, 0);
     assert!(rx.try_recv().is_ok());
     counters
         .applied_bytes
         .store(3 * UNFLUSHED_BYTES_MAX, Ordering::Relaxed);
     for _ in 0..100 {
-        duties.tick(&counters, 5);
+        maintenance.tick(&counters, 5);
     }
-    assert!(rx.try_recv().is_err(), "the keeper has not reported");
+    assert!(rx.try_recv().is_err(), "the first task has not completed");
 }

@@ -1,4 +1,4 @@
-//! Who is told what when an entry commits, or another one in its place.
+//! Tests of the replies that waiters get when their entry commits or is overwritten.
 
 use super::*;
 use crate::config::Config;
@@ -82,7 +82,7 @@ async fn errors(replies: Vec<Reply>) -> Vec<ProposeError> {
 }
 
 #[tokio::test]
-async fn our_entry_commits() {
+async fn committed_entry_returns_its_waiters() {
     let (mut pending, position, replies) = proposed();
     let waiters = pending.committed(position, Some(1));
     assert_eq!(waiters.len(), 2);
@@ -96,7 +96,7 @@ async fn our_entry_commits() {
 }
 
 #[tokio::test]
-async fn another_entry_took_the_place_of_ours() {
+async fn overwritten_entry_is_superseded() {
     let (mut pending, position, replies) = proposed();
     let other = Position {
         term: position.term + 1,
@@ -107,9 +107,9 @@ async fn another_entry_took_the_place_of_ours() {
     assert_eq!(errors(replies).await, [superseded.clone(), superseded]);
 }
 
-/// Found by the simulator: leadership lost and won back, the log cut short in between.
+/// Regression found by the simulator: leadership was lost and regained, and the log was truncated in between.
 #[tokio::test]
-async fn an_entry_of_an_earlier_leadership_does_not_hide_one_of_this() {
+async fn entry_from_earlier_term_does_not_block_current_one() {
     let (mut pending, position, lost) = proposed();
     let (ours, _, replies) = proposed();
     let later = Position {
@@ -140,7 +140,7 @@ async fn an_entry_of_an_earlier_leadership_does_not_hide_one_of_this() {
 }
 
 #[tokio::test]
-async fn the_log_jumped_over_ours() {
+async fn skipped_entry_has_unknown_outcome() {
     let (mut pending, position, replies) = proposed();
     let later = Position {
         index: position.index + 1,
@@ -152,17 +152,17 @@ async fn the_log_jumped_over_ours() {
 }
 
 #[tokio::test]
-async fn a_snapshot_swallowed_ours() {
+async fn entry_covered_by_snapshot_has_unknown_outcome() {
     let (mut pending, position, replies) = proposed();
-    pending.swallowed(position.index - 1, None);
+    pending.snapshot_installed(position.index - 1, None);
     assert!(!pending.is_empty(), "it may still commit");
-    pending.swallowed(position.index, Some(2));
+    pending.snapshot_installed(position.index, Some(2));
     let unknown = ProposeError::OutcomeUnknown { leader: Some(2) };
     assert_eq!(errors(replies).await, [unknown.clone(), unknown]);
 }
 
 #[tokio::test]
-async fn without_leadership_the_wait_is_bounded() {
+async fn waiters_time_out_without_leadership() {
     let (mut pending, _, replies) = proposed();
     for _ in 0..5 {
         pending.tick(5, None);

@@ -1,4 +1,4 @@
-//! Several groups: elections, reads everywhere, hand-over of leadership, members that come and go.
+//! Multi-member tests: elections, reads on every member, leadership transfer and membership changes.
 
 use super::fixture::*;
 use super::rig::Cluster;
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use std::time::Duration;
 
 #[tokio::test]
-async fn three_nodes_elect_replicate_and_read_everywhere() {
+async fn three_members_elect_replicate_and_read() {
     let cluster = Cluster::start(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     for number in 0..100 {
@@ -27,7 +27,7 @@ async fn three_nodes_elect_replicate_and_read_everywhere() {
 }
 
 #[tokio::test]
-async fn a_follower_names_the_leader() {
+async fn follower_rejects_proposal_with_leader_hint() {
     let cluster = Cluster::start(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let follower = cluster.others(leader)[0];
@@ -42,7 +42,7 @@ async fn a_follower_names_the_leader() {
 }
 
 #[tokio::test]
-async fn the_others_go_on_when_the_leader_is_cut_off_and_it_serves_no_stale_read() {
+async fn partitioned_leader_is_replaced_and_serves_no_stale_read() {
     let cluster = Cluster::start(&[1, 2, 3]).await;
     let old = cluster.leader().await;
     let handle = |id: u64| cluster.nodes[&id].handle.clone();
@@ -61,7 +61,7 @@ async fn the_others_go_on_when_the_leader_is_cut_off_and_it_serves_no_stale_read
 }
 
 #[tokio::test]
-async fn a_write_of_a_leader_that_loses_its_followers_is_not_acknowledged() {
+async fn write_on_partitioned_leader_is_not_acknowledged() {
     let cluster = Cluster::start(&[1, 2, 3]).await;
     let old = cluster.leader().await;
     cluster.cut(old);
@@ -84,25 +84,30 @@ async fn a_write_of_a_leader_that_loses_its_followers_is_not_acknowledged() {
 }
 
 #[tokio::test]
-async fn leadership_is_handed_over_on_request() {
+async fn leadership_transfers_on_request() {
     let cluster = Cluster::start(&[1, 2, 3]).await;
     let old = cluster.leader().await;
-    let heir = cluster.others(old)[1];
-    let handed = cluster.nodes[&old].handle.transfer_leader(Some(heir)).await;
-    assert_eq!(handed, Ok(heir));
-    assert_eq!(cluster.leader().await, heir);
+    let target = cluster.others(old)[1];
+    let transferred = cluster.nodes[&old]
+        .handle
+        .transfer_leader(Some(target))
+        .await;
+    assert_eq!(transferred, Ok(target));
+    assert_eq!(cluster.leader().await, target);
     let refused = cluster.nodes[&old].handle.transfer_leader(None).await;
     assert_eq!(
         refused,
-        Err(TransferError::NotLeader { leader: Some(heir) })
+        Err(TransferError::NotLeader {
+            leader: Some(target)
+        })
     );
-    let stranger = cluster.nodes[&heir].handle.transfer_leader(Some(9)).await;
-    assert_eq!(stranger, Err(TransferError::CannotLead(9)));
+    let non_member = cluster.nodes[&target].handle.transfer_leader(Some(9)).await;
+    assert_eq!(non_member, Err(TransferError::CannotLead(9)));
     cluster.stop().await;
 }
 
 #[tokio::test]
-async fn a_leader_whose_disk_stays_slow_hands_over() {
+async fn leader_with_slow_disk_transfers_leadership() {
     let tuning = crate::Tuning {
         fitness_interval: Duration::from_millis(20),
         ..crate::Tuning::default()
@@ -122,7 +127,7 @@ async fn a_leader_whose_disk_stays_slow_hands_over() {
 }
 
 #[tokio::test]
-async fn a_leader_that_stops_hands_over_first() {
+async fn leader_transfers_leadership_on_shutdown() {
     let mut cluster = Cluster::start(&[1, 2, 3]).await;
     let old = cluster.leader().await;
     let node = cluster.nodes.remove(&old).expect("it runs");
@@ -138,9 +143,9 @@ async fn a_leader_that_stops_hands_over_first() {
 }
 
 #[tokio::test]
-async fn a_hand_over_that_nobody_takes_ends_with_the_time_to_stop() {
-    // No tick comes in the time of this test: nothing but the deadline ends the hand-over.
-    let mut cluster = Cluster::start_with(&[1], still()).await;
+async fn shutdown_deadline_ends_stalled_transfer() {
+    // No tick occurs during this test, so only the deadline can end the transfer.
+    let mut cluster = Cluster::start_with(&[1], no_ticks()).await;
     cluster.add(2);
     let handle = cluster.nodes[&1].handle.clone();
     for change in [MemberChange::AddLearner(2), MemberChange::AddVoter(2)] {
@@ -159,7 +164,7 @@ async fn a_hand_over_that_nobody_takes_ends_with_the_time_to_stop() {
 }
 
 #[tokio::test]
-async fn a_member_joins_as_a_learner_is_promoted_and_removed() {
+async fn learner_joins_is_promoted_and_removed() {
     let mut cluster = Cluster::start(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let handle = cluster.nodes[&leader].handle.clone();
@@ -177,7 +182,7 @@ async fn a_member_joins_as_a_learner_is_promoted_and_removed() {
     handle
         .change_members(vec![MemberChange::AddLearner(4)], "who".into())
         .await
-        .expect("nothing is in the way");
+        .expect("the change is valid");
     until(|| number_of(&cluster.nodes[&4].state, "9") == Some(10)).await;
     until(|| {
         let progress = &handle.status().progress;
@@ -208,7 +213,7 @@ async fn a_member_joins_as_a_learner_is_promoted_and_removed() {
 }
 
 #[tokio::test]
-async fn a_change_that_would_stop_the_cluster_is_refused() {
+async fn invalid_or_quorum_breaking_change_is_rejected() {
     let cluster = Cluster::start(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let handle = cluster.nodes[&leader].handle.clone();
@@ -250,7 +255,7 @@ async fn a_change_that_would_stop_the_cluster_is_refused() {
 }
 
 #[tokio::test]
-async fn a_leader_asked_to_remove_itself_hands_over_first() {
+async fn leader_transfers_leadership_before_its_removal() {
     let cluster = Cluster::start(&[1, 2, 3]).await;
     let old = cluster.leader().await;
     let removal = vec![MemberChange::Remove(old)];
@@ -267,7 +272,7 @@ async fn a_leader_asked_to_remove_itself_hands_over_first() {
     let new = cluster.leader().await;
     let handle = &cluster.nodes[&new].handle;
     // The first entry of its term must be applied before a change may be proposed.
-    handle.read_barrier().await.expect("it leads");
+    handle.read_barrier().await.expect("it is the leader");
     handle
         .change_members(removal, Bytes::new())
         .await
@@ -277,26 +282,29 @@ async fn a_leader_asked_to_remove_itself_hands_over_first() {
 }
 
 #[tokio::test]
-async fn a_crowd_waits_for_the_entry_before_it_but_not_for_ever() {
-    let patient = crate::Config {
+async fn batch_waits_for_previous_entry_with_timeout() {
+    let slow_elections = crate::Config {
         election: Duration::from_secs(2),
         ..config()
     };
-    let cluster = Cluster::start_with(&[1, 2, 3], patient).await;
+    let cluster = Cluster::start_with(&[1, 2, 3], slow_elections).await;
     let leader = cluster.leader().await;
     let handle = cluster.nodes[&leader].handle.clone();
-    handle.propose("first".into()).await.expect("it leads");
-    // From here on the followers are as good as far away.
+    handle
+        .propose("first".into())
+        .await
+        .expect("it is the leader");
+    // The partition stands in for very distant followers.
     cluster.cut(leader);
     let mut replies = Vec::new();
     let mut append = async |commands: usize| {
-        let (before, begun) = (handle.status().last_index, tokio::time::Instant::now());
+        let (before, start) = (handle.status().last_index, tokio::time::Instant::now());
         for _ in 0..commands {
             let command = format!("command {}", replies.len());
             replies.push(handle.submit(command.into()).expect("there is room"));
         }
         until(|| handle.status().persisted_index > before).await;
-        begun.elapsed()
+        start.elapsed()
     };
     append(16).await;
     let waited = append(1).await;

@@ -1,5 +1,4 @@
-//! A crash at every storage operation: nothing acknowledged is lost, and what is there is exactly what
-//! the log says.
+//! Crashes at every storage operation: no acknowledged write is lost, and the state matches the log exactly.
 
 use super::fixture::*;
 use crate::apply::chain_hash;
@@ -13,7 +12,7 @@ use storage::{Crash, Fault, LogStore, MemoryDisk};
 const COMMANDS_PER_RUN: u64 = 6;
 const RUNS: u64 = 2;
 
-/// Runs the workload until the power fails; returns what was acknowledged, and whether it got to its end.
+/// Runs the workload until the power fails, recording acknowledged writes. Returns whether it completed.
 async fn workload(disk: &MemoryDisk, acknowledged: &mut BTreeMap<String, u64>) -> bool {
     for run in 0..RUNS {
         let Ok((directory, stores)) = disk.open(FAMILIES) else {
@@ -42,7 +41,7 @@ async fn workload(disk: &MemoryDisk, acknowledged: &mut BTreeMap<String, u64>) -
     true
 }
 
-/// Replays the log from its start, apart from the group: commands in order, and the hash chain.
+/// Replays the log independently of the group. Returns the commands in order and the chain hash.
 fn replay(log: &LogStore, until: u64) -> (Vec<String>, u64) {
     let mut commands = Vec::new();
     let mut chain = 0;
@@ -96,7 +95,7 @@ async fn check(disk: &MemoryDisk, acknowledged: &BTreeMap<String, u64>, text: &s
             "{text}: {command}"
         );
     }
-    // It serves on.
+    // The member still serves.
     assert_eq!(
         node.put("after").await,
         Ok(commands.len() as u64 + 1),
@@ -106,7 +105,7 @@ async fn check(disk: &MemoryDisk, acknowledged: &BTreeMap<String, u64>, text: &s
 }
 
 #[tokio::test]
-async fn no_crash_loses_what_was_acknowledged() {
+async fn acknowledged_writes_survive_every_crash() {
     let mut crashes = 0;
     for operation in 1..500 {
         let mut finished = false;
@@ -137,7 +136,7 @@ async fn no_crash_loses_what_was_acknowledged() {
 }
 
 #[tokio::test]
-async fn two_replays_of_one_log_are_equal() {
+async fn replays_of_same_log_are_equal() {
     let disk = MemoryDisk::new();
     assert!(workload(&disk, &mut BTreeMap::new()).await);
     let (_, original) = disk.open(FAMILIES).unwrap();

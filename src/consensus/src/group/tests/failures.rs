@@ -1,4 +1,4 @@
-//! What kills a group, and what its clients are told then.
+//! Fatal errors, and the errors that clients see after them.
 
 use super::fixture::*;
 use crate::ProposeError;
@@ -27,7 +27,7 @@ async fn assert_dead(mut node: Node, expected: fn(&FatalError) -> bool) {
 
 /// A process that exits while a thread still uses the engine is aborted by the engine's exit handlers.
 #[test]
-fn no_thread_outlives_the_runtime_of_a_group_that_was_not_stopped() {
+fn dropping_runtime_joins_group_threads() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let probe = runtime.block_on(async {
         let (_, node) = ready().await;
@@ -43,14 +43,14 @@ fn no_thread_outlives_the_runtime_of_a_group_that_was_not_stopped() {
 }
 
 #[tokio::test]
-async fn a_failed_sync_is_fatal_and_acknowledges_nothing() {
+async fn failed_sync_is_fatal_and_acknowledges_nothing() {
     // The next operation is the synced write of the log, the one after it the commit of the state.
     let outcomes: [fn(&FatalError) -> bool; 2] = [
         |error| matches!(error, FatalError::WriteLog(_)),
         |error| matches!(error, FatalError::CommitState { .. }),
     ];
     for (operation, expected) in (1..).zip(outcomes) {
-        let (disk, node) = ready_with(still()).await;
+        let (disk, node) = ready_with(no_ticks()).await;
         node.put("before").await.unwrap();
         disk.fail_at(disk.operations() + operation, Fault::Io);
         let submit = |i: usize| node.handle.submit(Bytes::from(i.to_string())).unwrap();
@@ -67,15 +67,15 @@ async fn a_failed_sync_is_fatal_and_acknowledges_nothing() {
 }
 
 #[tokio::test]
-async fn a_full_disk_is_fatal() {
-    let (disk, node) = ready_with(still()).await;
+async fn full_disk_is_fatal() {
+    let (disk, node) = ready_with(no_ticks()).await;
     disk.fail_at(disk.operations() + 1, Fault::NoSpace);
     assert_eq!(node.put("x").await, Err(IN_FLIGHT));
     assert_dead(node, |error| matches!(error, FatalError::WriteLog(_))).await;
 }
 
 #[tokio::test]
-async fn an_error_of_the_machine_is_fatal() {
+async fn state_machine_error_is_fatal() {
     let (_disk, node) = ready().await;
     *node.probe.on_apply.lock().unwrap() = Some(Box::new(|_| {
         Err(MachineError::Command("from the future".into()))
@@ -88,16 +88,16 @@ async fn an_error_of_the_machine_is_fatal() {
 }
 
 #[tokio::test]
-async fn a_panic_of_the_machine_is_fatal_and_says_what() {
+async fn state_machine_panic_is_fatal_and_reported() {
     let (_disk, node) = ready().await;
-    *node.probe.on_apply.lock().unwrap() = Some(Box::new(|_| panic!("planted")));
+    *node.probe.on_apply.lock().unwrap() = Some(Box::new(|_| panic!("injected")));
     assert_eq!(node.put("x").await, Err(IN_FLIGHT));
-    let says = |error: &FatalError| matches!(error, FatalError::Panicked { part: "apply", message } if message == "planted");
-    assert_dead(node, says).await;
+    let is_expected = |error: &FatalError| matches!(error, FatalError::Panicked { part: "apply", message } if message == "injected");
+    assert_dead(node, is_expected).await;
 }
 
 #[tokio::test]
-async fn a_driver_that_died_serves_no_reads() {
+async fn dead_driver_serves_no_reads() {
     let (_disk, mut node) = ready().await;
     let task = node.group.driver.0.take().unwrap();
     task.abort();
@@ -110,7 +110,7 @@ async fn a_driver_that_died_serves_no_reads() {
 }
 
 #[tokio::test]
-async fn an_entry_of_an_unknown_version_stops_the_node() {
+async fn unknown_payload_version_is_fatal() {
     let (disk, node) = ready().await;
     node.put("x").await.unwrap();
     node.kill().await;
@@ -139,12 +139,12 @@ async fn an_entry_of_an_unknown_version_stops_the_node() {
 }
 
 #[tokio::test]
-async fn a_failed_watermark_is_fatal() {
+async fn failed_watermark_save_is_fatal() {
     let died_of_watermark = async |operation: u64| {
         let disk = storage::MemoryDisk::new();
         disk.fail_at(operation, Fault::Io);
         let (directory, stores) = disk.open(FAMILIES).ok()?;
-        let mut node = start_on(still(), directory, stores).ok()?;
+        let mut node = start_on(no_ticks(), directory, stores).ok()?;
         if node.put("x").await.is_ok() {
             return None;
         }

@@ -1,4 +1,4 @@
-//! A small state machine and the ways the tests start and end a group.
+//! A small state machine, and helpers to start and stop a group.
 
 use super::super::*;
 use crate::machine::{ApplyContext, MachineError, Membership};
@@ -10,12 +10,12 @@ use storage::{Applied, ApplyBatch, Family, MemoryDisk, Read as _};
 pub(super) const FAMILY: Family = Family("ledger");
 pub(super) const FAMILIES: &[Family] = &[FAMILY];
 const COUNT: &[u8] = b"count";
-/// No test waits longer than this for anything.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout of every wait in these tests.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 type OnApply = Box<dyn Fn(&[u8]) -> Result<(), MachineError> + Send>;
 
-/// What the machine lets a test see and do while it applies.
+/// Hooks that let a test observe and control the state machine.
 #[derive(Default)]
 pub(super) struct Probe {
     pub(super) contexts: StdMutex<Vec<ApplyContext>>,
@@ -24,13 +24,13 @@ pub(super) struct Probe {
     pub(super) on_apply: StdMutex<Option<OnApply>>,
     /// Commands applied when `committed` was last called.
     pub(super) published: StdMutex<u64>,
-    /// Snapshots taken over.
+    /// Number of snapshots restored.
     pub(super) restored: StdMutex<u64>,
-    /// Steps of housekeeping to do before nothing is left.
+    /// Remaining housekeeping steps.
     pub(super) housekeeping: StdMutex<u32>,
 }
 
-/// Stores each command under itself, numbered; replies with the number.
+/// Stores each command as a key with its sequence number, and replies with that number.
 pub(super) struct Ledger {
     count: u64,
     pub(super) probe: Arc<Probe>,
@@ -127,8 +127,8 @@ pub(super) fn config() -> Config {
     }
 }
 
-/// A configuration whose clock stands still, so that a test knows each storage operation.
-pub(super) fn still() -> Config {
+/// A configuration that never ticks during a test, so that storage operations are predictable.
+pub(super) fn no_ticks() -> Config {
     Config {
         heartbeat: Duration::from_secs(600),
         election: Duration::from_secs(6000),
@@ -136,7 +136,7 @@ pub(super) fn still() -> Config {
     }
 }
 
-/// A running group and what a test looks at.
+/// A running group and the parts that tests inspect.
 pub(super) struct Node {
     pub(super) handle: Handle<u64>,
     pub(super) group: Group,
@@ -211,20 +211,20 @@ pub(super) async fn ready_with(config: Config) -> (MemoryDisk, Node) {
 }
 
 impl Node {
-    /// Ends the group as a crash of the process would, and waits until its threads are gone.
+    /// Stops the group as a process crash would, and waits for its threads to exit.
     pub(super) async fn kill(mut self) {
         if let Some(task) = self.group.driver.0.take() {
             task.abort();
             let _ = in_time(task).await;
         }
-        let threads = self.group.rest.threads.clone();
+        let threads = self.group.workers.threads.clone();
         in_time(tokio::task::spawn_blocking(move || threads.join()))
             .await
             .unwrap();
     }
 
     pub(super) async fn stop(self) {
-        self.stop_within(PATIENCE).await;
+        self.stop_within(TIMEOUT).await;
     }
 
     pub(super) async fn stop_within(self, deadline: Duration) {
@@ -239,7 +239,7 @@ impl Node {
         .await
     }
 
-    /// Yields until the status fulfils a condition.
+    /// Yields until the status satisfies `condition`.
     pub(super) async fn until(&self, condition: impl Fn(&crate::Status) -> bool) {
         let wait = async {
             while !condition(&self.handle.status()) {
@@ -254,14 +254,14 @@ impl Node {
     }
 }
 
-/// Fails the test instead of waiting for ever.
+/// Fails the test instead of hanging.
 pub(super) async fn in_time<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future)
+    tokio::time::timeout(TIMEOUT, future)
         .await
         .expect("the test does not hang")
 }
 
-/// Yields until a condition holds that nobody tells of.
+/// Polls until `condition` holds.
 pub(super) async fn until(mut condition: impl FnMut() -> bool) {
     let wait = async {
         while !condition() {

@@ -1,4 +1,4 @@
-//! One member of three goes on alone, because it was told to.
+//! Forcing one member of three to continue as a single-member cluster.
 
 use super::fixture::*;
 use crate::core::conf_change;
@@ -11,9 +11,9 @@ use raft::eraftpb::{Entry, EntryType, HardState};
 use raft_prost::Message as _;
 use storage::{Crash, LogWrite, MemoryDisk};
 
-/// Entries that the survivor has and has not applied, two of them changes that would add members.
+/// Number of unapplied entries on the survivor. Two of them are changes that would add members.
 const ENTRIES: u64 = 6;
-/// What the machine is told with the change.
+/// Context passed to the state machine with the change.
 const CONTEXT: &[u8] = b"forced";
 
 fn of_three() -> Config {
@@ -23,11 +23,11 @@ fn of_three() -> Config {
     }
 }
 
-/// The disk of a member of three that was the follower of somebody: entries of term 4, none applied.
+/// The disk of a follower in a three-member group, with unapplied entries of term 4.
 async fn survivor() -> MemoryDisk {
     let disk = MemoryDisk::new();
     let (directory, stores) = disk.open(FAMILIES).unwrap();
-    // Founds the directory; alone it finds no majority.
+    // Initializes the directory. Without peers, no leader is elected.
     start_on(of_three(), directory, stores)
         .unwrap()
         .stop()
@@ -93,7 +93,7 @@ async fn serves_alone(disk: &MemoryDisk) -> Node {
 }
 
 #[tokio::test]
-async fn a_survivor_goes_on_alone_and_stays_alone() {
+async fn forced_survivor_stays_sole_member_across_restarts() {
     let disk = survivor().await;
     force(&disk);
     let node = serves_alone(&disk).await;
@@ -111,7 +111,7 @@ async fn a_survivor_goes_on_alone_and_stays_alone() {
 }
 
 #[tokio::test]
-async fn crashes_on_the_way_lose_nothing() {
+async fn forced_survivor_loses_nothing_in_crashes() {
     let disk = survivor().await;
     force(&disk);
     disk.crash(Crash::LoseUnsynced);
@@ -121,7 +121,7 @@ async fn crashes_on_the_way_lose_nothing() {
         node.kill().await;
         disk.crash(Crash::LoseUnsynced);
     }
-    // Told again, it is alone again.
+    // Forcing a second time works too.
     force(&disk);
     let node = serves_alone(&disk).await;
     assert!(number_of(&node.state, "round 2").is_some());
@@ -129,7 +129,7 @@ async fn crashes_on_the_way_lose_nothing() {
 }
 
 #[tokio::test]
-async fn members_are_added_again_afterwards() {
+async fn members_can_be_added_after_force() {
     let disk = survivor().await;
     force(&disk);
     let node = serves_alone(&disk).await;
@@ -144,13 +144,13 @@ async fn members_are_added_again_afterwards() {
     assert_eq!(
         node.handle.status().learners,
         [7],
-        "the forced membership is past"
+        "the forced membership no longer applies"
     );
     node.stop().await;
 }
 
 #[tokio::test]
-async fn nothing_is_forced_where_nothing_can_be_saved() {
+async fn force_rejects_empty_or_foreign_directory() {
     let disk = MemoryDisk::new();
     let (directory, stores) = disk.open(FAMILIES).unwrap();
     let refused = force_new_cluster(1, &directory, &stores, CONTEXT);

@@ -1,4 +1,4 @@
-//! Stopping and starting again: what is kept, what is checked, what is refused.
+//! Shutdown and restart: what is preserved, and which data directories are rejected.
 
 use super::fixture::*;
 use crate::ProposeError;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use storage::{Crash, Identity, MemoryDisk, OpenOptions, Watermark};
 
 #[tokio::test]
-async fn a_clean_stop_leaves_nothing_to_replay() {
+async fn clean_shutdown_leaves_nothing_to_replay() {
     let (disk, node) = ready().await;
     for i in 0..10 {
         node.put(&i.to_string()).await.unwrap();
@@ -37,7 +37,7 @@ async fn a_clean_stop_leaves_nothing_to_replay() {
 }
 
 #[tokio::test]
-async fn a_crash_replays_what_the_state_lost() {
+async fn restart_after_crash_replays_lost_state() {
     let (disk, node) = ready().await;
     for i in 0..10 {
         node.put(&i.to_string()).await.unwrap();
@@ -56,7 +56,7 @@ async fn a_crash_replays_what_the_state_lost() {
 }
 
 #[tokio::test]
-async fn stop_answers_what_is_in_flight() {
+async fn shutdown_completes_commands_in_flight() {
     let (_disk, node) = ready().await;
     let pending: Vec<_> = (0..100)
         .map(|i| node.handle.submit(Bytes::from(i.to_string())).unwrap())
@@ -76,7 +76,7 @@ async fn stop_answers_what_is_in_flight() {
 }
 
 #[tokio::test]
-async fn stop_without_time_says_what_happened_to_each() {
+async fn immediate_shutdown_reports_each_outcome() {
     let (disk, node) = ready().await;
     let pending: Vec<_> = (0..100)
         .map(|i| node.handle.submit(Bytes::from(i.to_string())).unwrap())
@@ -104,7 +104,7 @@ async fn stop_without_time_says_what_happened_to_each() {
     }
 }
 
-/// The identity of a directory after one run, and a way to start on it with another.
+/// A disk after one run with a clean shutdown.
 async fn disk_after_a_run() -> MemoryDisk {
     let (disk, node) = ready().await;
     node.put("x").await.unwrap();
@@ -128,7 +128,7 @@ fn start_error(
 }
 
 #[tokio::test]
-async fn a_directory_of_another_node_or_cluster_is_refused() {
+async fn foreign_directory_is_rejected() {
     let disk = disk_after_a_run().await;
     let error = start_error(
         &disk,
@@ -169,7 +169,7 @@ async fn a_directory_of_another_node_or_cluster_is_refused() {
 }
 
 #[tokio::test]
-async fn a_log_behind_the_watermark_is_refused() {
+async fn log_behind_watermark_is_rejected() {
     let disk = disk_after_a_run().await;
     let error = start_error(&disk, config(), |identity| identity.watermark.index = 3);
     assert!(
@@ -220,7 +220,7 @@ async fn a_log_behind_the_watermark_is_refused() {
 }
 
 #[tokio::test]
-async fn a_new_node_must_be_a_founder() {
+async fn new_member_must_be_initial_voter() {
     let (directory, stores) = MemoryDisk::new().open(FAMILIES).unwrap();
     let result = start_on(
         Config {
@@ -239,7 +239,7 @@ async fn a_new_node_must_be_a_founder() {
 }
 
 #[tokio::test]
-async fn a_log_without_an_identity_is_refused() {
+async fn log_without_identity_is_rejected() {
     let with_log = disk_after_a_run().await;
     let (_, stores) = with_log.open(FAMILIES).unwrap();
     let (new_directory, _) = MemoryDisk::new().open(FAMILIES).unwrap();
@@ -250,7 +250,7 @@ async fn a_log_without_an_identity_is_refused() {
 }
 
 #[tokio::test]
-async fn impossible_values_are_refused() {
+async fn invalid_config_is_rejected() {
     let wrong = [
         Config {
             node_id: 0,
@@ -283,7 +283,7 @@ async fn impossible_values_are_refused() {
 }
 
 #[tokio::test]
-async fn every_start_counts() {
+async fn every_start_increments_incarnation() {
     let disk = MemoryDisk::new();
     for incarnation in 1..=4 {
         let node = start(&disk);
@@ -296,11 +296,11 @@ async fn every_start_counts() {
 }
 
 #[tokio::test]
-async fn stamps_do_not_decrease_over_a_restart() {
+async fn timestamps_do_not_decrease_across_restart() {
     let (disk, node) = ready().await;
     node.put("x").await.unwrap();
     node.kill().await;
-    // The wall clock goes back: to the next leader the newest stamp in the log is in the future.
+    // Simulate a wall clock going backwards: the newest timestamp in the log lies in the future.
     disk.crash(Crash::KeepAll);
     let (directory, stores) = disk.open(FAMILIES).unwrap();
     let record = stores.log.read(2..3, 0).unwrap().remove(0);
@@ -328,7 +328,7 @@ async fn stamps_do_not_decrease_over_a_restart() {
 }
 
 #[tokio::test]
-async fn the_log_is_truncated_behind_the_flushed_state() {
+async fn log_is_truncated_behind_flushed_state() {
     let disk = MemoryDisk::new();
     let (directory, stores) = disk.open(FAMILIES).unwrap();
     let node = start_on(
@@ -377,10 +377,10 @@ async fn the_log_is_truncated_behind_the_flushed_state() {
 }
 
 #[tokio::test]
-async fn the_watermark_follows_the_log() {
+async fn watermark_follows_log() {
     let (_disk, node) = ready().await;
     node.put("x").await.unwrap();
-    let identity = Arc::clone(&node.group.rest.identity);
+    let identity = Arc::clone(&node.group.workers.identity);
     let saved = async {
         while identity.lock().unwrap().watermark().index < 2 {
             tokio::task::yield_now().await;
@@ -397,7 +397,7 @@ const OPTIONS: OpenOptions = OpenOptions {
 };
 
 #[tokio::test]
-async fn rocksdb_keeps_what_was_acknowledged() {
+async fn rocksdb_keeps_acknowledged_writes() {
     let directory = tempfile::tempdir().unwrap();
     let mut acknowledged = 0;
     for run in 0..4 {

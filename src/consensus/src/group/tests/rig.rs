@@ -1,4 +1,4 @@
-//! Several groups in one process, connected by queues instead of sockets.
+//! Test rig: several members in one process, connected by queues instead of sockets.
 
 use super::fixture::*;
 use crate::Config;
@@ -11,13 +11,13 @@ use std::time::Duration;
 use storage::{MemoryDisk, Snapshot, StateStore};
 use tokio::task::JoinSet;
 
-/// Who reaches whom. A full inbox loses messages, as a socket's buffer would.
+/// Connectivity between the members. A full inbox drops messages, like a socket buffer.
 #[derive(Default)]
 pub(super) struct Network {
     inboxes: BTreeMap<u64, PeerHandle>,
     states: BTreeMap<u64, StateStore>,
     cut: BTreeSet<u64>,
-    /// Snapshots to lose before one is delivered.
+    /// Number of snapshots to drop before one is delivered.
     pub(super) lose_snapshots: u32,
     pub(super) snapshots_sent: u32,
     deliveries: JoinSet<()>,
@@ -38,7 +38,7 @@ impl Peers for Wire {
             if network.cut.contains(&self.from) || network.cut.contains(&to) {
                 continue;
             }
-            // Over the wire: what arrives is what was encoded.
+            // Round-trip through the wire encoding.
             let message = Message::decode(&message.encode()).expect("our own message");
             if let Some(inbox) = network.inboxes.get(&to) {
                 inbox.try_deliver(vec![message]);
@@ -69,7 +69,7 @@ impl Peers for Wire {
     }
 }
 
-/// What a transport does with a snapshot, without a network.
+/// Delivers a snapshot as a transport would, without a network.
 async fn deliver(
     inbox: &PeerHandle,
     state: &StateStore,
@@ -89,7 +89,7 @@ async fn deliver(
     inbox.install(message, staged).await.is_ok()
 }
 
-/// The groups, and the disks they run on.
+/// The members and their disks.
 pub(super) struct Cluster {
     pub(super) network: Shared,
     pub(super) nodes: BTreeMap<u64, Node>,
@@ -118,12 +118,12 @@ impl Cluster {
         cluster
     }
 
-    /// What nodes started from here on are configured with.
+    /// Sets the configuration of members started from now on.
     pub(super) fn configure(&mut self, config: Config) {
         self.config = config;
     }
 
-    /// Starts a node, on the disk it ran on before if there is one.
+    /// Starts a member, reusing its previous disk if it has one.
     pub(super) fn add(&mut self, id: u64) {
         let (handle, inbox) = peer_channel();
         let links = Links {
@@ -140,7 +140,7 @@ impl Cluster {
             ..self.config.clone()
         };
         let disk = self.disks.entry(id).or_default();
-        let (directory, stores) = disk.open(FAMILIES).expect("nobody else has it");
+        let (directory, stores) = disk.open(FAMILIES).expect("the disk is not in use");
         let mut network = self.network.lock().expect("no test panics holding it");
         network.inboxes.insert(id, handle);
         network.states.insert(id, stores.state.clone());
@@ -155,7 +155,7 @@ impl Cluster {
         network.states.remove(&id);
     }
 
-    /// Ends a node as a crash of its process would.
+    /// Stops a member as a process crash would.
     pub(super) async fn kill(&mut self, id: u64) {
         let node = self.nodes.remove(&id).expect("it runs");
         self.unplug(id);
@@ -163,7 +163,7 @@ impl Cluster {
         self.disks[&id].crash(storage::Crash::KeepAll);
     }
 
-    /// The node that leads, once all others that are not cut off agree.
+    /// Waits until all connected members agree on a leader, and returns it.
     pub(super) async fn leader(&self) -> u64 {
         let mut leader = 0;
         until(|| {
@@ -202,7 +202,7 @@ impl Cluster {
             .collect()
     }
 
-    /// All have applied what `id` has, and hold the same bytes.
+    /// Waits until all members have the same applied index and chain hash.
     pub(super) async fn converged(&self) {
         until(|| {
             let applied: BTreeSet<_> = self

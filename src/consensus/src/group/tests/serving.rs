@@ -1,4 +1,4 @@
-//! Commands and reads on a healthy node: order, grouping, bounds, stamps.
+//! Commands and reads on a healthy member: ordering, batching, limits and timestamps.
 
 use super::fixture::*;
 use crate::group::*;
@@ -6,7 +6,7 @@ use crate::{Priority, ProposeError, Role};
 use bytes::Bytes;
 
 #[tokio::test]
-async fn commands_are_applied_in_the_order_of_submission() {
+async fn commands_are_applied_in_submission_order() {
     let (_disk, node) = ready().await;
     let pending: Vec<_> = (0..500)
         .map(|i| node.handle.submit(Bytes::from(format!("c{i}"))).unwrap())
@@ -19,7 +19,7 @@ async fn commands_are_applied_in_the_order_of_submission() {
 }
 
 #[tokio::test]
-async fn the_age_of_the_log_is_told() {
+async fn oldest_entry_age_is_reported() {
     let (_disk, node) = ready().await;
     node.put("x").await.unwrap();
     node.until(|status| status.oldest_entry_ms.is_some()).await;
@@ -29,7 +29,7 @@ async fn the_age_of_the_log_is_told() {
 }
 
 #[tokio::test]
-async fn a_lone_command_costs_one_sync() {
+async fn single_command_costs_one_sync() {
     let (_disk, node) = ready().await;
     for i in 0..10 {
         let before = node.syncs();
@@ -66,13 +66,13 @@ async fn many_large_commands_are_split_into_entries() {
     for (i, reply) in pending.into_iter().enumerate() {
         assert_eq!(in_time(reply).await, Ok(i as u64 + 1));
     }
-    // Two commands of 400 KiB fit an entry of 1 MiB; the one of 2 MiB travels alone.
+    // Two 400 KiB commands fit in a 1 MiB entry; the 2 MiB command gets its own.
     assert_eq!(node.handle.status().last_index - last_index, 6);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn more_than_the_bound_of_commands_is_refused_at_once() {
+async fn commands_over_count_limit_are_rejected() {
     let disk = storage::MemoryDisk::new();
     let (directory, stores) = disk.open(FAMILIES).unwrap();
     let node = start_on(
@@ -85,7 +85,7 @@ async fn more_than_the_bound_of_commands_is_refused_at_once() {
     )
     .unwrap();
     in_time(node.handle.read_barrier()).await.unwrap();
-    // The whole bound; others leave some of it.
+    // Only `Vital` may use the whole limit.
     let handle = node.handle.with_priority(Priority::Vital);
     let submit = |i: usize| handle.submit(Bytes::from(i.to_string()));
     let pending: Vec<_> = (0..10).map(|i| submit(i).unwrap()).collect();
@@ -98,7 +98,7 @@ async fn more_than_the_bound_of_commands_is_refused_at_once() {
 }
 
 #[tokio::test]
-async fn commands_under_way_count_against_the_bound() {
+async fn commands_in_flight_count_against_limit() {
     let config = Config {
         proposals_count_max: 10,
         ..config()
@@ -106,16 +106,16 @@ async fn commands_under_way_count_against_the_bound() {
     let (_disk, node) = ready_with(config).await;
     let (go_tx, go_rx) = crossbeam_channel::bounded::<()>(0);
     let wait = move |_: &[u8]| {
-        // Ends when the test drops its end.
+        // Returns when the test drops the sender.
         let _ = go_rx.recv();
         Ok(())
     };
     *node.probe.on_apply.lock().unwrap() = Some(Box::new(wait));
-    // The whole bound; others leave some of it.
+    // Only `Vital` may use the whole limit.
     let handle = node.handle.with_priority(Priority::Vital);
     let submit = |i: usize| handle.submit(Bytes::from(i.to_string()));
     let mut pending: Vec<_> = (0..6).map(|i| submit(i).unwrap()).collect();
-    // Out of the queue, into the log, not yet answered.
+    // The commands have left the queue and are committed, but not answered.
     node.until(|status| status.committed_index == 2).await;
     pending.extend((6..10).map(|i| submit(i).unwrap()));
     assert_eq!(submit(10).err(), Some(ProposeError::Overloaded));
@@ -127,7 +127,7 @@ async fn commands_under_way_count_against_the_bound() {
 }
 
 #[tokio::test]
-async fn more_than_the_bound_of_bytes_is_refused_at_once() {
+async fn commands_over_byte_limit_are_rejected() {
     let disk = storage::MemoryDisk::new();
     let (directory, stores) = disk.open(FAMILIES).unwrap();
     let node = start_on(
@@ -140,7 +140,7 @@ async fn more_than_the_bound_of_bytes_is_refused_at_once() {
     )
     .unwrap();
     in_time(node.handle.read_barrier()).await.unwrap();
-    // The whole bound; others leave some of it.
+    // Only `Vital` may use the whole limit.
     let handle = node.handle.with_priority(Priority::Vital);
     let submit = |bytes: usize| handle.submit(Bytes::from(vec![b'x'; bytes]));
     let first = submit(2000).expect("one command is always admitted");
@@ -163,7 +163,7 @@ async fn more_than_the_bound_of_bytes_is_refused_at_once() {
 }
 
 #[tokio::test]
-async fn an_abandoned_command_is_applied_all_the_same() {
+async fn abandoned_command_is_still_applied() {
     let (_disk, node) = ready().await;
     drop(
         node.handle
@@ -177,7 +177,7 @@ async fn an_abandoned_command_is_applied_all_the_same() {
 }
 
 #[tokio::test]
-async fn a_reply_means_readable() {
+async fn write_is_readable_once_acknowledged() {
     let (_disk, node) = ready().await;
     for i in 0..50 {
         let number = node.put(&i.to_string()).await.unwrap();
@@ -192,10 +192,10 @@ async fn a_reply_means_readable() {
 }
 
 #[tokio::test]
-async fn read_rounds_serve_all_who_wait() {
+async fn read_rounds_serve_all_waiters() {
     let (_disk, node) = ready().await;
-    // Take the shortcut of a sole voter away, so that rounds are made.
-    let shared = Arc::clone(&node.group.rest.shared);
+    // Disable the sole voter's fast path to force read rounds.
+    let shared = Arc::clone(&node.group.workers.shared);
     for _ in 0..20 {
         shared.reads_locally.store(false, Ordering::Release);
         let readers: Vec<_> = (0..100).map(|_| node.handle.read_barrier()).collect();
@@ -208,7 +208,7 @@ async fn read_rounds_serve_all_who_wait() {
 }
 
 #[tokio::test]
-async fn stamps_never_decrease() {
+async fn timestamps_never_decrease() {
     let (_disk, node) = ready().await;
     for i in 0..20 {
         node.put(&i.to_string()).await.unwrap();
@@ -288,7 +288,7 @@ async fn status_shows_role_and_indexes() {
 }
 
 #[tokio::test]
-async fn without_a_quorum_a_command_is_refused_and_a_read_fails_in_bounded_time() {
+async fn commands_and_reads_fail_without_quorum() {
     let disk = storage::MemoryDisk::new();
     let (directory, stores) = disk.open(FAMILIES).unwrap();
     let node = start_on(

@@ -1,4 +1,4 @@
-//! Snapshots between running groups: a node that was away for long, one that joins, transfers that fail.
+//! Snapshots between running members: after a long absence, on joining, and with failed transfers.
 
 use super::fixture::*;
 use super::rig::Cluster;
@@ -9,22 +9,22 @@ use bytes::Bytes;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Keeps next to nothing in the log.
-fn forgetful() -> Config {
+/// A configuration with minimal log retention.
+fn short_retention() -> Config {
     Config {
         log_retention_entries: 5,
         ..config()
     }
 }
 
-/// Writes on the leader, and waits until no other log than a snapshot can bring anybody there.
+/// Writes on the leader and waits until its log is truncated, so that absent members need a snapshot.
 async fn write_and_truncate(cluster: &Cluster, name: &str) {
     let leader = cluster.leader().await;
     let node = &cluster.nodes[&leader];
     for number in 0..30 {
         node.put(&format!("{name} {number}"))
             .await
-            .expect("it leads");
+            .expect("it is the leader");
     }
     node.state.flush().expect("a memory disk");
     let applied = node.state.applied().index;
@@ -36,11 +36,14 @@ async fn caught_up(cluster: &Cluster, id: u64, command: &str) {
 }
 
 #[tokio::test]
-async fn a_node_that_was_away_for_long_returns_by_snapshot() {
-    let mut cluster = Cluster::start_with(&[1, 2, 3], forgetful()).await;
+async fn long_absent_member_recovers_by_snapshot() {
+    let mut cluster = Cluster::start_with(&[1, 2, 3], short_retention()).await;
     let leader = cluster.leader().await;
     let away = cluster.others(leader)[0];
-    cluster.nodes[&leader].put("early").await.expect("it leads");
+    cluster.nodes[&leader]
+        .put("early")
+        .await
+        .expect("it is the leader");
     caught_up(&cluster, away, "early").await;
     cluster.kill(away).await;
     write_and_truncate(&cluster, "missed").await;
@@ -81,20 +84,20 @@ async fn a_node_that_was_away_for_long_returns_by_snapshot() {
     cluster.nodes[&leader]
         .put("after a crash")
         .await
-        .expect("it leads");
+        .expect("it is the leader");
     cluster.converged().await;
     cluster.stop().await;
 }
 
 #[tokio::test]
-async fn a_node_joins_a_cluster_whose_log_no_longer_holds_its_beginning() {
-    let mut cluster = Cluster::start_with(&[1, 2, 3], forgetful()).await;
+async fn member_joins_after_log_truncation() {
+    let mut cluster = Cluster::start_with(&[1, 2, 3], short_retention()).await;
     let leader = cluster.leader().await;
     write_and_truncate(&cluster, "old").await;
     cluster.add(4);
     let handle = cluster.nodes[&leader].handle.clone();
     let add = handle.change_members(vec![MemberChange::AddLearner(4)], Bytes::new());
-    in_time(add).await.expect("nothing is in the way");
+    in_time(add).await.expect("the change is valid");
     caught_up(&cluster, 4, "old 29").await;
     cluster.nodes[&4]
         .until(|status| status.learners == [4])
@@ -114,8 +117,8 @@ async fn a_node_joins_a_cluster_whose_log_no_longer_holds_its_beginning() {
 }
 
 #[tokio::test]
-async fn transfers_that_fail_are_tried_again_and_writes_go_on() {
-    let mut cluster = Cluster::start_with(&[1, 2, 3], forgetful()).await;
+async fn failed_transfers_are_retried_while_writes_continue() {
+    let mut cluster = Cluster::start_with(&[1, 2, 3], short_retention()).await;
     let leader = cluster.leader().await;
     let away = cluster.others(leader)[1];
     cluster.kill(away).await;
@@ -127,7 +130,7 @@ async fn transfers_that_fail_are_tried_again_and_writes_go_on() {
         cluster.nodes[&leader]
             .put(&command)
             .await
-            .expect("it leads");
+            .expect("it is the leader");
     }
     caught_up(&cluster, away, "meanwhile 49").await;
     assert!(cluster.network.lock().expect("no panic").snapshots_sent >= 3);
@@ -136,16 +139,19 @@ async fn transfers_that_fail_are_tried_again_and_writes_go_on() {
 }
 
 #[tokio::test]
-async fn a_leader_that_was_cut_off_for_long_answers_its_waiters_and_takes_a_snapshot() {
-    let cluster = Cluster::start_with(&[1, 2, 3], forgetful()).await;
+async fn partitioned_leader_fails_waiters_and_installs_snapshot() {
+    let cluster = Cluster::start_with(&[1, 2, 3], short_retention()).await;
     let old = cluster.leader().await;
-    cluster.nodes[&old].put("before").await.expect("it leads");
+    cluster.nodes[&old]
+        .put("before")
+        .await
+        .expect("it is the leader");
     cluster.cut(old);
     let command = Bytes::from("lost");
     let pending = cluster.nodes[&old]
         .handle
         .submit(command)
-        .expect("it believes to lead");
+        .expect("it still considers itself leader");
     write_and_truncate(&cluster, "missed").await;
     cluster.heal();
     caught_up(&cluster, old, "missed 29").await;
@@ -160,14 +166,14 @@ async fn a_leader_that_was_cut_off_for_long_answers_its_waiters_and_takes_a_snap
 }
 
 #[tokio::test]
-async fn those_whose_entry_a_snapshot_swallowed_are_told_that_nobody_knows() {
-    // Left alone, node 1 would let them wait for longer than this test does.
-    let patient = Config {
+async fn entries_covered_by_snapshot_report_unknown_outcome() {
+    // A long election timeout keeps node 1's waiters from timing out during the test.
+    let slow_elections = Config {
         election: Duration::from_secs(20),
-        ..forgetful()
+        ..short_retention()
     };
-    let mut cluster = Cluster::start_with(&[1], patient).await;
-    cluster.configure(forgetful());
+    let mut cluster = Cluster::start_with(&[1], slow_elections).await;
+    cluster.configure(short_retention());
     let handle = cluster.nodes[&1].handle.clone();
     for id in [2, 3] {
         cluster.add(id);
@@ -180,7 +186,9 @@ async fn those_whose_entry_a_snapshot_swallowed_are_told_that_nobody_knows() {
     }
     cluster.cut(1);
     let last_index = handle.status().last_index;
-    let pending = handle.submit("lost".into()).expect("it believes to lead");
+    let pending = handle
+        .submit("lost".into())
+        .expect("it still considers itself leader");
     let mut changes = tokio::task::JoinSet::new();
     let changing = handle.clone();
     changes.spawn(async move {
