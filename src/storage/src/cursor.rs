@@ -1,5 +1,5 @@
-//! Positions in a scan. A [`Cursor`] hides which engine it walks, and, inside an apply batch, the
-//! merge of stored records with the batch's own writes. It allocates per scan, never per record.
+//! Scan cursors. A [`Cursor`] hides the engine and, inside an apply batch, the merging of stored records with the
+//! batch's own writes. It allocates per scan, never per record.
 
 mod map;
 mod merge;
@@ -13,10 +13,10 @@ use bytes::Bytes;
 
 /// A position in a scan.
 pub struct Cursor<'a> {
-    walk: Walk<'a>,
+    inner: Inner<'a>,
 }
 
-enum Walk<'a> {
+enum Inner<'a> {
     /// The bounds exclude everything.
     Empty,
     Rocks(RocksCursor<'a>),
@@ -26,68 +26,69 @@ enum Walk<'a> {
 
 impl<'a> Cursor<'a> {
     pub(crate) fn empty() -> Self {
-        Cursor { walk: Walk::Empty }
+        Cursor {
+            inner: Inner::Empty,
+        }
     }
 
     pub(crate) fn rocks(cursor: RocksCursor<'a>) -> Self {
         Cursor {
-            walk: Walk::Rocks(cursor),
+            inner: Inner::Rocks(cursor),
         }
     }
 
     pub(crate) fn memory(cursor: MapCursor<'a, Bytes>) -> Self {
         Cursor {
-            walk: Walk::Memory(cursor),
+            inner: Inner::Memory(cursor),
         }
     }
 
     pub(crate) fn merge(cursor: MergeCursor<'a>) -> Self {
         Cursor {
-            walk: Walk::Merge(Box::new(cursor)),
+            inner: Inner::Merge(Box::new(cursor)),
         }
     }
 
     /// Key and value at the position; `None` past the end.
     pub fn entry(&self) -> Option<(&[u8], &[u8])> {
-        match &self.walk {
-            Walk::Empty => None,
-            Walk::Rocks(cursor) => cursor.entry(),
-            Walk::Memory(cursor) => cursor.entry().map(|(key, value)| (key, value.as_ref())),
-            Walk::Merge(cursor) => cursor.entry(),
+        match &self.inner {
+            Inner::Empty => None,
+            Inner::Rocks(cursor) => cursor.entry(),
+            Inner::Memory(cursor) => cursor.entry().map(|(key, value)| (key, value.as_ref())),
+            Inner::Merge(cursor) => cursor.entry(),
         }
     }
 
     /// Moves to the next record in scan order; past the end it stays there.
     pub fn advance(&mut self) -> Result<()> {
-        match &mut self.walk {
-            Walk::Empty => Ok(()),
-            Walk::Rocks(cursor) => cursor.advance(),
-            Walk::Memory(cursor) => {
+        match &mut self.inner {
+            Inner::Empty => Ok(()),
+            Inner::Rocks(cursor) => cursor.advance(),
+            Inner::Memory(cursor) => {
                 cursor.advance();
                 Ok(())
             }
-            Walk::Merge(cursor) => cursor.advance(),
+            Inner::Merge(cursor) => cursor.advance(),
         }
     }
 
-    /// Jumps to the first record at or beyond `key` in scan order, never leaving the scan's bounds.
-    /// May jump backwards.
+    /// Seeks to the first record at or after `key` in scan order, within the scan's bounds. May move backwards.
     pub fn seek(&mut self, key: &[u8]) -> Result<()> {
-        match &mut self.walk {
-            Walk::Empty => Ok(()),
-            Walk::Rocks(cursor) => cursor.seek(key),
-            Walk::Memory(cursor) => {
+        match &mut self.inner {
+            Inner::Empty => Ok(()),
+            Inner::Rocks(cursor) => cursor.seek(key),
+            Inner::Memory(cursor) => {
                 cursor.seek(key);
                 Ok(())
             }
-            Walk::Merge(cursor) => cursor.seek(key),
+            Inner::Merge(cursor) => cursor.seek(key),
         }
     }
 }
 
-/// Bounds that no key can satisfy. Checked before any engine sees them, because an inverted range
-/// panics in an ordered map and is undefined in RocksDB.
-pub(crate) fn excludes_everything(start: &[u8], end: Option<&[u8]>) -> bool {
+/// Whether the range is empty. Checked before an engine sees it, because an inverted range panics in a `BTreeMap` and
+/// is undefined in RocksDB.
+pub(crate) fn is_empty_range(start: &[u8], end: Option<&[u8]>) -> bool {
     end.is_some_and(|end| start >= end)
 }
 

@@ -1,6 +1,5 @@
-//! Why a storage operation failed. A variant of [`Error`] names the operation; its source names the
-//! cause. Callers branch on the few control-flow variants and on the two questions that decide what
-//! an operator must do: is the data damaged, is the disk full.
+//! Storage errors. A variant of [`Error`] names the operation, and its source names the cause. Callers match on the few
+//! control-flow variants and on the two conditions that need an operator: corruption and a full disk.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,20 +10,20 @@ pub type Result<T> = std::result::Result<T, Error>;
 /// A storage operation that failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Another process (or another opening in this one) holds the directory.
+    /// The directory is locked by another process, or already open in this one.
     #[error("data directory {} is in use by another process", path.display())]
     Locked {
         /// The data directory.
         path: PathBuf,
     },
-    /// The directory was written by a program that lays data out differently.
-    #[error("data directory {} has format {found}, this program reads format {supported}", path.display())]
+    /// The directory has a format version that this binary does not support.
+    #[error("data directory {} has format {found}, this binary reads format {supported}", path.display())]
     FormatUnknown {
         /// The data directory.
         path: PathBuf,
-        /// What its FORMAT file says.
+        /// The version in its FORMAT file.
         found: String,
-        /// The one version this program reads and writes.
+        /// The only version that this binary supports.
         supported: u32,
     },
     /// The path cannot serve as a data directory; nothing in it was changed.
@@ -38,9 +37,9 @@ pub enum Error {
     /// A file operation in the data directory failed.
     #[error("{operation} {}", path.display())]
     File {
-        /// What was tried, as a verb phrase.
+        /// The operation, as a verb phrase.
         operation: &'static str,
-        /// On which file or directory.
+        /// The file or directory.
         path: PathBuf,
         /// Why it failed.
         #[source]
@@ -64,8 +63,8 @@ pub enum Error {
     /// Making the state durable failed. The database takes no more writes.
     #[error("flush the database")]
     Flush(#[source] EngineError),
-    /// Giving disk space back failed; nothing is lost.
-    #[error("give disk space back")]
+    /// Reclaiming disk space failed; no data is lost.
+    #[error("reclaim disk space")]
     Reclaim(#[source] EngineError),
     /// Copying the state failed; the state itself is untouched.
     #[error("checkpoint the database to {}", path.display())]
@@ -79,8 +78,8 @@ pub enum Error {
     /// Writing the identity to the simulated disk failed.
     #[error("write the identity")]
     SaveIdentity(#[source] EngineError),
-    /// Stored bytes are not what was written.
-    #[error("stored data is damaged: {0}")]
+    /// Stored data is corrupt.
+    #[error("stored data is corrupt: {0}")]
     Corrupt(String),
     /// An earlier write failed, so what is on disk is unknown until the store is opened again.
     #[error("the database refuses writes because an earlier write failed")]
@@ -88,13 +87,13 @@ pub enum Error {
     /// Another snapshot is being received.
     #[error("another snapshot is being received")]
     StagingBusy,
-    /// What was received is not the snapshot that was sent, or not for this program.
-    #[error("the snapshot is damaged or foreign: {0}")]
+    /// The received snapshot is corrupt, or incompatible with this binary.
+    #[error("the snapshot is corrupt or incompatible: {0}")]
     BadSnapshot(String),
     /// The log no longer holds the record.
     #[error("log record {requested} was truncated, the first one is {first}")]
     Compacted {
-        /// Index that was asked for.
+        /// The requested index.
         requested: u64,
         /// Lowest index still held.
         first: u64,
@@ -102,7 +101,7 @@ pub enum Error {
     /// The log does not hold the record yet.
     #[error("log record {requested} is not written, the last one is {last}")]
     Unavailable {
-        /// Index that was asked for.
+        /// The requested index.
         requested: u64,
         /// Highest index held.
         last: u64,
@@ -118,13 +117,13 @@ pub enum Error {
 }
 
 impl Error {
-    /// The stored data is damaged: the node must stop and be repaired from its peers.
+    /// Whether stored data is corrupt. The member must stop and be repaired from its peers.
     pub fn is_corruption(&self) -> bool {
         matches!(self, Error::Corrupt(_))
             || matches!(self.engine(), Some(EngineError::Corruption(_)))
     }
 
-    /// The disk is full: freeing space and starting again helps.
+    /// Whether the disk is full. Freeing space and restarting recovers.
     pub fn is_no_space(&self) -> bool {
         match self {
             Error::File { source, .. } => matches!(
@@ -135,7 +134,7 @@ impl Error {
         }
     }
 
-    /// The simulated machine lost power during or before this operation.
+    /// Whether the simulated machine lost power during or before this operation.
     pub fn is_power_loss(&self) -> bool {
         matches!(self.engine(), Some(EngineError::PowerLost))
     }
@@ -154,7 +153,7 @@ impl Error {
     }
 }
 
-/// What the database (or its in-memory twin) reported.
+/// An error reported by RocksDB or the in-memory engine.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {
     /// A checksum or an invariant of the files does not hold.
@@ -181,15 +180,14 @@ impl From<rocksdb::Error> for EngineError {
     fn from(error: rocksdb::Error) -> Self {
         let kind = error.kind();
         let message = error.into_string();
-        // RocksDB keeps no sub-code across its C interface; the two causes an operator acts on
-        // differently are told apart by the operating system's text inside the message.
-        let says = |text: &str| message.contains(text);
+        // RocksDB's C API drops the sub-code, so a full disk and a held lock are recognized by the message text.
+        let mentions = |text: &str| message.contains(text);
         match kind {
             rocksdb::ErrorKind::Corruption => EngineError::Corruption(message),
-            _ if says("No space left on device") || says("Disk quota exceeded") => {
+            _ if mentions("No space left on device") || mentions("Disk quota exceeded") => {
                 EngineError::NoSpace(message)
             }
-            rocksdb::ErrorKind::IOError if says("lock file") || says("lock hold by") => {
+            rocksdb::ErrorKind::IOError if mentions("lock file") || mentions("lock hold by") => {
                 EngineError::Locked(message)
             }
             rocksdb::ErrorKind::IOError => EngineError::Io(message),
@@ -203,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn damage_and_full_disk_are_told_apart() {
+    fn corruption_and_full_disk_are_distinguished() {
         let corrupt = Error::Get(EngineError::Corruption("block checksum".into()));
         assert!(corrupt.is_corruption() && !corrupt.is_no_space());
         let full = Error::Write(EngineError::NoSpace("wal".into()));

@@ -1,7 +1,7 @@
-//! What this crate decodes, behind one door for the fuzz targets in `fuzz/`. Compiled for them and for the tests, which
-//! read the same corpus again; the product does not contain this module.
+//! Entry points for the fuzz targets in `fuzz/`, covering this crate's decoders. Also compiled for tests, which replay
+//! the corpus; not part of the product.
 //!
-//! Most of it carries checksums that no fuzzer guesses, so they are put right here: what is tried is what lies behind.
+//! A fuzzer cannot guess checksums, so they are corrected here in order to reach the code behind them.
 
 use crate::data_dir::fuzz_identity;
 use crate::state::fuzz_chunks;
@@ -9,11 +9,10 @@ use crate::state::fuzz_chunks;
 /// A decoder, and the name of its corpus.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// All of them.
+/// All fuzz targets.
 pub const TARGETS: &[Target] = &[("snapshots", snapshots)];
 
-/// The identity of a data directory, or the chunks of a snapshot, each behind its length, taken in as from another
-/// node.
+/// Decodes the input as an identity slot or as length-prefixed snapshot chunks, depending on its first byte.
 pub fn snapshots(bytes: &[u8]) {
     match bytes.split_first() {
         Some((0, rest)) => fuzz_identity(rest),
@@ -22,7 +21,7 @@ pub fn snapshots(bytes: &[u8]) {
     }
 }
 
-/// Cuts a text into pieces, each behind its length of two bytes; the last is what is left.
+/// Splits the input into pieces with a two-byte length prefix. The last piece may be cut short.
 fn pieces(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (length, rest) = bytes.split_first_chunk::<2>()?;
@@ -39,7 +38,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn the_corpus_of_the_fuzz_targets_is_survived() {
+    fn fuzz_corpus_does_not_panic() {
         for (name, decode) in TARGETS {
             let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus");
             let inputs = std::fs::read_dir(corpus.join(name)).expect("every target has a corpus");

@@ -1,14 +1,14 @@
-//! Bytes and durability. This crate keeps ordered bytes in named families, on RocksDB or on an
-//! in-memory twin that can inject faults, behind two narrow interfaces:
+//! Durable ordered key-value storage in named column families, on RocksDB or on an in-memory engine with fault
+//! injection. There are two narrow interfaces:
 //!
-//! * [`LogStore`]: numbered records and a few named values; every write may be synced. The Raft log.
-//! * [`StateStore`]: families of keys that change only through an [`ApplyBatch`], which carries the
-//!   applied index in the same atomic batch as the change. Not synced: replayed from the log.
+//! - [`LogStore`]: the Raft log, with numbered records and a few named values. Any write can be synced.
+//! - [`StateStore`]: column families that change only through an [`ApplyBatch`], which stores the applied index
+//!   atomically with the change. Not synced: it is replayed from the log.
 //!
-//! [`DataDir`] is the directory both live in, with its lock, format version and identity file;
-//! [`MemoryDisk`] is the same thing in memory, for tests and simulation.
+//! [`DataDir`] is the directory that holds both, with its lock, format version and identity file. [`MemoryDisk`] is its
+//! in-memory equivalent for tests and simulation.
 //!
-//! It knows nothing of Raft messages, protobuf or the meaning of a key.
+//! This crate knows nothing about Raft messages, protobuf or the meaning of keys.
 
 mod cursor;
 mod data_dir;

@@ -1,6 +1,5 @@
-//! The log: numbered records without holes, and a few named values written with them. A record lies
-//! at its index (big-endian) as a checksum followed by its payload. What a record means is not known
-//! here.
+//! The log: contiguously numbered records, and a few named values written atomically with them. A record's key is its
+//! big-endian index, and its value is a checksum followed by the opaque payload.
 
 mod stamp;
 
@@ -20,7 +19,7 @@ pub(crate) const LOG_FAMILY: Family = Family("log");
 pub(crate) const META_FAMILY: Family = Family("meta");
 pub(crate) const LOG_FAMILIES: &[Family] = &[LOG_FAMILY, META_FAMILY];
 
-/// Named values live behind this prefix, so that none can collide with a key of our own.
+/// Key prefix of named values, which keeps them from colliding with the store's own keys.
 const VALUE_PREFIX: &[u8] = b"value/";
 const FIRST_KEY: &[u8] = b"first_index";
 const BOUNDARY_NAME: &str = "boundary";
@@ -32,22 +31,22 @@ const FIRST_INDEX: u64 = 1;
 /// Record of the log: `payload` is opaque. A CRC guards each record on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Position in the log; the first record ever has 1.
+    /// Position in the log, starting at 1.
     pub index: u64,
-    /// What the caller wrote.
+    /// The caller's data.
     pub payload: Bytes,
 }
 
 /// One atomic, optionally synced, write of the log.
 #[derive(Default, Debug)]
 pub struct LogWrite {
-    /// Contiguous; may start at or below the last index: then the old suffix from there is replaced.
+    /// Contiguous records. If they start at or below the last index, they replace the suffix from there on.
     pub records: Vec<Record>,
     /// Named values, e.g. `("hard_state", bytes)`.
     pub values: Vec<(&'static str, Bytes)>,
 }
 
-/// Shared, cheap to clone. Meant for one writer; several take turns.
+/// The log store. Cheap to clone. Designed for one writer; concurrent writes are serialized.
 #[derive(Clone)]
 pub struct LogStore {
     shared: Arc<Shared>,
@@ -55,17 +54,17 @@ pub struct LogStore {
 
 struct Shared {
     engine: Engine,
-    /// Bounds of the log, moved after the write that moves them. While a write replaces records
-    /// they may promise what is gone: `read` looks again before it calls that damage.
+    /// Bounds of the log, updated after each write. They may be stale while a write replaces records, so `read` retries
+    /// before reporting corruption.
     first: AtomicU64,
     last: AtomicU64,
-    /// Held while a write is under way.
+    /// Held during a write.
     writing: Mutex<Stamper>,
 }
 
 impl LogStore {
-    /// Takes over an opened engine and finds the bounds. Does not read the whole log; a damaged
-    /// record is found when it is read.
+    /// Wraps an open engine and finds the log's bounds. Does not scan the log: a corrupt record is detected when it is
+    /// read.
     pub(crate) fn open(engine: Engine, stamper: Stamper) -> Result<LogStore> {
         let latest = engine.latest();
         let first = match latest.get(META_FAMILY, FIRST_KEY)? {
@@ -100,20 +99,20 @@ impl LogStore {
         self.shared.first.load(Ordering::Acquire)
     }
 
-    /// Highest index written (not: synced).
+    /// Highest index written, whether synced or not.
     pub fn last_index(&self) -> u64 {
         self.shared.last.load(Ordering::Acquire)
     }
 
-    /// Records of `range`, at least one if present, then while the sum of payload bytes stays within
-    /// `bytes_max`. [`Error::Compacted`] below the first index, [`Error::Unavailable`] beyond the
-    /// last, [`Error::Corrupt`] for a record that is missing or not what was written.
+    /// Reads the records in `range`, up to `bytes_max` payload bytes but at least one. Fails with [`Error::Compacted`]
+    /// below the first index, [`Error::Unavailable`] beyond the last, and [`Error::Corrupt`] for a missing or corrupt
+    /// record.
     pub fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Record>> {
         match self.try_read(&range, bytes_max) {
-            // A writer may have replaced the suffix between the check of the bounds and the read.
-            // Only what is still wrong with the writer held off is damage.
+            // A writer may have replaced the suffix between the bounds check and the read. Retry under the write lock
+            // before reporting corruption.
             Err(Error::Corrupt(_)) => {
-                let _turn = self.writing();
+                let _guard = self.writing();
                 self.try_read(&range, bytes_max)
             }
             done => done,
@@ -161,8 +160,8 @@ impl LogStore {
         Ok(records)
     }
 
-    /// The value written last under `name`. `"boundary"` is what
-    /// [`truncate_prefix`](Self::truncate_prefix) was given.
+    /// The latest value stored under `name`. `"boundary"` is the value passed to
+    /// [`truncate_prefix`](Self::truncate_prefix).
     pub fn value(&self, name: &str) -> Result<Option<Bytes>> {
         let key = value_key(name);
         let Some(sealed) = self.shared.engine.latest().get(META_FAMILY, &key)? else {
@@ -174,11 +173,11 @@ impl LogStore {
         }
     }
 
-    /// Reads the whole log and checks every checksum. Blocks; stops early once `go_on` returns false.
+    /// Reads the whole log and checks every checksum. Blocks; stops early once `keep_going` returns false.
     ///
     /// # Errors
     /// One for which [`Error::is_corruption`] holds if a record or value is corrupt or missing.
-    pub fn verify(&self, go_on: impl Fn() -> bool) -> Result<()> {
+    pub fn verify(&self, keep_going: impl Fn() -> bool) -> Result<()> {
         let view = self.shared.engine.bulk_view();
         let mut values = view.scan(META_FAMILY, &[], None, Order::Forward)?;
         while let Some((key, value)) = values.entry() {
@@ -190,7 +189,7 @@ impl LogStore {
         }
         let mut previous = None;
         let mut records = view.scan(LOG_FAMILY, &[], None, Order::Forward)?;
-        while let Some((key, sealed)) = records.entry().filter(|_| go_on()) {
+        while let Some((key, sealed)) = records.entry().filter(|_| keep_going()) {
             let index = index_of(key)?;
             if unseal(key, sealed).is_none() {
                 return Err(Error::Corrupt(format!(
@@ -209,9 +208,9 @@ impl LogStore {
         Ok(())
     }
 
-    /// One batch; with `sync`, durable when it returns, and with it everything written before.
-    /// Refuses a hole with [`Error::Gap`], also into an empty log, and then writes nothing. After
-    /// any other error the log takes no more writes.
+    /// Writes one atomic batch. With `sync`, it and all earlier writes are durable on return. A write that would leave
+    /// a gap, even in an empty log, fails with [`Error::Gap`] and writes nothing. After an engine error, the log
+    /// accepts no more writes.
     pub fn write(&self, write: &LogWrite, sync: bool) -> Result<()> {
         let mut stamper = self.writing();
         let (first, last) = (self.first_index(), self.last_index());
@@ -253,10 +252,9 @@ impl LogStore {
         Ok(())
     }
 
-    /// Forgets records below `first`. `boundary` (what the caller must remember of record
-    /// `first - 1`) is stored as value `"boundary"` in the same batch. Nothing happens when `first`
-    /// does not lie above the first index; `first` may be one beyond the last record and no more.
-    /// Durable when it returns.
+    /// Durably deletes the records below `first`. `boundary` (the caller's metadata for record `first - 1`) is stored
+    /// as the value `"boundary"` in the same batch. Does nothing unless `first` is above the first index. `first` may
+    /// be at most one beyond the last record.
     pub fn truncate_prefix(&self, first: u64, boundary: &[u8]) -> Result<()> {
         let mut stamper = self.writing();
         let (old_first, last) = (self.first_index(), self.last_index());
@@ -282,17 +280,16 @@ impl LogStore {
             },
             put_value(BOUNDARY_NAME, boundary),
         ];
-        // Synced: files are dropped next, and a power failure must not bring back a log whose
-        // head they held.
+        // Synced because files are dropped next: a power failure must not bring back a log that starts in them.
         stamper.write(&self.shared.engine, changes, Durability::Synced)?;
         self.shared.first.store(first, Ordering::Release);
         let (from, to) = (key(old_first), key(first - 1));
         self.shared.engine.release(LOG_FAMILY, &from, &to)
     }
 
-    /// Empties the log and makes the state `generation` the one that counts, in one synced write: the
-    /// snapshot behind that state replaces everything up to `first - 1`. `values` are stored with it; the
-    /// boundary (see [`truncate_prefix`](Self::truncate_prefix)) must be among them.
+    /// Empties the log and makes `generation` the current state, in one synced write. That state's snapshot replaces
+    /// all records up to `first - 1`. `values` are stored in the same write and must include the boundary (see
+    /// [`truncate_prefix`](Self::truncate_prefix)).
     pub(crate) fn reset(
         &self,
         first: u64,
@@ -321,7 +318,7 @@ impl LogStore {
         self.shared.engine.release(LOG_FAMILY, &from, &to)
     }
 
-    /// Which state belongs to this log; 0 for the one a node starts with.
+    /// The state generation that belongs to this log; 0 until a snapshot is installed.
     pub(crate) fn state_generation(&self) -> Result<u64> {
         match self.value(GENERATION_NAME)? {
             None => Ok(0),
@@ -334,8 +331,8 @@ impl LogStore {
 
     fn writing(&self) -> MutexGuard<'_, Stamper> {
         // A panic under the lock leaves the engine's batch atomic, and at worst skips a write number.
-        let turn = self.shared.writing.lock();
-        turn.unwrap_or_else(PoisonError::into_inner)
+        let guard = self.shared.writing.lock();
+        guard.unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -366,8 +363,8 @@ fn check_contiguous(records: &[Record], first: u64, last: u64) -> Result<()> {
     Ok(())
 }
 
-/// Index of the lowest (Forward) or highest (Reverse) record, which must be intact: the end of the
-/// log is where a failing disk shows first.
+/// Index of the lowest (`Forward`) or highest (`Reverse`) record. Verifies its checksum, because a failing disk shows
+/// first at the end of the log.
 fn end_of(latest: &EngineView<'_>, order: Order) -> Result<Option<u64>> {
     let cursor = latest.scan(LOG_FAMILY, &[], None, order)?;
     let Some((key, sealed)) = cursor.entry() else {
@@ -384,9 +381,11 @@ fn end_of(latest: &EngineView<'_>, order: Order) -> Result<Option<u64>> {
 
 fn index_of(bytes: &[u8]) -> Result<u64> {
     match bytes.try_into().map(u64::from_be_bytes) {
-        // The highest number is left free, so that one past the last index is a number too.
+        // `u64::MAX` is excluded so that `last + 1` cannot overflow.
         Ok(index) if (FIRST_INDEX..u64::MAX).contains(&index) => Ok(index),
-        _ => Err(Error::Corrupt(format!("{bytes:02x?} is no log index"))),
+        _ => Err(Error::Corrupt(format!(
+            "{bytes:02x?} is not a valid log index"
+        ))),
     }
 }
 
@@ -407,7 +406,7 @@ fn put_value(name: &str, value: &[u8]) -> Change<'static> {
     }
 }
 
-/// Checksum over key and payload, then the payload: a record at a wrong key is damage too.
+/// Prefixes the payload with a checksum over key and payload, which also detects a record under the wrong key.
 fn seal(key: &[u8], payload: &[u8]) -> Cow<'static, [u8]> {
     let checksum = crc32c::crc32c_append(crc32c::crc32c(key), payload);
     let mut sealed = Vec::with_capacity(CHECKSUM_BYTES + payload.len());

@@ -1,10 +1,10 @@
-//! What every reader of the state offers, whatever it reads from: a snapshot, or a batch with its
-//! own uncommitted writes. The state machine is written against this trait alone.
+//! The read interface shared by snapshots and by batches with uncommitted writes. State machines read only through this
+//! trait.
 
 use crate::{Cursor, Result};
 use bytes::Bytes;
 
-/// A named, separately ordered set of keys.
+/// A column family: a named, separately ordered set of keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Family(pub &'static str);
 
@@ -17,10 +17,10 @@ pub enum Order {
     Reverse,
 }
 
-/// What both a [`View`](crate::View) and an [`ApplyBatch`](crate::ApplyBatch) offer to readers.
+/// Read access to a [`View`](crate::View) or an [`ApplyBatch`](crate::ApplyBatch).
 ///
 /// # Panics
-/// Every method panics when `family` was not named at opening: that is a bug of the caller.
+/// Every method panics if `family` was not declared when the store was opened.
 pub trait Read {
     /// The value at `key`, or `None`.
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>>;
@@ -30,8 +30,7 @@ pub trait Read {
         Ok(self.get(family, key)?.is_some())
     }
 
-    /// Cursor over `start..end` (`end` None = to the end of the family), positioned on the first
-    /// record in `order` (Reverse: the last record below `end`).
+    /// Returns a cursor over `start..end` (unbounded if `end` is `None`), positioned on the first record in `order`.
     fn scan(
         &self,
         family: Family,
@@ -40,8 +39,8 @@ pub trait Read {
         order: Order,
     ) -> Result<Cursor<'_>>;
 
-    /// What `derive` makes of the state. A reader of a state that stands still may remember one such value and
-    /// hand it out again, so it must depend on nothing else.
+    /// Computes a value from the state. An immutable view may cache one such value, so `derive` must depend on nothing
+    /// but the state.
     fn derived<T, F>(&self, derive: F) -> Result<T>
     where
         Self: Sized,

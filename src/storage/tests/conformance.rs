@@ -1,5 +1,4 @@
-//! One suite of cases that every engine must pass: what is said of the stores holds whether they
-//! run on RocksDB or on the in-memory twin, so tests on the twin speak for production.
+//! Conformance suite that both engines must pass, so that tests on the in-memory engine also hold for RocksDB.
 
 mod conformance {
     pub mod corruption;

@@ -1,9 +1,8 @@
-//! A crash, an error or a full disk at every single storage operation of a small node's life. Goal:
-//! whatever the operation and whatever the disk kept of the unsynced bytes, the node opens again
-//! with everything it was promised, and log, state and identity fit together.
+//! Injects a crash, an I/O error or a full disk at every storage operation of a small workload. Whatever unsynced data
+//! survives, the node must reopen with all acknowledged writes and a consistent log, state and identity.
 //!
-//! Method: the in-memory twin numbers every storage operation. The workload runs once to count them,
-//! then once for each operation and each way to fail.
+//! The in-memory disk numbers every storage operation. The workload runs once to count them, then once per operation
+//! and failure mode.
 
 use std::collections::BTreeSet;
 use storage::{
@@ -16,7 +15,7 @@ const OTHER: Family = Family("other");
 const FAMILIES: &[Family] = &[KEYS, OTHER];
 const ROUNDS: u64 = 12;
 
-/// What the workload was promised by operations that returned.
+/// The durability guaranteed by the operations that succeeded.
 #[derive(Clone, Copy, Debug, Default)]
 struct Promised {
     /// Highest synced log index.
@@ -25,7 +24,7 @@ struct Promised {
     flushed: u64,
     /// Watermark of the last saved identity.
     watermark: u64,
-    /// Highest first index that a truncation returned for.
+    /// First index after the last successful truncation.
     first: u64,
 }
 
@@ -36,8 +35,8 @@ fn record(index: u64) -> Record {
     }
 }
 
-/// One round of a node: log two records (the second write unsynced until the next), apply the
-/// synced ones, now and then flush, truncate, save the identity.
+/// One round: append two synced records and an unsynced one, apply the synced ones, sometimes flush and truncate, then
+/// save the identity.
 fn round(opened: &mut (DataDir, Stores), promised: &mut Promised) -> Result<()> {
     let (directory, stores) = opened;
     let next = stores.log.last_index() + 1;
@@ -95,7 +94,7 @@ fn run(disk: &MemoryDisk, promised: &mut Promised) -> Result<()> {
     Ok(())
 }
 
-/// The node after the crash: nothing promised is missing, nothing fits badly.
+/// Checks after a crash that no acknowledged write is missing and that the stores are consistent.
 fn check(disk: &MemoryDisk, promised: Promised) -> Result<()> {
     let (directory, stores) = disk.open(FAMILIES)?;
     let (first, last) = (stores.log.first_index(), stores.log.last_index());
@@ -121,7 +120,7 @@ fn check(disk: &MemoryDisk, promised: Promised) -> Result<()> {
     }
     let word = (applied.index > 0).then(|| applied.index.to_be_bytes().to_vec());
     let count = view.get(OTHER, b"count")?.map(|count| count.to_vec());
-    assert_eq!(count, word, "the position and its change are apart");
+    assert_eq!(count, word, "the position does not match the data");
     assert_eq!(stores.conf_state.map(|state| state.to_vec()), word);
     let watermark = directory
         .identity()
@@ -154,7 +153,7 @@ fn sweep(fault: Fault, crashes: impl Fn(u64) -> Vec<Crash>) {
             disk.heal();
             disk.crash(crash);
             check(&disk, promised).expect("the node opens and reads");
-            // The node goes on from there, and a clean stop loses nothing.
+            // The node continues to work after recovery.
             let mut opened = disk.open(FAMILIES).expect("the node opens again");
             round(&mut opened, &mut promised).expect("the disk is healthy");
         }
@@ -172,7 +171,7 @@ fn power_loss_at_every_operation() {
 }
 
 #[test]
-fn an_input_output_error_at_every_operation() {
+fn io_error_at_every_operation() {
     sweep(Fault::Io, |operation| {
         vec![
             Crash::LoseUnsynced,
@@ -183,7 +182,7 @@ fn an_input_output_error_at_every_operation() {
 }
 
 #[test]
-fn a_full_disk_at_every_operation() {
+fn full_disk_at_every_operation() {
     sweep(Fault::NoSpace, |operation| {
         vec![
             Crash::LoseUnsynced,
@@ -194,7 +193,7 @@ fn a_full_disk_at_every_operation() {
 }
 
 #[test]
-fn a_disk_that_fills_up_at_any_byte_says_so() {
+fn full_disk_is_reported_at_any_capacity() {
     let disk = MemoryDisk::new();
     run(&disk, &mut Promised::default()).expect("nothing fails on a healthy disk");
     for capacity in (0..disk.written_bytes()).step_by(37) {
@@ -210,7 +209,7 @@ fn a_disk_that_fills_up_at_any_byte_says_so() {
 }
 
 #[test]
-fn after_a_failed_sync_nothing_more_is_written() -> Result<()> {
+fn failed_sync_poisons_store() -> Result<()> {
     let disk = MemoryDisk::new();
     let (_directory, mut stores) = disk.open(FAMILIES)?;
     let write = LogWrite {
@@ -220,7 +219,7 @@ fn after_a_failed_sync_nothing_more_is_written() -> Result<()> {
     disk.fail_at(1, Fault::Io);
     let failed = stores.log.write(&write, true);
     assert!(matches!(failed, Err(Error::Write(_))), "{failed:?}");
-    // The device is fine again, and that must not matter: the kernel may have dropped the pages.
+    // Writes must still fail although the device has recovered: the kernel may have dropped the pages.
     let again = stores.log.write(&write, true);
     assert!(matches!(again, Err(Error::Poisoned)), "{again:?}");
     assert_eq!(disk.operations(), 1, "the disk was not even asked");
@@ -241,7 +240,7 @@ fn after_a_failed_sync_nothing_more_is_written() -> Result<()> {
 }
 
 #[test]
-fn stores_of_a_dead_process_write_nothing() -> Result<()> {
+fn stores_from_before_crash_cannot_write() -> Result<()> {
     let disk = MemoryDisk::new();
     let (mut directory, dead) = disk.open(FAMILIES)?;
     assert!(matches!(disk.open(FAMILIES), Err(Error::Locked { .. })));
@@ -260,7 +259,7 @@ fn stores_of_a_dead_process_write_nothing() -> Result<()> {
 }
 
 #[test]
-fn without_power_nothing_works_and_nothing_is_written() -> Result<()> {
+fn all_operations_fail_after_power_loss() -> Result<()> {
     let disk = MemoryDisk::new();
     let (mut directory, stores) = disk.open(FAMILIES)?;
     disk.fail_at(1, Fault::PowerLoss);
@@ -286,7 +285,7 @@ fn without_power_nothing_works_and_nothing_is_written() -> Result<()> {
 }
 
 #[test]
-fn a_killed_process_leaves_its_whole_log_and_a_beginning_of_its_state() {
+fn killed_process_keeps_log_and_state_prefix() {
     let left = |seed| {
         let (disk, mut promised) = (MemoryDisk::new(), Promised::default());
         let mut opened = disk.open(FAMILIES).expect("a new disk opens");
@@ -307,7 +306,7 @@ fn a_killed_process_leaves_its_whole_log_and_a_beginning_of_its_state() {
 }
 
 #[test]
-fn the_same_seed_keeps_the_same_bytes() {
+fn same_seed_keeps_same_bytes() {
     let trace = |seed| {
         let disk = MemoryDisk::new();
         disk.fail_at(40, Fault::PowerLoss);

@@ -1,5 +1,5 @@
-//! A crash, an error or a full disk at every storage operation of receiving and installing a snapshot: the node
-//! opens with the whole old state and its log, or with the whole new one.
+//! Injects a crash, an I/O error or a full disk at every storage operation of receiving and installing a snapshot. The
+//! node must reopen with either the complete old state and log or the complete new state.
 
 use storage::{
     Applied, Crash, Error, Family, Fault, LogWrite, MemoryDisk, Read, Record, Result, Stores,
@@ -23,7 +23,7 @@ fn apply(stores: &mut Stores, index: u64, value: &[u8]) -> Result<()> {
 fn snapshot() -> Vec<Vec<u8>> {
     let disk = MemoryDisk::new();
     let (_directory, mut stores) = disk.open(FAMILIES).expect("a new disk");
-    apply(&mut stores, NEW_INDEX, b"new").expect("no fault is planted");
+    apply(&mut stores, NEW_INDEX, b"new").expect("no fault is injected");
     let snapshot = stores.state.snapshot().expect("there is a state");
     let chunks = snapshot.chunks();
     chunks
@@ -42,9 +42,12 @@ fn old_node(disk: &MemoryDisk) {
         records: (1..=OLD_INDEX).map(record).collect(),
         values: Vec::new(),
     };
-    stores.log.write(&write, true).expect("no fault is planted");
-    apply(&mut stores, OLD_INDEX, b"old").expect("no fault is planted");
-    stores.state.flush().expect("no fault is planted");
+    stores
+        .log
+        .write(&write, true)
+        .expect("no fault is injected");
+    apply(&mut stores, OLD_INDEX, b"old").expect("no fault is injected");
+    stores.state.flush().expect("no fault is injected");
 }
 
 fn receive(disk: &MemoryDisk, chunks: &[Vec<u8>]) -> Result<()> {
@@ -90,12 +93,12 @@ fn is_new(disk: &MemoryDisk) -> bool {
 }
 
 #[test]
-fn a_fault_at_any_operation_leaves_the_old_or_the_new_state() {
+fn fault_at_any_operation_leaves_old_or_new_state() {
     let chunks = snapshot();
     let disk = MemoryDisk::new();
     old_node(&disk);
     let begin = disk.operations();
-    receive(&disk, &chunks).expect("no fault is planted");
+    receive(&disk, &chunks).expect("no fault is injected");
     let end = disk.operations();
     assert!(end - begin >= 4, "the sweep has something to sweep");
     let (mut old, mut new) = (0, 0);
@@ -135,12 +138,15 @@ fn a_fault_at_any_operation_leaves_the_old_or_the_new_state() {
 }
 
 #[test]
-fn a_full_disk_while_receiving_does_not_hurt_the_state_in_use() {
+fn full_disk_while_staging_leaves_current_state_usable() {
     let chunks = snapshot();
     let disk = MemoryDisk::new();
     old_node(&disk);
     let (_directory, mut stores) = disk.open(FAMILIES).expect("a closed disk");
-    let mut stage = stores.state.stage().expect("nobody stages");
+    let mut stage = stores
+        .state
+        .stage()
+        .expect("no other snapshot is being staged");
     disk.fail_at(disk.operations() + 1, Fault::NoSpace);
     let full = chunks.iter().try_for_each(|chunk| stage.push(chunk));
     assert!(matches!(full, Err(Error::Write(_))), "{full:?}");
@@ -150,16 +156,19 @@ fn a_full_disk_while_receiving_does_not_hurt_the_state_in_use() {
 }
 
 #[test]
-fn a_snapshot_whose_installation_failed_is_left_to_the_next_opening() {
+fn failed_install_is_resolved_on_next_open() {
     let chunks = snapshot();
     let disk = MemoryDisk::new();
     old_node(&disk);
     let (directory, mut stores) = disk.open(FAMILIES).expect("a closed disk");
-    let mut stage = stores.state.stage().expect("nobody stages");
+    let mut stage = stores
+        .state
+        .stage()
+        .expect("no other snapshot is being staged");
     let pushed = chunks.iter().try_for_each(|chunk| stage.push(chunk));
-    pushed.expect("no fault is planted");
+    pushed.expect("no fault is injected");
     let staged = stage.finish().expect("it is whole");
-    // The write that makes it count reaches the disk, and nobody is told so.
+    // The write that switches generations reaches the disk, but reports an error.
     disk.fail_at(disk.operations() + 1, Fault::Io);
     let values = [("boundary", "1".into())];
     let installed = stores.writer.install(staged, &stores.log, &values);

@@ -1,13 +1,13 @@
 //! A scan over an ordered map: the records of the in-memory engine, or the writes of a batch.
 
-use super::excludes_everything;
+use super::is_empty_range;
 use crate::Order;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Range;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Keys of one family in order. Copies of a table share them.
+/// The sorted keys of one column family. Clones of a table share the keys.
 pub(crate) type Table<V> = BTreeMap<Arc<[u8]>, V>;
 
 /// Walks `start..end` of a map in one direction.
@@ -28,7 +28,7 @@ impl<'a, V> MapCursor<'a, V> {
         end: Option<&[u8]>,
         order: Order,
     ) -> MapCursor<'a, V> {
-        assert!(!excludes_everything(start, end), "bounds are checked first");
+        assert!(!is_empty_range(start, end), "bounds are checked first");
         let upper = end.map_or(Bound::Unbounded, Bound::Excluded);
         let mut cursor = MapCursor {
             table,

@@ -1,5 +1,5 @@
-//! A scan inside an apply batch: stored records, overlaid with what the batch wrote. A write of the
-//! batch hides the stored record of the same key; a delete hides it without a replacement.
+//! A scan inside an apply batch: stored records overlaid with the batch's writes. A put replaces the stored record with
+//! the same key, and a delete hides it.
 
 use super::{Cursor, MapCursor, comes_before};
 use crate::{Order, Result};
@@ -64,7 +64,7 @@ impl<'a> MergeCursor<'a> {
         self.settle()
     }
 
-    /// Decides which side the position is on. Each round consumes a delete, so it ends.
+    /// Picks the side that holds the current record. Terminates because each iteration consumes a delete.
     fn settle(&mut self) -> Result<()> {
         while let Some((pending_key, pending_value)) = self.pending.entry() {
             let stored_is = match self.stored.entry() {

@@ -1,5 +1,5 @@
-//! Directories and files of the data directory: who may use it, the lock, durable creation. Nothing
-//! inside is touched before the path was found usable and the lock is held.
+//! File handling for the data directory: permissions, locking and durable creation. Its contents are only modified
+//! after the path was validated and the lock is held.
 
 mod inspect;
 mod relocate;
@@ -13,7 +13,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsE
 use std::path::Path;
 
 const LOCK_NAME: &str = "LOCK";
-/// Only the owner: the data holds credentials and everyone's metadata.
+/// Owner only: the data includes credentials and all clients' metadata.
 const DIR_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
 const GROUP_WRITE: u32 = 0o020;
@@ -32,8 +32,7 @@ const VOLUME_ENTRIES: [&str; 7] = [
     ".gitkeep",
 ];
 
-/// Makes `path` a locked directory of the format this program knows. The returned file holds the
-/// lock.
+/// Validates, creates and locks the data directory at `path`. The returned file holds the lock.
 pub(super) fn prepare(path: &Path) -> Result<File> {
     if !check_existing(path)? {
         create_private_dir(path)?;
@@ -53,7 +52,7 @@ fn check_existing(path: &Path) -> Result<bool> {
         }),
         Ok(_) => format::check_contents(path).map(|()| true),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(file_error("look at", path)(error)),
+        Err(error) => Err(file_error("stat", path)(error)),
     }
 }
 
@@ -79,7 +78,7 @@ pub(crate) fn create_private_dir(path: &Path) -> Result<()> {
 /// Owner and mode of a volume belong to the platform, so neither is a reason to refuse. Group write access is kept:
 /// Kubernetes grants it with `fsGroup`, and the next start may have another user id in the same group.
 fn restrict_access(path: &Path) -> Result<()> {
-    let metadata = fs::metadata(path).map_err(file_error("look at", path))?;
+    let metadata = fs::metadata(path).map_err(file_error("stat", path))?;
     let (owner, mut mode) = (metadata.uid(), metadata.mode() & 0o7777);
     // The owner of /proc/self is the user this process runs as; without /proc the operating system decides.
     let user = fs::metadata("/proc/self").map_or(owner, |process| process.uid());
@@ -125,15 +124,14 @@ fn lock(path: &Path) -> Result<File> {
     }
 }
 
-/// Whether a directory that holds `name`, and no FORMAT file, may be one whose creation was
-/// interrupted (or an empty file system).
+/// Whether `name` may exist in a directory without a FORMAT file: on a new volume, or after an interrupted creation.
 pub(super) fn may_precede_format(name: &str) -> bool {
     name == LOCK_NAME || VOLUME_ENTRIES.contains(&name) || name.ends_with(TEMPORARY_SUFFIX)
 }
 
 const TEMPORARY_SUFFIX: &str = ".new";
 
-/// Creates the file `path` with `contents`: after a crash it is there completely or not at all.
+/// Creates the file `path` with `contents`, atomically and durably.
 pub(super) fn create_durably(path: &Path, contents: &[u8]) -> Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(TEMPORARY_SUFFIX);

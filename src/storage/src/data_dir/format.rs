@@ -1,5 +1,5 @@
-//! The FORMAT file: which layout the directory has. A program that does not know the layout must
-//! not touch it, so an unknown version is an error that names both.
+//! The FORMAT file, which holds the directory's layout version. A binary must not touch a layout that it does not know,
+//! so an unknown version is an error that names both versions.
 
 use super::file_error;
 use super::files::{create_durably, may_precede_format};
@@ -8,9 +8,9 @@ use std::path::Path;
 
 const NAME: &str = "FORMAT";
 const PREFIX: &str = "placement-center data format ";
-/// The one layout this program reads and writes.
+/// The only layout version that this binary supports.
 const VERSION: u32 = 1;
-/// No version has more bytes; reading stops there whatever the file holds.
+/// Read limit for the file. No valid one is longer.
 const FILE_BYTES_MAX: u64 = 128;
 
 /// Refuses a directory of another format, and one with foreign contents. Changes nothing.
@@ -21,7 +21,7 @@ pub(super) fn check_contents(path: &Path) -> Result<()> {
     }
 }
 
-/// As [`check_contents`], and marks a new directory as ours.
+/// Like [`check_contents`], but also writes the FORMAT file into a new directory.
 pub(super) fn check_or_create(path: &Path) -> Result<()> {
     match read(path)? {
         Some(found) => check_version(path, &found),

@@ -1,9 +1,8 @@
-//! The identity file: whose directory this is, and how much of the log was promised. It lies beside
-//! the log, not in it, so that a log that silently lost its end (a bad record ends the recovery of a
-//! write-ahead log) is noticed: the watermark is then beyond the log.
+//! The identity file: the directory's owner and its log watermark. It is stored outside the log so that a log that
+//! silently lost its tail (WAL recovery stops at a bad record) is detected: the watermark is then beyond the log.
 //!
-//! Two slots are written in turn, each with a sequence number and a checksum; the newest intact one
-//! counts. A crash while a slot is written leaves the other.
+//! Two slots are written alternately, each with a sequence number and a checksum, and the newest intact one wins. A
+//! crash during a write leaves the other slot intact.
 
 use super::file_error;
 use super::files::create_durably;
@@ -18,9 +17,9 @@ const MAGIC: [u8; 8] = *b"pc-ident";
 /// A page each: a torn write of one cannot touch the other.
 const SLOT_STRIDE: usize = 4096;
 const FILE_BYTES: usize = 2 * SLOT_STRIDE;
-/// Magic, sequence and eight numbers, then the checksum.
+/// A slot holds the magic, these numbers (the sequence number and eight more) and the checksum.
 const NUMBERS: usize = 9;
-/// Without the instance, as the first version wrote it.
+/// The first version had no instance ID.
 const NUMBERS_V1: usize = 7;
 const SLOT_BYTES: usize = slot_bytes(NUMBERS);
 
@@ -30,41 +29,41 @@ const fn slot_bytes(numbers: usize) -> usize {
 
 const CHECKSUM_BYTES: usize = 4;
 
-/// Who this directory belongs to, and the lowest point its log may end at.
+/// The directory's owner and its log watermark.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster the node joined.
+    /// ID of the cluster.
     pub cluster_id: u64,
-    /// The node.
+    /// ID of the member.
     pub node_id: u64,
-    /// Counts starts, so that nothing of an earlier life is taken for news.
+    /// Number of starts, which distinguishes messages of earlier runs.
     pub incarnation: u64,
-    /// What must still be there.
+    /// The minimum that the log must hold.
     pub watermark: Watermark,
-    /// Random number of the directory itself: a wiped disk gets another one. 0 in a directory of the first
-    /// version that was not opened since.
+    /// Random ID of the directory itself, so a wiped disk gets a new one. 0 in a directory of the first version that
+    /// has not been opened since.
     pub instance: u128,
 }
 
 /// Durable log position and vote that a later start must not fall behind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Watermark {
-    /// The log ended here, or beyond.
+    /// Minimum last index of the log.
     pub index: u64,
-    /// The term was this, or higher.
+    /// Minimum term.
     pub term: u64,
-    /// Whom the node voted for in that term; 0 for nobody.
+    /// The vote cast in that term; 0 for none.
     pub vote: u64,
 }
 
-/// The file, or its twin on a simulated disk.
+/// The identity file, on a real or a simulated disk.
 pub(super) struct IdentityFile {
-    place: Place,
+    backing: Backing,
     current: Option<Identity>,
     sequence: u64,
 }
 
-enum Place {
+enum Backing {
     /// `file` is `None` until the first save creates it.
     Disk {
         path: PathBuf,
@@ -85,19 +84,19 @@ impl IdentityFile {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => (None, None),
             Err(error) => return Err(file_error("open", &path)(error)),
         };
-        IdentityFile::load(Place::Disk { path, file }, bytes.as_deref())
+        IdentityFile::load(Backing::Disk { path, file }, bytes.as_deref())
     }
 
     pub(super) fn open_memory(device: IdentityDevice) -> Result<IdentityFile> {
         let bytes = device.read();
-        // The simulated file exists from its first byte on. It has no rename, so a first save that
-        // was torn leaves no intact slot: as in a directory, there is no identity yet.
+        // The simulated disk has no rename, so a torn first save leaves a file without an intact slot. Treat that as no
+        // identity, as on a real disk.
         let first_torn = decode(&bytes).is_none() && bytes.len() <= SLOT_STRIDE + SLOT_BYTES;
         let bytes = (!first_torn).then_some(bytes);
-        IdentityFile::load(Place::Memory(device), bytes.as_deref())
+        IdentityFile::load(Backing::Memory(device), bytes.as_deref())
     }
 
-    fn load(place: Place, bytes: Option<&[u8]>) -> Result<IdentityFile> {
+    fn load(backing: Backing, bytes: Option<&[u8]>) -> Result<IdentityFile> {
         let (sequence, current) = match bytes {
             None => (0, None),
             Some(bytes) => match decode(bytes) {
@@ -106,7 +105,7 @@ impl IdentityFile {
             },
         };
         Ok(IdentityFile {
-            place,
+            backing,
             current,
             sequence,
         })
@@ -120,22 +119,22 @@ impl IdentityFile {
         let sequence = self.sequence + 1;
         let slot = encode(sequence, identity);
         let offset = (sequence % 2) as usize * SLOT_STRIDE;
-        match &mut self.place {
-            Place::Disk {
+        match &mut self.backing {
+            Backing::Disk {
                 path,
                 file: Some(file),
             } => file
                 .write_all_at(&slot, offset as u64)
                 .and_then(|()| file.sync_all())
                 .map_err(file_error("write", path))?,
-            Place::Disk { path, file } => {
+            Backing::Disk { path, file } => {
                 let mut contents = vec![0; FILE_BYTES];
                 contents[offset..offset + SLOT_BYTES].copy_from_slice(&slot);
                 create_durably(path, &contents)?;
                 let opened = OpenOptions::new().read(true).write(true).open(&*path);
                 *file = Some(opened.map_err(file_error("open", path))?);
             }
-            Place::Memory(device) => {
+            Backing::Memory(device) => {
                 device.write(offset, &slot).map_err(Error::SaveIdentity)?;
             }
         }
@@ -145,7 +144,7 @@ impl IdentityFile {
     }
 }
 
-/// Reads at most a whole file's worth: what lies beyond cannot be ours.
+/// Reads at most `FILE_BYTES`; anything beyond is ignored.
 fn read_bounded(file: &File) -> std::io::Result<Option<Vec<u8>>> {
     use std::io::Read;
     let mut bytes = Vec::new();
@@ -222,7 +221,7 @@ fn decode_slot(slot: &[u8], present: usize) -> Option<(u64, Identity)> {
     Some((sequence, identity))
 }
 
-/// Reads a file with this slot in it, whose checksum is put right.
+/// Fuzz entry point: decodes a file with this slot, as is and with a corrected checksum.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn fuzz_identity(slot: &[u8]) {
     let mut file = vec![0; FILE_BYTES];

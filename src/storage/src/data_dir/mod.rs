@@ -1,12 +1,11 @@
-//! The data directory: who may use it, in which format it is, whose it is, and the two databases in
-//! it. Layout:
+//! The data directory: its lock, format version, identity and two databases. Layout:
 //!
 //! ```text
 //! LOCK       held exclusively while a process uses the directory
 //! FORMAT     version of this layout
-//! identity   cluster, node, and the lowest point the log may end at (see `identity`)
+//! identity   cluster, node, and the log watermark (see `identity`)
 //! raft/      the log; `raft/SYNCED` names its last synced write (see `log_store::stamp`)
-//! state/     the state; `state-N/` once a snapshot has replaced it, N as a value in the log says
+//! state/     the state; `state-N/` once a snapshot has replaced it, with N stored in the log
 //! ```
 
 pub(crate) mod files;
@@ -17,9 +16,9 @@ mod identity;
 pub(crate) use identity::fuzz_identity;
 pub use identity::{Identity, Watermark};
 
-use crate::engine::{Engine, IdentityDevice, MemoryHome, Profile, block_cache};
+use crate::engine::{Engine, IdentityDevice, MemoryStateDir, Profile, block_cache};
 use crate::log_store::{LOG_FAMILIES, Stamper};
-use crate::state::{APPLIED_FAMILY, Home};
+use crate::state::{APPLIED_FAMILY, StateDir};
 use crate::{Error, Family, LogStore, Result, StateStore, StateWriter};
 use bytes::Bytes;
 use identity::IdentityFile;
@@ -28,16 +27,16 @@ use std::path::Path;
 
 /// How to open the stores.
 pub struct OpenOptions {
-    /// Families of the state machine; the store adds its own.
+    /// Column families of the state machine; the store adds its own.
     pub state_families: &'static [Family],
-    /// Memory for blocks of tables, index and filters included, log and state together.
+    /// Size of the block cache, including indexes and filters, shared by the log and the state.
     pub block_cache_bytes: usize,
-    /// Memory a family of the state may fill before it is flushed.
+    /// Write buffer size of each column family of the state.
     pub write_buffer_bytes: usize,
 }
 
 impl OpenOptions {
-    /// For a state machine of these families: 64 MiB of cache, and 16 MiB for each family.
+    /// Options for these column families, with a 64 MiB block cache and 16 MiB write buffers.
     pub fn new(state_families: &'static [Family]) -> OpenOptions {
         OpenOptions {
             state_families,
@@ -66,12 +65,12 @@ pub struct Stores {
 }
 
 impl DataDir {
-    /// Locks and opens, creating what is absent. When the path cannot be used, nothing is created.
+    /// Locks and opens the directory, creating whatever is missing. Creates nothing if the path is unusable.
     pub fn open(path: &Path, options: &OpenOptions) -> Result<(DataDir, Stores)> {
         let lock = files::prepare(path)?;
         let identity = IdentityFile::open(path)?;
         let cache = block_cache(options.block_cache_bytes);
-        let home = Home::disk(
+        let state_dir = StateDir::disk(
             path,
             Profile::State {
                 write_buffer_bytes: options.write_buffer_bytes,
@@ -82,7 +81,7 @@ impl DataDir {
         files::create_private_dir(&log_path)?;
         let (engine, stamper) = Stamper::open_disk(&log_path, &cache)?;
         let log = LogStore::open(engine, stamper)?;
-        let stores = Stores::open(log, home, options.state_families)?;
+        let stores = Stores::open(log, state_dir, options.state_families)?;
         let directory = DataDir {
             identity,
             _lock: Some(lock),
@@ -90,7 +89,7 @@ impl DataDir {
         Ok((directory, stores))
     }
 
-    /// Whether somebody owns the directory at this path. Neither opens nor locks it, and creates nothing.
+    /// Whether the directory at `path` has an identity file. Does not open, lock or create anything.
     pub fn is_founded(path: &Path) -> bool {
         path.join(identity::NAME).exists()
     }
@@ -98,14 +97,14 @@ impl DataDir {
     pub(crate) fn open_memory(
         identity: IdentityDevice,
         log: impl FnOnce(&[Family]) -> Engine,
-        home: MemoryHome,
+        state_dir: MemoryStateDir,
         state_families: &[Family],
     ) -> Result<(DataDir, Stores)> {
         let identity = IdentityFile::open_memory(identity)?;
         let engine = log(LOG_FAMILIES);
-        let stamper = Stamper::open_memory(&engine, home.marker())?;
+        let stamper = Stamper::open_memory(&engine, state_dir.marker())?;
         let log = LogStore::open(engine, stamper)?;
-        let stores = Stores::open(log, Home::memory(home), state_families)?;
+        let stores = Stores::open(log, StateDir::memory(state_dir), state_families)?;
         let directory = DataDir {
             identity,
             _lock: None,
@@ -113,7 +112,7 @@ impl DataDir {
         Ok((directory, stores))
     }
 
-    /// Who the directory belongs to; `None` before the first save.
+    /// The directory's identity; `None` before the first save.
     pub fn identity(&self) -> Option<&Identity> {
         self.identity.current()
     }
@@ -125,16 +124,16 @@ impl DataDir {
 }
 
 impl Stores {
-    fn open(log: LogStore, home: Home, state_families: &[Family]) -> Result<Stores> {
+    fn open(log: LogStore, state_dir: StateDir, state_families: &[Family]) -> Result<Stores> {
         assert!(
             !state_families.contains(&APPLIED_FAMILY),
-            "the family {} is the store's own",
+            "column family {} is reserved by the store",
             APPLIED_FAMILY.0
         );
         let families = [state_families, &[APPLIED_FAMILY]].concat();
         let generation = log.state_generation()?;
         let (state, writer, conf_state) =
-            StateStore::open(home, generation, &families, state_families)?;
+            StateStore::open(state_dir, generation, &families, state_families)?;
         Ok(Stores {
             log,
             state,

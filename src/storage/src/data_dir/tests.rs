@@ -1,4 +1,4 @@
-//! Hostile bytes and hostile directories: every refusal names what is wrong and changes nothing.
+//! Corrupt files and unsuitable directories: every rejection names the problem and changes nothing.
 
 use super::identity::IdentityFile;
 use super::*;
@@ -58,11 +58,11 @@ fn identity(index: u64) -> Identity {
 }
 
 #[test]
-fn a_new_directory_is_private_and_marked() {
+fn new_directory_is_private_and_has_format_file() {
     let root = root();
     let path = root.path().join("a/b");
     let (mut directory, _stores) = DataDir::open(&path, &OPTIONS).expect("a new path opens");
-    assert!(!DataDir::is_founded(&path), "nobody owns it yet");
+    assert!(!DataDir::is_founded(&path), "it has no identity yet");
     directory.save_identity(&identity(1)).expect("saved");
     assert!(DataDir::is_founded(&path));
     assert_eq!(
@@ -78,7 +78,7 @@ fn a_new_directory_is_private_and_marked() {
 }
 
 #[test]
-fn an_empty_directory_that_others_may_read_becomes_private() {
+fn world_readable_empty_directory_becomes_private() {
     let root = root();
     set_mode(root.path(), 0o755);
     drop(DataDir::open(root.path(), &OPTIONS).expect("an empty directory opens"));
@@ -86,7 +86,7 @@ fn an_empty_directory_that_others_may_read_becomes_private() {
 }
 
 #[test]
-fn a_second_opening_is_told_that_the_directory_is_in_use() {
+fn second_open_fails_while_locked() {
     let root = root();
     let held = DataDir::open(root.path(), &OPTIONS).expect("an empty directory opens");
     let error = open_error(root.path());
@@ -97,7 +97,7 @@ fn a_second_opening_is_told_that_the_directory_is_in_use() {
 }
 
 #[test]
-fn an_unknown_format_is_refused_and_both_versions_are_named() {
+fn unknown_format_is_rejected_with_both_versions() {
     let root = root();
     drop(DataDir::open(root.path(), &OPTIONS).expect("an empty directory opens"));
     let format = root.path().join("FORMAT");
@@ -129,7 +129,7 @@ fn an_unknown_format_is_refused_and_both_versions_are_named() {
 }
 
 #[test]
-fn a_directory_of_something_else_is_left_alone() {
+fn foreign_directory_is_rejected_and_unchanged() {
     let root = root();
     fs::write(root.path().join("thesis.tex"), "years of work").expect("writable");
     set_mode(root.path(), 0o755);
@@ -151,7 +151,7 @@ fn group_access_is_kept_and_access_of_others_is_removed() {
 }
 
 #[test]
-fn a_path_that_is_or_leads_through_a_file_is_refused() {
+fn path_at_or_below_file_is_rejected() {
     let root = root();
     let file = root.path().join("file");
     fs::write(&file, "x").expect("writable");
@@ -163,7 +163,7 @@ fn a_path_that_is_or_leads_through_a_file_is_refused() {
 }
 
 #[test]
-fn an_interrupted_creation_is_taken_up() {
+fn interrupted_creation_is_resumed() {
     let root = root();
     fs::write(root.path().join("LOCK"), "").expect("writable");
     fs::write(root.path().join("FORMAT.new"), "placement-ce").expect("writable");
@@ -171,7 +171,7 @@ fn an_interrupted_creation_is_taken_up() {
     assert!(!names(root.path()).contains(&"FORMAT.new".to_owned()));
 }
 
-/// Every byte of both slots, and some of the unused space behind each.
+/// Every byte of both slots, and some of the padding after each.
 fn positions() -> impl Iterator<Item = usize> {
     (0..100).chain(4096..4096 + 100)
 }
@@ -192,7 +192,7 @@ fn save(directory: &Path, indexes: &[u64]) -> Vec<u8> {
 }
 
 #[test]
-fn the_newest_identity_counts() {
+fn newest_identity_wins() {
     let root = root();
     assert_eq!(
         IdentityFile::open(root.path()).expect("opens").current(),
@@ -206,7 +206,7 @@ fn the_newest_identity_counts() {
 }
 
 #[test]
-fn any_flipped_byte_leaves_the_newest_or_the_one_before() {
+fn flipped_byte_yields_newest_or_previous_identity() {
     let root = root();
     let good = save(root.path(), &[1, 2]);
     let mut fell_back = 0;
@@ -224,7 +224,7 @@ fn any_flipped_byte_leaves_the_newest_or_the_one_before() {
 }
 
 #[test]
-fn a_single_slot_that_is_damaged_is_an_error_not_a_new_node() {
+fn corrupt_only_slot_is_an_error() {
     let root = root();
     let good = save(root.path(), &[1]);
     let mut refused = 0;
@@ -243,7 +243,7 @@ fn a_single_slot_that_is_damaged_is_an_error_not_a_new_node() {
 }
 
 #[test]
-fn any_cut_is_an_error_or_an_identity_that_was_saved() {
+fn truncated_file_yields_error_or_saved_identity() {
     let root = root();
     let good = save(root.path(), &[1, 2]);
     for end in positions() {

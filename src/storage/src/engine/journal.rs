@@ -1,6 +1,5 @@
-//! The journal of the simulated disk: what was written and not yet synced. A batch is as long there as its bytes would
-//! be in a real write-ahead log, so that a crash can cut it anywhere; one that is torn is lost as a whole, as one with
-//! a wrong checksum is.
+//! The simulated disk's journal of unsynced writes. Each batch has the size it would have in a real write-ahead log, so
+//! that a crash can cut the journal at any byte. A torn batch is lost entirely, as if its checksum had failed.
 
 use super::{Change, Changes};
 use crate::Family;
@@ -12,7 +11,7 @@ const HEADER_BYTES: usize = 8;
 /// Kind of a change and the lengths of its parts.
 const CHANGE_HEADER_BYTES: usize = 13;
 
-/// One change, whose bytes all tables share that it goes into.
+/// One change. Its bytes are shared by all tables that it is applied to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Write {
     Put(Family, Arc<[u8]>, Bytes),
@@ -21,7 +20,7 @@ pub(super) enum Write {
     DeleteRange(Family, Arc<[u8]>, Arc<[u8]>),
 }
 
-/// Writes that happen together or not at all.
+/// An atomic group of writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Batch {
     pub(super) writes: Vec<Write>,
@@ -74,7 +73,7 @@ impl Journal {
         self.bytes
     }
 
-    /// Keeps the first `bytes` of it, and of those the whole batches.
+    /// Truncates the journal to the complete batches within its first `bytes`.
     pub(super) fn cut(&mut self, bytes: usize) {
         let mut end = 0;
         let is_torn = |batch: &Arc<Batch>| {
@@ -86,7 +85,7 @@ impl Journal {
         self.bytes = self.batches.iter().map(|batch| batch.bytes).sum();
     }
 
-    /// Takes everything out.
+    /// Removes and returns all batches.
     pub(super) fn take(&mut self) -> Vec<Arc<Batch>> {
         self.bytes = 0;
         std::mem::take(&mut self.batches)
@@ -106,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_keeps_exactly_the_whole_batches_before_it() {
+    fn cut_keeps_only_complete_batches() {
         let batches = [vec![put(b"a")], vec![put(b"b"), put(b"c")], vec![put(b"d")]];
         let batches = batches.map(|changes| Arc::new(Batch::new(&changes)));
         let written = || {

@@ -1,6 +1,6 @@
-//! The in-memory twin of RocksDB: ordered maps, and a [`MemoryDisk`](super::MemoryDisk) below that
-//! decides what a crash keeps and which operation fails. Written to be obviously right:
-//! a write made while a view is alive copies the table.
+//! The in-memory stand-in for RocksDB: ordered maps on top of a [`MemoryDisk`](super::MemoryDisk), which decides what a
+//! crash keeps and which operation fails. Favours simplicity over speed: a write while a view is alive copies the
+//! table.
 
 use super::journal::{Batch, Write};
 use super::memory_disk::Device;
@@ -14,10 +14,10 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 type EngineResult<T> = std::result::Result<T, EngineError>;
 
-/// Contents of all families at one moment; cloning shares the tables.
+/// Contents of all column families at one moment. Clones share the tables.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Image {
-    /// A dozen families: a scan of a small vector beats a map.
+    /// With about a dozen column families, scanning a vector is faster than a map.
     tables: Vec<(Family, Arc<Table<Bytes>>)>,
 }
 
@@ -30,7 +30,7 @@ impl Image {
         }
     }
 
-    /// Whether a family was named when the store was opened.
+    /// Whether the column family was declared when the store was opened.
     pub(crate) fn has(&self, family: Family) -> bool {
         self.tables.iter().any(|(known, _)| *known == family)
     }
@@ -38,7 +38,7 @@ impl Image {
     fn table(&self, family: Family) -> &Table<Bytes> {
         match self.tables.iter().find(|(known, _)| *known == family) {
             Some((_, table)) => table,
-            None => unnamed(family),
+            None => unknown_family(family),
         }
     }
 
@@ -46,7 +46,7 @@ impl Image {
         let mut tables = self.tables.iter_mut();
         match tables.find(|(known, _)| *known == family) {
             Some((_, table)) => Arc::make_mut(table),
-            None => unnamed(family),
+            None => unknown_family(family),
         }
     }
 
@@ -94,9 +94,9 @@ impl Image {
     }
 }
 
-fn unnamed(family: Family) -> ! {
+fn unknown_family(family: Family) -> ! {
     panic!(
-        "family {} was not named when the store was opened",
+        "column family {} was not declared when the store was opened",
         family.0
     )
 }
@@ -116,8 +116,7 @@ impl MemoryEngine {
     }
 
     pub(crate) fn view(&self) -> MemoryView {
-        // A panic elsewhere cannot leave a half-applied image: `apply` runs to its end or the
-        // test that runs it is lost anyway.
+        // Poisoning can be ignored: if `apply` panicked halfway, the test has already failed.
         let image = self.image.read().unwrap_or_else(PoisonError::into_inner);
         MemoryView {
             image: Arc::clone(&image),

@@ -1,12 +1,11 @@
-//! The simulated disk of one node: what survives a crash, and which operation fails. Deterministic:
-//! the same calls with the same script give the same outcome. Shared by the log, the state and the
-//! identity of the node, so that one counter numbers every storage operation of the node and a test
-//! can crash it at each of them in turn.
+//! The simulated disk of one member: decides what survives a crash and which operation fails. Deterministic: the same
+//! calls and faults give the same outcome. The log, state and identity share it, so one counter numbers all storage
+//! operations and a test can crash the member at each in turn.
 
 mod devices;
 
 pub(super) use devices::Device;
-pub(crate) use devices::{IdentityDevice, MemoryHome, MemoryMarker};
+pub(crate) use devices::{IdentityDevice, MemoryMarker, MemoryStateDir};
 
 use super::journal::{Batch, Journal};
 use super::memory::{Image, MemoryEngine};
@@ -22,12 +21,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 type EngineResult<T> = std::result::Result<T, EngineError>;
 
-/// What goes wrong at a storage operation.
+/// A fault to inject into a storage operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The power fails during the operation: it may or may not have reached the disk (the
-    /// [`Crash`] decides), its caller never learns, and nothing works until the disk is crashed and
-    /// opened again.
+    /// The power fails during the operation. The [`Crash`] decides whether it reached the disk, and all operations fail
+    /// until the disk is crashed and reopened.
     PowerLoss,
     /// The device reports an error. Whether the bytes arrived is unknown.
     Io,
@@ -35,15 +33,15 @@ pub enum Fault {
     NoSpace,
 }
 
-/// What a crash keeps of the bytes that were written and not yet synced.
+/// How much unsynced data a crash keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crash {
-    /// Nothing: the unkindest cache.
+    /// Nothing: the worst case.
     LoseUnsynced,
     /// Everything, as if all of it had been synced.
     KeepAll,
-    /// What a process leaves that is killed while the system goes on: all of log and identity, and of each state,
-    /// which is written without a log of its own, a prefix chosen by the seed.
+    /// The process is killed but the OS keeps running: all of the log and identity survive. Each state has no WAL, so
+    /// it keeps a prefix chosen by the seed.
     Killed(u64),
     /// This many bytes of each journal, which usually tears a batch.
     KeepBytes(usize),
@@ -51,12 +49,12 @@ pub enum Crash {
     Seeded(u64),
 }
 
-/// What a crash took of the log.
+/// How much of the log a crash lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Loss {
-    /// Bytes that were written, not synced, and are gone.
+    /// Unsynced bytes that were lost.
     pub bytes: usize,
-    /// Whether others of them are left.
+    /// Whether some unsynced bytes were lost while others survived.
     pub is_partial: bool,
 }
 
@@ -68,10 +66,10 @@ pub struct MemoryDisk {
 
 #[derive(Default)]
 struct Contents {
-    log: Area,
+    log: Database,
     wal: Wal,
-    /// The state, by generation: one in use, one that replaces it perhaps.
-    states: BTreeMap<u64, Area>,
+    /// States by generation: the current one, and possibly a staged replacement.
+    states: BTreeMap<u64, Database>,
     /// The generation that was opened last.
     current: u64,
     identity: Vec<u8>,
@@ -90,13 +88,13 @@ struct Contents {
 
 /// One database on the disk.
 #[derive(Default)]
-struct Area {
+struct Database {
     durable: Image,
     /// Written, not yet synced.
     journal: Journal,
 }
 
-impl Area {
+impl Database {
     /// Makes the journal durable and returns its batches.
     fn settle(&mut self) -> Vec<Arc<Batch>> {
         let batches = self.journal.take();
@@ -107,20 +105,20 @@ impl Area {
 
 /// Which database of the disk.
 #[derive(Clone, Copy)]
-enum Which {
+enum DatabaseId {
     Log,
     State(u64),
 }
 
 impl Contents {
-    fn area(&mut self, which: Which) -> &mut Area {
+    fn database(&mut self, which: DatabaseId) -> &mut Database {
         match which {
-            Which::Log => &mut self.log,
-            Which::State(generation) => self.states.entry(generation).or_default(),
+            DatabaseId::Log => &mut self.log,
+            DatabaseId::State(generation) => self.states.entry(generation).or_default(),
         }
     }
 
-    /// Numbers an operation and tells what goes wrong with it.
+    /// Numbers an operation and returns the fault to inject, if any.
     fn begin(&mut self, boot: u64, bytes: usize) -> EngineResult<Option<Fault>> {
         if self.powered_off || boot != self.boot {
             return Err(EngineError::PowerLost);
@@ -178,11 +176,11 @@ impl MemoryDisk {
             boot,
             _holder: holder.clone(),
         };
-        let identity = IdentityDevice(device(Which::Log));
+        let identity = IdentityDevice(device(DatabaseId::Log));
         DataDir::open_memory(
             identity,
-            |log_families| self.engine(device(Which::Log), log_families),
-            MemoryHome(device(Which::Log)),
+            |log_families| self.engine(device(DatabaseId::Log), log_families),
+            MemoryStateDir(device(DatabaseId::Log)),
             families,
         )
     }
@@ -190,13 +188,13 @@ impl MemoryDisk {
     fn engine(&self, device: Device, families: &[Family]) -> Engine {
         let image = {
             let mut contents = self.lock();
-            let area = contents.area(device.which);
-            area.durable.add_families(families);
-            // Only a clean close leaves a journal here: what the process wrote, the system has.
-            area.settle();
-            area.durable.clone()
+            let database = contents.database(device.which);
+            database.durable.add_families(families);
+            // Only a clean close leaves a journal here, and the OS keeps those writes.
+            database.settle();
+            database.durable.clone()
         };
-        if let Which::Log = device.which {
+        if let DatabaseId::Log = device.which {
             self.lock().wal.flush(&image);
         }
         Engine::memory(MemoryEngine::new(image, device))
@@ -212,25 +210,25 @@ impl MemoryDisk {
         self.lock().script.insert(operation, fault);
     }
 
-    /// Forgets every fault that was asked for.
+    /// Clears all scheduled faults and the capacity limit.
     pub fn heal(&self) {
         let mut contents = self.lock();
         contents.script.clear();
         contents.capacity_bytes = None;
     }
 
-    /// The disk is full once this many bytes were written to it in all.
+    /// Makes the disk full once this many bytes have been written in total.
     pub fn set_capacity_bytes(&self, bytes: u64) {
         self.lock().capacity_bytes = Some(bytes);
     }
 
-    /// Bytes written in all.
+    /// Total bytes written.
     pub fn written_bytes(&self) -> u64 {
         self.lock().written_bytes
     }
 
-    /// Ends the process that holds the disk, keeps of its unsynced bytes what `crash` says, and
-    /// turns the power on again. Stores opened before refuse every further write.
+    /// Kills the process that holds the disk, keeps the unsynced bytes selected by `crash`, and restores power. Stores
+    /// opened earlier reject all further writes.
     pub fn crash(&self, crash: Crash) -> Loss {
         let mut contents = self.lock();
         let mut seed = match crash {
@@ -247,19 +245,21 @@ impl MemoryDisk {
             }
         };
         let mut loss = Loss::default();
-        let generations = contents.states.keys().copied().map(Which::State);
-        let all: Vec<Which> = std::iter::once(Which::Log).chain(generations).collect();
+        let generations = contents.states.keys().copied().map(DatabaseId::State);
+        let all: Vec<DatabaseId> = std::iter::once(DatabaseId::Log)
+            .chain(generations)
+            .collect();
         for which in all {
-            let area = contents.area(which);
-            let written = area.journal.bytes();
-            let is_state = matches!(which, Which::State(_));
-            area.journal.cut(keep(written, is_state));
+            let database = contents.database(which);
+            let written = database.journal.bytes();
+            let is_state = matches!(which, DatabaseId::State(_));
+            database.journal.cut(keep(written, is_state));
             if !is_state {
-                let kept = area.journal.bytes();
+                let kept = database.journal.bytes();
                 loss.bytes = written - kept;
                 loss.is_partial = loss.bytes > 0 && kept > 0;
             }
-            area.settle();
+            database.settle();
         }
         if let Some((offset, bytes)) = contents.identity_pending.take() {
             let kept = keep(bytes.len(), false);
@@ -274,8 +274,8 @@ impl MemoryDisk {
         loss
     }
 
-    /// Replaces stored bytes behind the stores' back (`None` removes them): damage that the next
-    /// opening or read must notice.
+    /// Overwrites stored bytes (`None` deletes them), bypassing the stores, to simulate corruption that the next open
+    /// or read must detect.
     pub fn tamper(&self, family: Family, key: &[u8], value: Option<&[u8]>) {
         let mut contents = self.lock();
         let change = match value {
@@ -290,10 +290,10 @@ impl MemoryDisk {
             },
         };
         let in_log = contents.log.durable.has(family);
-        let current = Which::State(contents.current);
-        let area = contents.area(if in_log { Which::Log } else { current });
-        area.settle();
-        area.durable.apply(&Batch::new(&vec![change]));
+        let current = DatabaseId::State(contents.current);
+        let database = contents.database(if in_log { DatabaseId::Log } else { current });
+        database.settle();
+        database.durable.apply(&Batch::new(&vec![change]));
     }
 
     /// A copy of a crashed disk in which one bit of the log's synced data, chosen by the seed, is flipped. `None` if
@@ -308,7 +308,7 @@ impl MemoryDisk {
         };
         copy.log.durable = copy.wal.flip_bit(&contents.log.durable, seed)?;
         for (generation, state) in &contents.states {
-            copy.area(Which::State(*generation)).durable = state.durable.clone();
+            copy.database(DatabaseId::State(*generation)).durable = state.durable.clone();
         }
         let shared = Arc::new(Mutex::new(copy));
         Some(MemoryDisk { shared })
@@ -318,32 +318,32 @@ impl MemoryDisk {
     pub fn durable(&self, family: Family, key: &[u8]) -> Option<Bytes> {
         let mut contents = self.lock();
         let in_log = contents.log.durable.has(family);
-        let current = Which::State(contents.current);
-        let area = contents.area(if in_log { Which::Log } else { current });
-        area.durable.get(family, key)
+        let current = DatabaseId::State(contents.current);
+        let database = contents.database(if in_log { DatabaseId::Log } else { current });
+        database.durable.get(family, key)
     }
 
-    /// Puts the checkpoint that was written to `directory` in the place of the state.
+    /// Replaces the state with the checkpoint that was written to `directory`.
     pub fn restore_checkpoint(&self, directory: &Path) -> bool {
         let mut contents = self.lock();
         let image = contents.checkpoints.get(directory).cloned();
         let found = image.is_some();
         if let Some(image) = image {
-            let current = Which::State(contents.current);
-            let area = contents.area(current);
-            area.journal.take();
-            area.durable = image;
+            let current = DatabaseId::State(contents.current);
+            let database = contents.database(current);
+            database.journal.take();
+            database.durable = image;
         }
         found
     }
 
     fn lock(&self) -> MutexGuard<'_, Contents> {
-        // No method panics between two changes that belong together.
+        // No method can panic between related updates, so poisoning can be ignored.
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// In-memory stores without faults, for tests that need a store and not its disk.
+/// In-memory stores without faults, for tests that do not need the disk itself.
 pub fn memory_stores(families: &'static [Family]) -> Stores {
     match MemoryDisk::new().open(families) {
         Ok((_, stores)) => stores,

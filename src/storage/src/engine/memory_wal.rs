@@ -7,7 +7,7 @@ use super::memory_disk::next_random;
 use crate::log_store::LOG_FAMILIES;
 use std::sync::Arc;
 
-/// Batches after which the WAL starts anew, as it does after a flush.
+/// Batches after which the WAL is reset, as by a flush.
 const BATCHES_MAX: usize = 256;
 
 #[derive(Clone, Default)]

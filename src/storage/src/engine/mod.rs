@@ -1,6 +1,5 @@
-//! One ordered, atomic key space: RocksDB in production, a map with injectable faults in tests.
-//! Concrete on purpose; what is above it never knows which of the two it runs on. Only this crate
-//! can name an engine, so nothing outside can write around `ApplyBatch` and `LogStore`.
+//! An ordered key space with atomic writes: RocksDB in production, a map with fault injection in tests. Callers cannot
+//! tell the two apart. The type is crate-private, so no outside code can bypass `ApplyBatch` and `LogStore`.
 
 mod journal;
 mod memory;
@@ -11,11 +10,11 @@ mod rocks_options;
 
 pub(crate) use memory::MemoryEngine;
 pub use memory_disk::{Crash, Fault, Loss, MemoryDisk, memory_stores};
-pub(crate) use memory_disk::{IdentityDevice, MemoryHome, MemoryMarker};
+pub(crate) use memory_disk::{IdentityDevice, MemoryMarker, MemoryStateDir};
 pub(crate) use rocks::{RocksCursor, RocksEngine};
 pub(crate) use rocks_options::{Profile, block_cache};
 
-use crate::cursor::excludes_everything;
+use crate::cursor::is_empty_range;
 use crate::error::EngineError;
 use crate::{Cursor, Error, Family, Order, Result};
 use bytes::Bytes;
@@ -24,14 +23,14 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// What a write survives once it returned.
+/// What a write survives once it has returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Durability {
-    /// A crash of the process and a power failure. One sync.
+    /// A process crash and a power failure. Costs one sync.
     Synced,
-    /// A crash of the process; a power failure keeps a prefix of such writes.
+    /// A process crash. A power failure keeps a prefix of such writes.
     Logged,
-    /// Nothing before the next flush: the caller can replay it.
+    /// Nothing until the next flush; the caller must be able to replay it.
     Flushed,
 }
 
@@ -55,31 +54,33 @@ pub(crate) enum Change<'a> {
     },
 }
 
-/// Changes that happen together or not at all, in this order.
+/// Changes that are applied atomically, in order.
 pub(crate) type Changes<'a> = Vec<Change<'a>>;
 
 /// An open key space.
 pub(crate) struct Engine {
     kind: Kind,
-    /// Set by the first failed write. A write that failed leaves an unknown image on disk (after a
-    /// failed sync the kernel forgets the dirty pages), so nothing may be built on top of it: only
-    /// opening again shows what is really there.
+    /// Set by the first failed write, which leaves the disk in an unknown state (after a failed sync, the kernel drops
+    /// the dirty pages). No further writes are allowed until the database is reopened.
     poisoned: AtomicBool,
-    /// Dropped last: what it does is done to a closed database.
-    grave: Grave,
+    /// Declared last, so that the database is closed before its directory is deleted.
+    cleanup: DeleteOnDrop,
 }
 
-/// Removes the directory of a database that was replaced, once nobody reads it any more.
+/// Deletes the directory of a replaced database when its last reader is gone.
 #[derive(Default)]
-struct Grave(OnceLock<PathBuf>);
+struct DeleteOnDrop(OnceLock<PathBuf>);
 
-impl Drop for Grave {
+impl Drop for DeleteOnDrop {
     fn drop(&mut self) {
         if let Some(path) = self.0.take()
             && let Err(error) = std::fs::remove_dir_all(&path)
         {
-            // The next opening removes it.
-            log::warn!("remove the replaced state {}: {error}", path.display());
+            // The next open removes it.
+            log::warn!(
+                "failed to remove the replaced state {}: {error}",
+                path.display()
+            );
         }
     }
 }
@@ -102,17 +103,17 @@ impl Engine {
         Engine {
             kind,
             poisoned: AtomicBool::new(false),
-            grave: Grave::default(),
+            cleanup: DeleteOnDrop::default(),
         }
     }
 
     /// Removes `path`, the directory of this database, when the database is closed.
-    pub(crate) fn bury(&self, path: PathBuf) {
-        // Replaced once.
-        let _ = self.grave.0.set(path);
+    pub(crate) fn delete_when_unused(&self, path: PathBuf) {
+        // A database is only replaced once.
+        let _ = self.cleanup.0.set(path);
     }
 
-    /// Consistent image of all families as of now.
+    /// A consistent snapshot of all column families.
     pub(crate) fn view(&self) -> EngineView<'_> {
         match &self.kind {
             Kind::Rocks(engine) => EngineView::Rocks(engine.view()),
@@ -120,7 +121,7 @@ impl Engine {
         }
     }
 
-    /// A [`view`](Self::view) for reading everything once: its scans leave the block cache alone.
+    /// A [`view`](Self::view) for a full scan, which does not fill the block cache.
     pub(crate) fn bulk_view(&self) -> EngineView<'_> {
         match &self.kind {
             Kind::Rocks(engine) => EngineView::Rocks(engine.bulk_view()),
@@ -128,7 +129,7 @@ impl Engine {
         }
     }
 
-    /// The first corruption that a read met.
+    /// The first corruption that a read detected.
     pub(crate) fn corruption(&self) -> Option<&str> {
         match &self.kind {
             Kind::Rocks(engine) => engine.corruption(),
@@ -136,8 +137,7 @@ impl Engine {
         }
     }
 
-    /// Reads the newest writes. Cheaper than a view; each read sees its own moment, so it is for
-    /// the one who writes.
+    /// Reads the latest data without a snapshot. Cheaper than a view, but only consistent for the writer.
     pub(crate) fn latest(&self) -> EngineView<'_> {
         match &self.kind {
             Kind::Rocks(engine) => EngineView::Rocks(engine.latest()),
@@ -145,7 +145,7 @@ impl Engine {
         }
     }
 
-    /// What a crash now would leave at `key`, for families written with [`Durability::Flushed`].
+    /// The value at `key` that would survive a crash now, for data written with [`Durability::Flushed`].
     pub(crate) fn get_flushed(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
         match &self.kind {
             Kind::Rocks(engine) => engine.get_flushed(family, key),
@@ -161,7 +161,7 @@ impl Engine {
         })
     }
 
-    /// Makes every write so far durable, over all families at once.
+    /// Makes all writes so far durable, atomically across column families.
     pub(crate) fn flush(&self) -> Result<()> {
         self.guarded(Error::Flush, || match &self.kind {
             Kind::Rocks(engine) => engine.flush(),
@@ -169,8 +169,8 @@ impl Engine {
         })
     }
 
-    /// Gives back the space of deleted `from..=to` where that costs nothing. The deletion must be
-    /// durable already: files vanish at once.
+    /// Drops the table files that lie entirely within the deleted range `from..=to`. The deletion must already be
+    /// durable, because the files are removed immediately.
     pub(crate) fn release(&self, family: Family, from: &[u8], to: &[u8]) -> Result<()> {
         match &self.kind {
             Kind::Rocks(engine) => engine.release(family, from, to).map_err(Error::Write),
@@ -178,11 +178,11 @@ impl Engine {
         }
     }
 
-    /// Rewrites what holds deleted data, in steps; stops between two of them once `go_on` says no.
-    pub(crate) fn reclaim(&self, go_on: &dyn Fn() -> bool) -> Result<()> {
+    /// Compacts away deleted data in steps, stopping once `keep_going` returns false.
+    pub(crate) fn reclaim(&self, keep_going: &dyn Fn() -> bool) -> Result<()> {
         match &self.kind {
-            Kind::Rocks(engine) => engine.reclaim(go_on).map_err(Error::Reclaim),
-            // Memory is given back at once.
+            Kind::Rocks(engine) => engine.reclaim(keep_going).map_err(Error::Reclaim),
+            // Deletes free memory immediately.
             Kind::Memory(_) => Ok(()),
         }
     }
@@ -248,7 +248,7 @@ impl EngineView<'_> {
         end: Option<&[u8]>,
         order: Order,
     ) -> Result<Cursor<'_>> {
-        if excludes_everything(start, end) {
+        if is_empty_range(start, end) {
             return Ok(Cursor::empty());
         }
         match self {

@@ -1,5 +1,5 @@
-//! RocksDB as an engine: one database, its families, and the translation of our batches and errors.
-//! Settings live in `rocks_options`.
+//! The RocksDB engine: one database, its column families, and the translation of batches and errors. Settings are in
+//! `rocks_options`.
 
 use super::rocks_options::{
     LOG_WRITE_BUFFER_BYTES, Profile, RECYCLED_LOG_FILES, database_options, family_options,
@@ -19,15 +19,15 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-/// Between two looks at whether a write still has to wait: little beside a flush, which takes tens of milliseconds.
+/// Polling interval for a stalled write. Short compared with a flush, which takes tens of milliseconds.
 const PAUSE: Duration = Duration::from_millis(1);
 
 type EngineResult<T> = std::result::Result<T, EngineError>;
 
-/// What fills log files before their first use.
+/// Key of the filler writes that preallocate the WAL files.
 const FILLER_KEY: &[u8] = b"filler";
-/// Written page by page: the kernel would keep larger writes in larger units, and count a whole unit
-/// as written whenever a later sync changes a few bytes of it.
+/// One page per write. The kernel would cache larger writes in larger units, and count a whole unit as written whenever
+/// a later sync changes a few bytes of it.
 const FILLER_BYTES: usize = 4 << 10;
 
 /// One open RocksDB database.
@@ -35,12 +35,12 @@ pub(crate) struct RocksEngine {
     db: DB,
     families: Vec<Family>,
     path: PathBuf,
-    /// The first corruption that a read met.
+    /// The first corruption that a read detected.
     corruption: OnceLock<String>,
 }
 
 impl RocksEngine {
-    /// Opens the database in the existing directory `path`, creating it and missing families.
+    /// Opens the database in the existing directory `path`, creating it and any missing column families.
     pub(crate) fn open(
         path: &Path,
         profile: &Profile,
@@ -52,10 +52,12 @@ impl RocksEngine {
             DB::open_cf_descriptors(&database_options(profile), path, descriptors)
         })?;
         if let Profile::Log = profile {
-            engine.lay_out_log_files().map_err(|source| Error::Open {
-                path: path.to_path_buf(),
-                source,
-            })?;
+            engine
+                .preallocate_wal_files()
+                .map_err(|source| Error::Open {
+                    path: path.to_path_buf(),
+                    source,
+                })?;
         }
         Ok(engine)
     }
@@ -108,13 +110,12 @@ impl RocksEngine {
         Error::Get(error)
     }
 
-    /// Fills the write-ahead log files that will be overwritten, so that every sync from the first
-    /// on writes data alone. A sync of a growing file also commits its new size and blocks to the
-    /// file system's journal, and waits there for whatever else is being written: with 64 clients
-    /// that halved the throughput. RocksDB recycles a file once its writes are flushed, and the
-    /// second switch takes the first file up again. What is written is deleted again, in the family
-    /// that every RocksDB database has and we do not use.
-    fn lay_out_log_files(&self) -> EngineResult<()> {
+    /// Preallocates the recycled WAL files, so that every sync writes only data.
+    ///
+    /// Syncing a growing file also commits its size and blocks to the file system journal, where it waits for unrelated
+    /// writes; with 64 clients, that halved throughput. RocksDB recycles a file once its writes are flushed, so the
+    /// second switch reuses the first file. The filler goes to the unused default column family and is deleted again.
+    fn preallocate_wal_files(&self) -> EngineResult<()> {
         let filler = vec![0; FILLER_BYTES];
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
@@ -129,13 +130,13 @@ impl RocksEngine {
         Ok(())
     }
 
-    /// A look-up among a handful of names in one tree node: a few nanoseconds, and no pointer into
-    /// the database to keep alive.
+    /// Looks up a column family handle. Searching a handful of names takes nanoseconds and avoids keeping a pointer
+    /// into the database.
     fn family(&self, family: Family) -> &ColumnFamily {
         match self.db.cf_handle(family.0) {
             Some(handle) => handle,
             None => panic!(
-                "family {} was not named when the store was opened",
+                "column family {} was not declared when the store was opened",
                 family.0
             ),
         }
@@ -175,9 +176,11 @@ impl RocksEngine {
         Ok(self.db.write_opt(self.batch(changes), &options)?)
     }
 
-    /// Writes what a flush makes durable. While flushes do not keep up, RocksDB has writes wait. One that waits there
-    /// while a flush fails for want of room is not told, and goes on waiting until there is room: for ever, if it is
-    /// part of what takes the room. So it is waited here. Who tries again is told.
+    /// Writes without the WAL; a later flush makes the data durable.
+    ///
+    /// RocksDB stalls writes while flushes lag. If a flush then fails on a full disk, a writer blocked inside RocksDB
+    /// is not woken until there is space, which may be never. This function therefore waits outside RocksDB and
+    /// retries, and a retry does see the error.
     fn write_unlogged(&self, changes: &Changes<'_>) -> EngineResult<()> {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
@@ -197,9 +200,9 @@ impl RocksEngine {
         }
     }
 
-    /// How many pauses to leave between two tries to write so much, as things stand. While writes are only slowed down,
-    /// a try that fails is charged as if it had written: the next has to make up for that one too, and each one that
-    /// comes too early makes the wait longer.
+    /// Number of pauses before retrying a write of this size. While writes are only slowed down, RocksDB charges a
+    /// failed attempt as if it had succeeded, so the wait must cover both attempts, and retrying too early makes it
+    /// longer.
     fn pauses(&self, bytes: u64) -> EngineResult<u64> {
         let property = |name| self.db.property_int_value(name);
         let rate = match property(IS_WRITE_STOPPED)? {
@@ -212,7 +215,7 @@ impl RocksEngine {
 
     fn batch(&self, changes: &Changes<'_>) -> WriteBatch {
         let mut batch = WriteBatch::default();
-        // Changes come grouped by family: one look-up a group.
+        // Changes are grouped by column family, so cache the last lookup.
         let mut current: Option<(Family, &ColumnFamily)> = None;
         let mut handle_of = |family: Family| match current {
             Some((known, handle)) if known == family => handle,
@@ -250,10 +253,10 @@ impl RocksEngine {
             .delete_file_in_range_cf(self.family(family), from, to)?)
     }
 
-    /// Compacts the range of one table file after the other: each step is short, and what was won stays won.
-    pub(crate) fn reclaim(&self, go_on: &dyn Fn() -> bool) -> EngineResult<()> {
+    /// Compacts one table file's range at a time, so that each step is short and progress survives an interruption.
+    pub(crate) fn reclaim(&self, keep_going: &dyn Fn() -> bool) -> EngineResult<()> {
         let mut options = CompactOptions::default();
-        // The engine's own compactions go on beside this: they keep writes from having to wait.
+        // Let automatic compactions continue, or writes could stall.
         options.set_exclusive_manual_compaction(false);
         let mut files = self.db.live_files()?;
         files.sort_by(|one, other| one.start_key.cmp(&other.start_key));
@@ -263,7 +266,7 @@ impl RocksEngine {
                 .iter()
                 .find(|known| known.0 == file.column_family_name);
             let Some(family) = family else { continue };
-            if !go_on() {
+            if !keep_going() {
                 return Ok(());
             }
             let (from, to) = (file.start_key, file.end_key);
@@ -285,7 +288,7 @@ impl RocksEngine {
         };
         let mut bytes = 0;
         for entry in std::fs::read_dir(&self.path).map_err(failed)? {
-            // A file may vanish between listing and asking: compaction runs meanwhile.
+            // A concurrent compaction may delete a file between listing and stat.
             match entry.and_then(|entry| entry.metadata()) {
                 Ok(metadata) => bytes += metadata.blocks() * 512,
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
@@ -307,10 +310,10 @@ fn descriptors(
     families.iter().map(descriptor).collect()
 }
 
-/// Reads of one database: as of a moment, or the newest.
+/// Reads a database, either at a snapshot or at its latest state.
 pub(crate) struct RocksView<'a> {
     engine: &'a RocksEngine,
-    /// For reads of single keys. Declared before the snapshot that it names, so dropped before it.
+    /// Options for point reads. Declared before the snapshot that it refers to, so that it is dropped first.
     options: ReadOptions,
     snapshot: Option<Snapshot<'a>>,
     /// Whether scans keep the blocks they read in the cache.
@@ -384,7 +387,7 @@ fn options(snapshot: Option<&Snapshot<'_>>) -> ReadOptions {
     options
 }
 
-/// Position in a scan of one family.
+/// A cursor over one column family.
 pub(crate) struct RocksCursor<'a> {
     engine: &'a RocksEngine,
     iterator: DBRawIterator<'a>,
@@ -415,8 +418,8 @@ impl RocksCursor<'_> {
         self.checked()
     }
 
-    /// An iterator that met a bad block is merely invalid: without this check a scan of damaged
-    /// data would look like a short one.
+    /// An iterator that hits a bad block merely becomes invalid. Without this check, a scan of corrupt data would just
+    /// end early.
     fn checked(&self) -> Result<()> {
         if self.iterator.valid() {
             return Ok(());

@@ -1,5 +1,5 @@
-//! Every RocksDB setting, and why it has its value. Two profiles: the log (synced, short-lived
-//! records) and the state (never synced, replayed from the log).
+//! All RocksDB settings and their rationale. There are two profiles: the log (synced, short-lived records) and the
+//! state (never synced, replayed from the log).
 
 use crate::Family;
 use rocksdb::{
@@ -12,43 +12,43 @@ use rocksdb::{
 pub(crate) enum Profile {
     /// Numbered records: every write goes to the write-ahead log and most are synced.
     Log,
-    /// The state: no write-ahead log, durable by flush alone.
+    /// The state: no write-ahead log, durable only by flush.
     State {
-        /// Memory a family may fill before all families are flushed.
+        /// Memory that one column family may fill before all are flushed.
         write_buffer_bytes: usize,
     },
 }
 
-/// Also the size of a write-ahead log file, all of which are laid out at opening: a moment of writing.
+/// Also the size of a WAL file. All WAL files are preallocated on open, which takes a moment.
 pub(super) const LOG_WRITE_BUFFER_BYTES: usize = 16 << 20;
 /// Two: one being written, one being flushed. More would only hide a disk that is too slow.
 const WRITE_BUFFERS_MAX: i32 = 2;
 /// Flush and compaction threads together; the target machine has two cores and serves meanwhile.
 const BACKGROUND_JOBS: i32 = 2;
-/// Write-ahead log files kept for overwriting: the one in use plus one in reserve.
+/// WAL files kept for recycling: the one in use and one spare.
 pub(super) const RECYCLED_LOG_FILES: usize = 2;
-/// RocksDB's own diary: enough to see the last start, not enough to matter.
+/// Limits of RocksDB's info log: enough to cover the last start at negligible disk cost.
 const INFO_LOG_BYTES: usize = 1 << 20;
 const INFO_LOG_FILES: usize = 2;
 /// Smooths write-back, so that a flush does not delay the next sync of the log.
 const BYTES_PER_SYNC: u64 = 1 << 20;
 /// A compromise between the index kept in memory and the bytes read for one key.
 const BLOCK_BYTES: usize = 8 << 10;
-/// Piece of an index or filter that is loaded at once.
+/// Size of an index or filter partition.
 const METADATA_BLOCK_BYTES: usize = 4 << 10;
 /// About 1 % false positives, 1.25 bytes a key.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
-/// Share of a write buffer given to its own bloom filter: most keys a command looks up are not in
-/// the buffer, and the filter is cheaper than a search of it.
+/// Fraction of a write buffer used for its bloom filter. Most keys that a command looks up are not in the buffer, and
+/// the filter is cheaper than a search.
 const BUFFER_BLOOM_RATIO: f64 = 0.02;
 
-/// A scan that steps over so many deleted keys at once has the write buffer flushed, which is what it takes to be rid
-/// of them: one or two milliseconds. Queues, locks and elections delete in front of where they read.
+/// A scan that skips this many tombstones (one or two milliseconds of work) triggers a flush, which is needed to drop
+/// them. Queues, locks and elections delete keys just before the ones they read.
 const SCANNED_DELETES_MAX: usize = 10_000;
-/// A table file with a stretch of this many entries of which half are deletes is compacted soon, for the same reason.
+/// For the same reason, a table file is compacted early if half the entries in a window of this size are tombstones.
 const DELETES_WINDOW: usize = SCANNED_DELETES_MAX;
 
-/// The cache of table blocks, shared by both databases, so that one number bounds it.
+/// The block cache. Both databases share it, so that one setting bounds its memory.
 pub(crate) fn block_cache(bytes: usize) -> Cache {
     Cache::new_lru_cache(bytes)
 }
@@ -58,15 +58,15 @@ pub(crate) fn database_options(profile: &Profile) -> Options {
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     options.set_paranoid_checks(true);
-    // All families reach the disk together: the applied position never without its change, and no
-    // write-ahead log file is held back by a family that is rarely written.
+    // Flush all column families together, so that the applied position is never durable without its change and a rarely
+    // written column family cannot pin a WAL file.
     options.set_atomic_flush(true);
     // Files are deleted by background threads, not by the reader that held them last.
     options.set_avoid_unnecessary_blocking_io(true);
     options.set_max_background_jobs(BACKGROUND_JOBS);
     options.set_max_subcompactions(1);
     options.set_bytes_per_sync(BYTES_PER_SYNC);
-    // One writer thread each: nobody to wait for, so no spinning.
+    // Each database has one writer thread, so spinning is pointless.
     options.set_enable_write_thread_adaptive_yield(false);
     options.set_allow_concurrent_memtable_write(false);
     // Opening must not read every table.
@@ -78,10 +78,10 @@ pub(crate) fn database_options(profile: &Profile) -> Options {
     options.set_keep_log_file_num(INFO_LOG_FILES);
     options.set_max_manifest_file_size(4 << 20);
     if let Profile::Log = profile {
-        // Overwriting an old file leaves its size alone, so a sync writes data and no metadata.
+        // Overwriting a recycled file keeps its size, so a sync writes no metadata.
         options.set_recycle_log_file_num(RECYCLED_LOG_FILES);
-        // A torn tail is what a power failure leaves. That recovery drops nothing synced is
-        // checked before opening, see `log_store::stamp`.
+        // A power failure leaves a torn tail. `log_store::stamp` checks before opening that recovery drops no synced
+        // write.
         options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     }
     options
@@ -95,8 +95,8 @@ pub(crate) fn family_options(profile: &Profile, family: Family, cache: &Cache) -
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
     table.set_format_version(6);
-    // With whole index and filter blocks, a random read of a state larger than the cache reloads
-    // hundreds of kilobytes to find one key: 1 M keys cost 239 us a read, in small pieces 9 us.
+    // With unpartitioned index and filter blocks, a random read of a state larger than the cache reloads hundreds of
+    // kilobytes. With 1 M keys, a read took 239 us; partitioned, it takes 9 us.
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
     table.set_metadata_block_size(METADATA_BLOCK_BYTES);
@@ -124,12 +124,12 @@ pub(crate) fn family_options(profile: &Profile, family: Family, cache: &Cache) -
         }
     }
     options.set_block_based_table_factory(&table);
-    log::debug!("family {} opened as {profile:?}", family.0);
+    log::debug!("column family {} opened as {profile:?}", family.0);
     options
 }
 
-/// Options under which scans stay quick where many keys are deleted, and a key finds its place in the write buffer from
-/// the last one with the same first byte: batches come sorted, and the shards of a failover lie close together.
+/// Options that keep scans fast despite many tombstones, and that start each memtable insert from the last key with the
+/// same first byte. Batches are sorted, and the shards of a failover have adjacent keys.
 fn state_options() -> Options {
     // There are no setters for these.
     let named = format!(

@@ -25,7 +25,7 @@ const MARKER_NAME: &str = "SYNCED";
 const PREFIX_BYTES: usize = 16;
 /// Prefix, checksum and two numbers.
 const STAMP_BYTES: usize = PREFIX_BYTES + 4 + 16;
-/// The simulated disk holds no hostile values and must be deterministic.
+/// A fixed prefix: the simulated disk must be deterministic and holds no hostile values.
 const MEMORY_PREFIX: Prefix = *b"simulated stamp ";
 
 type Prefix = [u8; PREFIX_BYTES];
@@ -68,12 +68,12 @@ pub(crate) struct Stamper {
 }
 
 impl Stamper {
-    /// Opens the log database in `directory`, unless its recovery would drop synced writes. A refusal changes no file.
+    /// Opens the log database in `directory`, unless recovery would drop synced writes. Changes no file in that case.
     pub(crate) fn open_disk(directory: &Path, cache: &Cache) -> Result<(Engine, Stamper)> {
         if let Some(prefix) = prefix_of(directory)? {
             let synced = last_synced_in(directory, &prefix)?;
             if synced > 0 {
-                // A writable opening would discard what follows the bad record.
+                // Opening for writing would discard everything after the bad record.
                 let trial = RocksEngine::open_read_only(directory, LOG_FAMILIES, cache)?;
                 check(&Engine::rocks(trial), synced, directory)?;
             }
@@ -176,7 +176,7 @@ fn prefix_of(directory: &Path) -> Result<Option<Prefix>> {
     }
 }
 
-/// The highest sync that the marker or a WAL file proves. Recycled files hold older stamps, which prove less.
+/// The highest synced write that the marker or a WAL file proves. Older stamps in recycled files are harmless.
 fn last_synced_in(directory: &Path, prefix: &Prefix) -> Result<u64> {
     let mut synced = 0;
     for entry in fs::read_dir(directory).map_err(file_error("list", directory))? {

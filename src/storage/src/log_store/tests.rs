@@ -1,4 +1,4 @@
-//! What RocksDB alone does to the log: it drops table files as a whole.
+//! RocksDB-specific log tests: truncation drops whole table files.
 
 use super::*;
 use crate::engine::block_cache;
@@ -11,9 +11,9 @@ fn open(path: &Path) -> LogStore {
 }
 
 #[test]
-fn truncation_keeps_the_record_that_ends_a_table_file() {
-    let folder = tempfile::tempdir().expect("the temporary directory is writable");
-    let log = open(folder.path());
+fn truncation_keeps_last_record_of_table_file() {
+    let dir = tempfile::tempdir().expect("the temporary directory is writable");
+    let log = open(dir.path());
     let record = |index| Record {
         index,
         payload: "entry".into(),
@@ -23,7 +23,7 @@ fn truncation_keeps_the_record_that_ends_a_table_file() {
         values: Vec::new(),
     };
     log.write(&write, true).expect("a write");
-    // Into one file below the first level: none of that level is dropped.
+    // Compact into one file below level 0, because level-0 files are never dropped.
     let engine = &log.shared.engine;
     let compacted = engine.flush().and_then(|()| engine.reclaim(&|| true));
     compacted.expect("a file");
@@ -32,6 +32,6 @@ fn truncation_keeps_the_record_that_ends_a_table_file() {
     let kept = log.read(6..7, usize::MAX);
     assert_eq!(kept.expect("it must be kept"), [record(6)]);
     drop(log);
-    let log = open(folder.path());
+    let log = open(dir.path());
     assert_eq!((log.first_index(), log.last_index()), (6, 6));
 }

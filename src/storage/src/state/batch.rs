@@ -1,9 +1,9 @@
-//! The one write handle of the state. A batch collects writes, reads them back, and commits them
-//! together with the position they bring the state to.
+//! The single write handle of the state. A batch collects writes, reads them back, and commits them atomically with the
+//! new applied position.
 
 use super::overlay::{Overlay, OverlayCursor};
 use super::{APPLIED_FAMILY, Applied, CONF_STATE_KEY, POSITION_KEY, StagedSnapshot, StateStore};
-use crate::cursor::{MergeCursor, excludes_everything};
+use crate::cursor::{MergeCursor, is_empty_range};
 use crate::engine::{Change, Durability, Engine, EngineView};
 use crate::{Cursor, Family, LogStore, Order, Read, Result};
 use bytes::Bytes;
@@ -22,13 +22,14 @@ impl StateWriter {
         StateWriter { store, engine }
     }
 
-    /// Replaces state and log by a snapshot: from here on the state is the snapshot's, and the log is empty and
-    /// starts behind it. Both happen in one synced write of the log, so that a crash leaves the old pair or the
-    /// new one. Nobody may write the log meanwhile. `values` go into the log with it; the boundary must be among
-    /// them. Views taken before go on showing the old state. Returns the membership of the snapshot.
+    /// Replaces the state with a snapshot and resets the log to start after it. Returns the snapshot's membership.
+    ///
+    /// One synced log write switches both, so a crash leaves either the old pair or the new one. The log must have no
+    /// other writer meanwhile. `values` are stored in that write and must include the boundary. Existing views keep
+    /// showing the old state.
     ///
     /// # Panics
-    /// When the snapshot does not lie ahead of the state: a state never goes back.
+    /// If the snapshot is not ahead of the state.
     pub fn install(
         &mut self,
         mut staged: StagedSnapshot,
@@ -43,20 +44,20 @@ impl StateWriter {
             self.store.applied().index
         );
         let conf_state = staged.conf_state().cloned();
-        // Before the write: one that failed may have reached the disk all the same, and then the next opening
-        // looks for what was staged.
+        // Adopt before the write: a failed write may still have reached the disk, and the next open then needs the
+        // staged data.
         let (engine, generation) = staged.adopt();
         log.reset(applied.index + 1, values, generation)?;
         let shared = &self.store.shared;
         let old = shared.generation.swap(generation, Ordering::AcqRel);
         let replaced = shared.engine.swap(Arc::clone(&engine));
-        shared.newest.changed();
-        shared.newest.release();
+        shared.views.changed();
+        shared.views.release();
         *self.store.applied_slot() = applied;
-        shared.home.set_current(generation);
-        shared.home.bury(old, &replaced);
+        shared.state_dir.set_current(generation);
+        shared.state_dir.delete_when_unused(old, &replaced);
         self.engine = engine;
-        // Only now: the next one takes the generation behind the one in use.
+        // Release the staging slot last: the next snapshot takes the generation after the current one.
         drop(staged);
         Ok(conf_state)
     }
@@ -66,11 +67,11 @@ impl StateWriter {
         &self.store
     }
 
-    /// Starts the next change. Dropping the batch forgets it.
+    /// Starts a batch. Dropping it discards its writes.
     pub fn begin(&mut self) -> ApplyBatch<'_> {
         let store = &self.store;
         ApplyBatch {
-            // No snapshot is needed: nobody else writes while this borrow of the writer lives.
+            // No snapshot is needed: this borrow of the writer excludes other writes.
             stored: self.engine.latest(),
             store,
             engine: &self.engine,
@@ -86,7 +87,7 @@ pub struct ApplyBatch<'a> {
     engine: &'a Engine,
     stored: EngineView<'a>,
     pending: Overlay,
-    /// Bytes that are written already.
+    /// Bytes already written by `put_ahead`.
     ahead_bytes: usize,
 }
 
@@ -94,13 +95,12 @@ impl ApplyBatch<'_> {
     /// Sets `key` to `value`.
     ///
     /// # Panics
-    /// When `family` is the one of the applied position: only [`commit`](Self::commit) writes it.
+    /// If `family` is the applied position's column family, which only [`commit`](Self::commit) writes.
     pub fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
         self.put_shared(family, key, Bytes::copy_from_slice(value));
     }
 
-    /// Like [`put`](Self::put), for a value that need not be copied. The batch keeps its memory until it is
-    /// committed.
+    /// Like [`put`](Self::put), but without copying the value. The batch holds on to it until the commit.
     pub fn put_shared(&mut self, family: Family, key: &[u8], value: Bytes) {
         assert_ne!(family, APPLIED_FAMILY, "only commit writes the position");
         self.pending.set(family, key, Some(value));
@@ -109,13 +109,13 @@ impl ApplyBatch<'_> {
     /// Removes `key`; nothing happens when it has no value.
     ///
     /// # Panics
-    /// When `family` is the one of the applied position.
+    /// If `family` is the applied position's column family.
     pub fn delete(&mut self, family: Family, key: &[u8]) {
         assert_ne!(family, APPLIED_FAMILY, "only commit writes the position");
         self.pending.set(family, key, None);
     }
 
-    /// Opaque membership bytes stored with the applied position.
+    /// Sets the opaque membership bytes stored with the applied position.
     pub fn set_conf_state(&mut self, conf_state: &[u8]) {
         self.pending.set(
             APPLIED_FAMILY,
@@ -129,11 +129,11 @@ impl ApplyBatch<'_> {
         self.pending.get(family, key).is_some()
     }
 
-    /// Writes keys and values at once, so that the batch need not keep them in memory. Only for what holds whether or
-    /// not the batch is ever committed, such as copies of committed values: a crash may keep these and lose the batch.
+    /// Writes entries immediately, so that the batch does not hold them in memory. Only for data that is valid even if
+    /// the batch never commits, such as copies of committed values: a crash may keep them and lose the batch.
     ///
     /// # Panics
-    /// When `family` is the one of the applied position.
+    /// If `family` is the applied position's column family.
     pub fn put_ahead(&mut self, family: Family, entries: &[(Bytes, Bytes)]) -> Result<()> {
         assert_ne!(family, APPLIED_FAMILY, "only commit writes the position");
         let change = |(key, value)| Change::Put {
@@ -146,7 +146,7 @@ impl ApplyBatch<'_> {
         self.ahead_bytes += bytes.sum::<usize>();
         let changes = entries.map(change).collect();
         self.engine.write(&changes, Durability::Flushed)?;
-        // What the in-memory engine showed before does not hold them.
+        // The in-memory engine's earlier view does not include these writes.
         self.stored = self.engine.latest();
         Ok(())
     }
@@ -156,13 +156,12 @@ impl ApplyBatch<'_> {
         self.pending.bytes() + self.ahead_bytes
     }
 
-    /// Commits as the change that brings the state to `applied`. No sync: after a crash the state
-    /// is replayed from the log, from [`StateStore::flushed_index`] on. After an error the store
-    /// takes no more writes.
+    /// Commits the batch and advances the state to `applied`. Not synced: after a crash, the state is replayed from the
+    /// log, starting at [`StateStore::flushed_index`]. After an error, the store accepts no more writes.
     ///
     /// # Panics
-    /// When the index does not rise or the term falls: applying a record twice, or records of a
-    /// stale log, would make this node differ from the others for ever.
+    /// If the index does not increase or the term decreases. Applying a record twice, or from a stale log, would make
+    /// this member diverge permanently.
     pub fn commit(mut self, applied: Applied) -> Result<()> {
         let previous = self.store.applied();
         assert!(
@@ -188,12 +187,11 @@ impl ApplyBatch<'_> {
         Ok(())
     }
 
-    /// Commits housekeeping that changes no meaning (physical deletion of compacted versions): the
-    /// applied position stays. May be lost by a crash and must be safe to repeat.
+    /// Commits housekeeping that leaves the logical state and the applied position unchanged, such as deleting
+    /// compacted versions. It may be lost in a crash and must be safe to repeat.
     ///
     /// # Panics
-    /// When the batch sets the membership, which belongs to a position, or writes to a state that
-    /// has none yet.
+    /// If the batch sets the membership, or nothing has been applied yet.
     pub fn commit_housekeeping(self) -> Result<()> {
         if self.pending.is_empty() {
             return Ok(());
@@ -211,13 +209,13 @@ impl ApplyBatch<'_> {
     }
 
     fn write(self) -> Result<()> {
-        let newest = &self.store.shared.newest;
+        let views = &self.store.shared.views;
         // The in-memory engine shares its tables with views: writing under one would copy them.
         drop(self.stored);
-        newest.release();
+        views.release();
         let changes = self.pending.changes();
         self.engine.write(&changes, Durability::Flushed)?;
-        newest.changed();
+        views.changed();
         Ok(())
     }
 }
@@ -246,7 +244,7 @@ impl Read for ApplyBatch<'_> {
     ) -> Result<Cursor<'_>> {
         let stored = self.stored.scan(family, start, end, order)?;
         match self.pending.table(family) {
-            Some(table) if !excludes_everything(start, end) => {
+            Some(table) if !is_empty_range(start, end) => {
                 let pending = OverlayCursor::new(table, start, end, order);
                 Ok(Cursor::merge(MergeCursor::new(stored, pending, order)?))
             }

@@ -1,11 +1,11 @@
-//! The pieces a snapshot travels in. Every chunk carries a checksum and its number; the first says what follows, the
-//! last what it added up to. Logical records, not files: nothing in a chunk names a path, and both engines
-//! speak the same form.
+//! The chunk format of snapshots. Every chunk has a checksum and a sequence number; the first is a header and the last
+//! holds the totals. Chunks carry logical records rather than files, so they name no paths and both engines use the
+//! same format.
 //!
 //! ```text
 //! checksum: u32 LE of the rest | number: u32 LE | kind: u8 | body
 //! kind 1, head:    version: u8 | index, term, chain hash: u64 LE each | (length: u8 | family name)*
-//! kind 2, records: (family: u8, the place of its name in the head | key, value lengths: u32 LE each | key | value)*
+//! kind 2, records: (family: u8, its index among the head's names | key, value lengths: u32 LE each | key | value)*
 //! kind 3, end:     records: u64 LE | xxh3-64 over all bodies of records: u64 LE
 //! ```
 
@@ -13,11 +13,11 @@ use super::Applied;
 use crate::{Error, Result};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// A chunk is closed at this size; it holds one record in any case.
+/// Target size of a chunk. A records chunk holds at least one record.
 pub const CHUNK_BYTES: usize = 256 << 10;
-/// Longest chunk that is taken: the longest record there can be, and room for what surrounds it.
+/// Maximum accepted chunk size: the largest possible record plus framing.
 pub const CHUNK_BYTES_MAX: usize = 48 << 20;
-/// Version of this form.
+/// Version of the chunk format.
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 9;
 const RECORD_HEADER_BYTES: usize = 9;
@@ -26,7 +26,7 @@ const HEAD: u8 = 1;
 const RECORDS: u8 = 2;
 const END: u8 = 3;
 
-/// What a chunk says.
+/// A decoded chunk.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Chunk {
     Head {
@@ -44,7 +44,7 @@ fn bad(what: &str) -> Error {
     Error::BadSnapshot(what.to_owned())
 }
 
-/// A chunk under construction.
+/// Starts a chunk with its header.
 pub(super) fn begin(number: u32, kind_of: &Chunk) -> BytesMut {
     let kind = match kind_of {
         Chunk::Head { .. } => HEAD,
@@ -58,14 +58,14 @@ pub(super) fn begin(number: u32, kind_of: &Chunk) -> BytesMut {
     chunk
 }
 
-/// Seals a chunk.
+/// Fills in the checksum.
 pub(super) fn finish(mut chunk: BytesMut) -> Bytes {
     let checksum = crc32c::crc32c(&chunk[4..]);
     chunk[..4].copy_from_slice(&checksum.to_le_bytes());
     chunk.freeze()
 }
 
-/// What of a records chunk the hash covers.
+/// The part of a records chunk that the final hash covers.
 pub(super) fn body(chunk: &[u8]) -> &[u8] {
     &chunk[HEADER_BYTES..]
 }
@@ -106,28 +106,28 @@ pub(super) fn put_record(chunk: &mut BytesMut, family: u8, key: &[u8], value: &[
     chunk.put_slice(value);
 }
 
-/// Whether a chunk says that it is the last one. Not verified: the stage does that.
+/// Whether a chunk claims to be the last one. Unverified; staging checks it.
 pub fn is_last_chunk(bytes: &[u8]) -> bool {
     bytes.get(HEADER_BYTES - 1) == Some(&END)
 }
 
-/// Reads a chunk that must have this number.
+/// Decodes a chunk and checks that it has the expected sequence number.
 pub(super) fn parse(bytes: &[u8], number: u32) -> Result<Chunk> {
     if bytes.len() > CHUNK_BYTES_MAX {
         return Err(bad("a chunk is too long"));
     }
     let (checksum, rest) = bytes
         .split_first_chunk::<4>()
-        .ok_or_else(|| bad("a chunk ends within its head"))?;
+        .ok_or_else(|| bad("truncated chunk header"))?;
     if u32::from_le_bytes(*checksum) != crc32c::crc32c(rest) {
         return Err(bad("wrong checksum"));
     }
     let mut body = Bytes::copy_from_slice(rest);
     if body.len() < HEADER_BYTES - 4 {
-        return Err(bad("a chunk ends within its head"));
+        return Err(bad("truncated chunk header"));
     }
     if body.get_u32_le() != number {
-        return Err(bad("a chunk out of turn"));
+        return Err(bad("chunk out of order"));
     }
     match body.get_u8() {
         HEAD => parse_head(body),
@@ -136,7 +136,7 @@ pub(super) fn parse(bytes: &[u8], number: u32) -> Result<Chunk> {
             records: body.get_u64_le(),
             hash: body.get_u64_le(),
         }),
-        _ => Err(bad("a chunk of an unknown kind")),
+        _ => Err(bad("unknown chunk kind")),
     }
 }
 
@@ -147,7 +147,7 @@ fn parse_head(mut body: Bytes) -> Result<Chunk> {
     let version = body.get_u8();
     if version != VERSION {
         return Err(Error::BadSnapshot(format!(
-            "it has version {version}, this program reads {VERSION}"
+            "it has version {version}, this binary reads {VERSION}"
         )));
     }
     let applied = Applied {
@@ -159,26 +159,26 @@ fn parse_head(mut body: Bytes) -> Result<Chunk> {
     while body.has_remaining() {
         let length = usize::from(body.get_u8());
         if length > body.len() {
-            return Err(bad("the head ends within a name"));
+            return Err(bad("truncated column family name"));
         }
         let name = String::from_utf8(body.split_to(length).to_vec());
-        families.push(name.map_err(|_| bad("a family has no readable name"))?);
+        families.push(name.map_err(|_| bad("column family name is not UTF-8"))?);
     }
     Ok(Chunk::Head { applied, families })
 }
 
-/// Takes the next record off a body of records.
+/// Removes the next record from the body of a records chunk.
 pub(super) fn take_record(body: &mut Bytes) -> Result<Option<(u8, Bytes, Bytes)>> {
     if body.is_empty() {
         return Ok(None);
     }
     if body.len() < RECORD_HEADER_BYTES {
-        return Err(bad("a record ends within its head"));
+        return Err(bad("truncated record header"));
     }
     let family = body.get_u8();
     let (key, value) = (body.get_u32_le() as usize, body.get_u32_le() as usize);
     if key.checked_add(value).is_none_or(|both| both > body.len()) {
-        return Err(bad("a record ends early"));
+        return Err(bad("truncated record"));
     }
     let key = body.split_to(key);
     Ok(Some((family, key, body.split_to(value))))

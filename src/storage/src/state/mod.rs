@@ -1,6 +1,5 @@
-//! The state: families that change only through an [`ApplyBatch`]. One type owns every write and
-//! stores the applied position in the same atomic batch, so the position on disk can never run
-//! ahead of, or behind, the change it stands for, whatever the moment of a crash.
+//! The state store: column families that change only through an [`ApplyBatch`]. Every commit stores the applied
+//! position in the same atomic batch, so the position on disk matches the data after any crash.
 
 mod batch;
 mod chunk;
@@ -18,7 +17,7 @@ pub use snapshot::{Snapshot, SnapshotChunks};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use stage::fuzz_chunks;
 pub use stage::{SnapshotStage, StagedSnapshot};
-pub(crate) use state_dir::Home;
+pub(crate) use state_dir::StateDir;
 pub use view::View;
 
 use crate::engine::{Engine, EngineView};
@@ -28,9 +27,9 @@ use bytes::Bytes;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use view::Newest;
+use view::ViewCache;
 
-/// Where the applied position and the membership live. Ours alone.
+/// Reserved column family for the applied position and the membership.
 pub(crate) const APPLIED_FAMILY: Family = Family("applied");
 const POSITION_KEY: &[u8] = b"position";
 const CONF_STATE_KEY: &[u8] = b"conf_state";
@@ -77,18 +76,18 @@ impl Applied {
     }
 }
 
-/// Shared, cheap to clone, read side of the state.
+/// The read side of the state. Cheap to clone.
 #[derive(Clone)]
 pub struct StateStore {
     shared: Arc<Shared>,
 }
 
 struct Shared {
-    /// The state that counts; a snapshot replaces it as a whole.
+    /// The current state. Installing a snapshot replaces it entirely.
     engine: ArcSwap<Engine>,
-    newest: Newest,
+    views: ViewCache,
     applied: Mutex<Applied>,
-    home: Home,
+    state_dir: StateDir,
     families: Vec<Family>,
     /// The generation in use.
     generation: AtomicU64,
@@ -97,17 +96,17 @@ struct Shared {
 }
 
 impl StateStore {
-    /// Opens the state of a generation, removes what is left of others. Returns the store, its only writer
-    /// and the membership stored with the position. `families` are `data_families` and the store's own.
+    /// Opens a state generation and removes all others. Returns the store, its only writer, and the membership stored
+    /// with the position. `families` is `data_families` plus the store's own.
     pub(crate) fn open(
-        home: Home,
+        state_dir: StateDir,
         generation: u64,
         families: &[Family],
         data_families: &[Family],
     ) -> Result<(StateStore, StateWriter, Option<Bytes>)> {
-        home.remove_others(generation)?;
-        let engine = Arc::new(home.open(generation, families)?);
-        home.set_current(generation);
+        state_dir.remove_others(generation)?;
+        let engine = Arc::new(state_dir.open(generation, families)?);
+        state_dir.set_current(generation);
         let (position, conf_state) = position(&engine.latest())?;
         let applied = match position {
             Some(applied) => applied,
@@ -124,9 +123,9 @@ impl StateStore {
         let store = StateStore {
             shared: Arc::new(Shared {
                 engine: ArcSwap::new(Arc::clone(&engine)),
-                newest: Newest::default(),
+                views: ViewCache::default(),
                 applied: Mutex::new(applied),
-                home,
+                state_dir,
                 families: families.to_vec(),
                 generation: AtomicU64::new(generation),
                 staging: AtomicBool::new(false),
@@ -141,7 +140,7 @@ impl StateStore {
         *self.applied_slot()
     }
 
-    /// Applied index that a crash now would keep. The log must be kept from there on.
+    /// The applied index that would survive a crash now. The log must be kept from there on.
     pub fn flushed_index(&self) -> Result<u64> {
         let row = self.engine().get_flushed(APPLIED_FAMILY, POSITION_KEY)?;
         Ok(match row {
@@ -150,25 +149,25 @@ impl StateStore {
         })
     }
 
-    /// Consistent snapshot over all families, with everything committed before the call; short-lived, because it
-    /// holds back the space of everything deleted since. Costs next to nothing while nobody writes.
+    /// A consistent snapshot of all column families, with everything committed before the call. Keep it short-lived,
+    /// because it pins deleted data. Almost free while there are no writes.
     pub fn view(&self) -> View {
-        self.shared.newest.view(|| self.engine())
+        self.shared.views.view(|| self.engine())
     }
 
-    /// Freezes the whole state as of one applied position, to be sent to another node. Cheap; holds back the
-    /// space of everything deleted since, until it is dropped.
+    /// Freezes the whole state at one applied position, for sending to another member. Cheap, but pins deleted data
+    /// until it is dropped.
     pub fn snapshot(&self) -> Result<Snapshot> {
         Snapshot::take(self)
     }
 
-    /// A place for a snapshot that another node sends. One at a time.
+    /// Opens a staging area for a snapshot from another member. Only one may exist at a time.
     pub fn stage(&self) -> Result<SnapshotStage> {
         SnapshotStage::open(self)
     }
 
-    /// Makes everything committed so far durable, all families at once; blocks. A failure means the
-    /// store takes no more writes.
+    /// Makes everything committed so far durable, atomically across column families. Blocks. After a failure, the store
+    /// accepts no more writes.
     pub fn flush(&self) -> Result<()> {
         self.engine().flush()
     }
@@ -178,10 +177,10 @@ impl StateStore {
         self.engine().checkpoint(directory)
     }
 
-    /// Gives back the disk space of what was deleted, as far as it gets while `go_on` says yes; blocks. Reads and
-    /// writes go on meanwhile.
-    pub fn reclaim(&self, go_on: impl Fn() -> bool) -> Result<()> {
-        self.engine().reclaim(&go_on)
+    /// Reclaims the disk space of deleted data until done or `keep_going` returns false. Blocks, but reads and writes
+    /// continue meanwhile.
+    pub fn reclaim(&self, keep_going: impl Fn() -> bool) -> Result<()> {
+        self.engine().reclaim(&keep_going)
     }
 
     /// Describes the first checksum failure that any read of this state has met. A snapshot that replaces the state
@@ -200,19 +199,19 @@ impl StateStore {
     }
 
     fn applied_slot(&self) -> MutexGuard<'_, Applied> {
-        // Held for one copy of a plain value: a panic cannot leave it half written.
+        // Guards a plain copy, so a panic cannot leave it inconsistent.
         let slot = self.shared.applied.lock();
         slot.unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Data of which nobody knows how much of the log it contains cannot be continued.
+/// Rejects data without an applied position: replay would not know where to start.
 fn refuse_data_without_position(latest: &EngineView<'_>, families: &[Family]) -> Result<()> {
     for family in families {
         let cursor = latest.scan(*family, &[], None, Order::Forward)?;
         if cursor.entry().is_some() {
             return Err(Error::Corrupt(format!(
-                "family {} holds data, but the applied position is missing",
+                "column family {} holds data, but the applied position is missing",
                 family.0
             )));
         }
@@ -220,7 +219,7 @@ fn refuse_data_without_position(latest: &EngineView<'_>, families: &[Family]) ->
     Ok(())
 }
 
-/// Position and membership as a state holds them.
+/// Reads the stored applied position and membership.
 fn position(latest: &EngineView<'_>) -> Result<(Option<Applied>, Option<Bytes>)> {
     let applied = match latest.get(APPLIED_FAMILY, POSITION_KEY)? {
         Some(bytes) => Some(Applied::decode(&bytes)?),

@@ -1,5 +1,5 @@
-//! The writes of one apply batch, by family and in key order: what the batch reads before the store,
-//! and what becomes one atomic write. A key written twice is stored once.
+//! The pending writes of one apply batch, sorted by column family and key. The batch reads them before the store and
+//! commits them as one atomic write. A key written twice is stored once.
 
 use crate::Family;
 use crate::cursor::{MapCursor, Table};
@@ -10,7 +10,7 @@ use std::borrow::Cow;
 /// Pending writes. `None` is a delete.
 #[derive(Default)]
 pub(super) struct Overlay {
-    /// A handful of families: a scan of a small vector beats a map.
+    /// With a handful of column families, scanning a vector is faster than a map.
     families: Vec<(Family, Table<Option<Bytes>>)>,
     bytes: usize,
 }
@@ -19,7 +19,7 @@ impl Overlay {
     pub(super) fn set(&mut self, family: Family, key: &[u8], value: Option<Bytes>) {
         self.bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
         let table = self.table_mut(family);
-        // The row counters of a state machine are rewritten by every command: keep their key.
+        // Every command rewrites the state machine's counters, so reuse the existing key allocation.
         match table.get_mut(key) {
             Some(slot) => *slot = value,
             None => {
@@ -79,5 +79,5 @@ impl Overlay {
     }
 }
 
-/// Cursor over the pending writes of one family.
+/// Cursor over the pending writes of one column family.
 pub(super) type OverlayCursor<'a> = MapCursor<'a, Option<Bytes>>;

@@ -1,5 +1,4 @@
-//! What everybody checks who reads a snapshot: that its chunks come in order, that they add up to what its end
-//! says, and that it has an end.
+//! Validation shared by all snapshot readers: the chunks are in order, an end chunk is present, and its totals match.
 
 use super::Applied;
 use super::chunk::{self, Chunk};
@@ -7,20 +6,20 @@ use crate::{Error, Result};
 use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3;
 
-/// A record: the place of its family in the head, key, value.
+/// A record: column family index (into the head's names), key and value.
 pub(super) type Entry = (u8, Bytes, Bytes);
 
-/// What a chunk was.
-pub(super) enum Taken {
-    /// The first: the names of the families.
+/// The content of a validated chunk.
+pub(super) enum Content {
+    /// The first chunk, with the column family names.
     Head(Vec<String>),
     /// Records.
     Records(Vec<Entry>),
-    /// The last.
+    /// The last chunk.
     End,
 }
 
-/// The chunks of one snapshot, in the order in which they are read.
+/// Validates the chunks of one snapshot as they are read.
 #[derive(Default)]
 pub struct SnapshotSequence {
     applied: Option<Applied>,
@@ -38,15 +37,15 @@ impl SnapshotSequence {
     /// Checks the next chunk.
     ///
     /// # Errors
-    /// [`Error::BadSnapshot`]; what comes behind is of no use then.
+    /// [`Error::BadSnapshot`]; the rest of the snapshot is then unusable.
     pub fn check(&mut self, bytes: &[u8]) -> Result<()> {
         self.take(bytes).map(drop)
     }
 
-    /// The position that the whole stands for.
+    /// Returns the snapshot's applied position.
     ///
     /// # Errors
-    /// [`Error::BadSnapshot`] when the last chunk has not come.
+    /// [`Error::BadSnapshot`] if the last chunk has not arrived.
     pub fn finish(&self) -> Result<Applied> {
         match self.applied {
             Some(applied) if self.ended => Ok(applied),
@@ -54,33 +53,33 @@ impl SnapshotSequence {
         }
     }
 
-    /// The end that fits what was taken so far.
+    /// Builds the end chunk that matches the chunks so far.
     #[cfg(any(test, feature = "fuzzing"))]
     pub(super) fn end(&self) -> Bytes {
         chunk::end(self.number, self.records, self.hash.digest())
     }
 
-    pub(super) fn take(&mut self, bytes: &[u8]) -> Result<Taken> {
+    pub(super) fn take(&mut self, bytes: &[u8]) -> Result<Content> {
         if self.ended {
-            return Err(bad("it goes on behind its end"));
+            return Err(bad("data after the last chunk"));
         }
         let parsed = chunk::parse(bytes, self.number)?;
         let next = self.number.checked_add(1);
-        self.number = next.ok_or_else(|| bad("it has more chunks than any snapshot"))?;
+        self.number = next.ok_or_else(|| bad("too many chunks"))?;
         match (parsed, self.applied) {
             (Chunk::Head { applied, families }, None) => {
                 self.applied = Some(applied);
-                Ok(Taken::Head(families))
+                Ok(Content::Head(families))
             }
-            (Chunk::Records(body), Some(_)) => self.records(body).map(Taken::Records),
+            (Chunk::Records(body), Some(_)) => self.records(body).map(Content::Records),
             (Chunk::End { records, hash }, Some(_)) => {
                 if (records, hash) != (self.records, self.hash.digest()) {
-                    return Err(bad("it does not add up to what its end says"));
+                    return Err(bad("record count or hash does not match the last chunk"));
                 }
                 self.ended = true;
-                Ok(Taken::End)
+                Ok(Content::End)
             }
-            _ => Err(bad("a chunk out of turn")),
+            _ => Err(bad("chunk out of order")),
         }
     }
 

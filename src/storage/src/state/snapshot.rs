@@ -7,7 +7,7 @@ use crate::{Cursor, Error, Family, Order, Read, Result};
 use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3;
 
-/// A frozen copy of the whole state. Holds back the space of everything deleted since, until it is dropped.
+/// A frozen view of the whole state. Pins deleted data until it is dropped.
 pub struct Snapshot {
     view: OwnedView,
     families: Vec<Family>,
@@ -23,7 +23,7 @@ impl Snapshot {
         let view = OwnedView::bulk(engine);
         let (applied, conf_state) = super::position(view.borrow_dependent())?;
         let applied = applied.ok_or_else(|| {
-            Error::BadSnapshot("a state that nothing was applied to cannot be sent".to_owned())
+            Error::BadSnapshot("cannot snapshot a state with no applied entries".to_owned())
         })?;
         Ok(Snapshot {
             view,
@@ -34,7 +34,7 @@ impl Snapshot {
         })
     }
 
-    /// The position it stands for.
+    /// The applied position of the snapshot.
     pub fn applied(&self) -> Applied {
         self.applied
     }
@@ -44,13 +44,12 @@ impl Snapshot {
         self.conf_state.as_ref()
     }
 
-    /// About how many bytes will be sent: what the state takes on disk, which compression makes smaller and
-    /// deleted records larger.
+    /// Estimated transfer size: the state's size on disk, which compression lowers and deleted records raise.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The chunks, from the first on. Reading them blocks on the disk.
+    /// Iterates over all chunks. Reading them blocks on disk I/O.
     pub fn chunks(&self) -> SnapshotChunks<'_> {
         SnapshotChunks {
             snapshot: self,
@@ -92,12 +91,12 @@ impl std::fmt::Debug for Snapshot {
     }
 }
 
-/// The chunks of a snapshot in order. Memory: one chunk.
+/// Iterator over a snapshot's chunks. Holds one chunk in memory at a time.
 pub struct SnapshotChunks<'a> {
     snapshot: &'a Snapshot,
     number: u32,
     family: usize,
-    /// The last key sent of the family.
+    /// The last key sent from the current column family.
     after: Option<Vec<u8>>,
     records: u64,
     hash: Xxh3,
@@ -130,11 +129,11 @@ impl SnapshotChunks<'_> {
         Ok(chunk::finish(chunk))
     }
 
-    /// Adds records of the present family until the chunk is full, or moves to the next family.
+    /// Adds records of the current column family until the chunk is full, or moves on to the next column family.
     fn fill(&mut self, chunk: &mut bytes::BytesMut) -> Result<()> {
         let family = self.snapshot.families[self.family];
-        let place = u8::try_from(self.family).expect("a state has few families");
-        // The smallest key behind the last one sent.
+        let family_index = u8::try_from(self.family).expect("a state has few families");
+        // The smallest key after the last one sent.
         let start = self.after.take().map(|mut key| {
             key.push(0);
             key
@@ -143,7 +142,7 @@ impl SnapshotChunks<'_> {
         let start = start.unwrap_or_default();
         let mut cursor = view.scan(family, &start, None, Order::Forward)?;
         while let Some((key, value)) = cursor.entry() {
-            chunk::put_record(chunk, place, key, value);
+            chunk::put_record(chunk, family_index, key, value);
             self.records += 1;
             if chunk.len() >= CHUNK_BYTES {
                 self.after = Some(key.to_vec());
@@ -164,7 +163,7 @@ impl Iterator for SnapshotChunks<'_> {
             return None;
         }
         let chunk = self.next_chunk();
-        // After a failure nothing that follows would fit.
+        // Stop after an error: later chunks would be inconsistent.
         self.ended |= chunk.is_err();
         Some(chunk)
     }

@@ -1,7 +1,7 @@
-//! Receiving side: a snapshot of another node, written to a state of its own until it is whole. The state in use
-//! is not touched, whatever arrives, and whatever the disk says to it.
+//! Receiving side: writes another member's snapshot into a separate state generation until it is complete. Neither bad
+//! input nor disk errors affect the current state.
 
-use super::sequence::{Entry, SnapshotSequence, Taken};
+use super::sequence::{Content, Entry, SnapshotSequence};
 use super::{APPLIED_FAMILY, Applied, StateStore};
 use crate::engine::{Change, Changes, Durability, Engine};
 use crate::{Error, Family, Result};
@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// The generation a snapshot is staged as, given up when this is dropped.
+/// Reserves the generation for a staged snapshot, and releases it on drop.
 struct Claim {
     store: StateStore,
     generation: u64,
@@ -34,23 +34,23 @@ impl Drop for Claim {
     fn drop(&mut self) {
         let shared = &self.store.shared;
         if !self.adopted {
-            shared.home.remove(self.generation);
+            shared.state_dir.remove(self.generation);
         } else if shared.generation.load(Ordering::Acquire) != self.generation {
-            // It could not be installed, and may count all the same: only the next opening knows. Until then
-            // nobody else may have its place.
+            // The installation failed but may have reached the disk, which only the next open can tell. Keep the
+            // generation reserved until then.
             return;
         }
         shared.staging.store(false, Ordering::Release);
     }
 }
 
-/// A snapshot that is being received. Dropping it gives its space back.
+/// A snapshot that is being received. Dropping it deletes its data.
 pub struct SnapshotStage {
     // Closed before the claim removes its files.
     engine: Engine,
     claim: Claim,
     sequence: SnapshotSequence,
-    /// The families of this program by their places in the head.
+    /// Our column families, in the order of the head's names.
     families: Vec<Family>,
     bytes: u64,
 }
@@ -59,7 +59,7 @@ impl SnapshotStage {
     pub(super) fn open(store: &StateStore) -> Result<SnapshotStage> {
         let claim = Claim::new(store)?;
         let shared = &store.shared;
-        let engine = shared.home.open(claim.generation, &shared.families)?;
+        let engine = shared.state_dir.open(claim.generation, &shared.families)?;
         Ok(SnapshotStage {
             engine,
             claim,
@@ -74,37 +74,39 @@ impl SnapshotStage {
         self.bytes
     }
 
-    /// Takes the next chunk. Blocks on the disk. After an error the stage is of no more use.
+    /// Writes the next chunk. Blocks on disk I/O. After an error, the stage is unusable.
     pub fn push(&mut self, bytes: &[u8]) -> Result<()> {
         let taken = self.sequence.take(bytes)?;
         self.bytes += bytes.len() as u64;
         match taken {
-            Taken::Head(names) => self.families = self.known(&names)?,
-            Taken::Records(records) => self.write(records)?,
-            Taken::End => {}
+            Content::Head(names) => self.families = self.resolve_families(&names)?,
+            Content::Records(records) => self.write(records)?,
+            Content::End => {}
         }
         Ok(())
     }
 
-    /// The families of this program by the names of the sender.
-    fn known(&self, names: &[String]) -> Result<Vec<Family>> {
+    /// Maps the sender's column family names to ours.
+    fn resolve_families(&self, names: &[String]) -> Result<Vec<Family>> {
         let families = &self.claim.store.shared.families;
-        let known = names.iter().map(|name| {
+        let resolve_families = names.iter().map(|name| {
             let family = families.iter().find(|family| family.0 == name);
             family.copied().ok_or_else(|| {
                 Error::BadSnapshot(format!(
-                    "this program has no family {name:?}; run a newer one"
+                    "unknown column family {name:?}; run a newer version"
                 ))
             })
         });
-        known.collect()
+        resolve_families.collect()
     }
 
     fn write(&self, records: Vec<Entry>) -> Result<()> {
         let mut changes: Changes<'_> = Vec::with_capacity(records.len());
-        for (place, key, value) in records {
-            let Some(family) = self.families.get(usize::from(place)) else {
-                return Err(Error::BadSnapshot("a record of no family".to_owned()));
+        for (family_index, key, value) in records {
+            let Some(family) = self.families.get(usize::from(family_index)) else {
+                return Err(Error::BadSnapshot(
+                    "a record has an invalid column family index".to_owned(),
+                ));
             };
             changes.push(Change::Put {
                 family: *family,
@@ -115,27 +117,27 @@ impl SnapshotStage {
         self.engine.write(&changes, Durability::Flushed)
     }
 
-    /// Checks that the snapshot is whole, and makes it durable. Blocks on the disk.
+    /// Checks that the snapshot is complete and makes it durable. Blocks on disk I/O.
     pub fn finish(self) -> Result<StagedSnapshot> {
-        let said = self.sequence.finish()?;
+        let declared = self.sequence.finish()?;
         let (applied, conf_state) = super::position(&self.engine.latest())?;
-        if applied != Some(said) || !self.families.contains(&APPLIED_FAMILY) {
+        if applied != Some(declared) || !self.families.contains(&APPLIED_FAMILY) {
             return Err(Error::BadSnapshot(
-                "it holds another applied position than its head says".to_owned(),
+                "its applied position does not match its header".to_owned(),
             ));
         }
         self.engine.flush()?;
         Ok(StagedSnapshot {
             engine: Arc::new(self.engine),
             claim: self.claim,
-            applied: said,
+            applied: declared,
             conf_state,
             bytes: self.bytes,
         })
     }
 }
 
-/// A snapshot that is whole, verified and durable, and not in use yet. Dropping it gives its space back.
+/// A complete, verified and durable snapshot that is not installed yet. Dropping it deletes its data.
 pub struct StagedSnapshot {
     engine: Arc<Engine>,
     claim: Claim,
@@ -145,7 +147,7 @@ pub struct StagedSnapshot {
 }
 
 impl StagedSnapshot {
-    /// The position it stands for.
+    /// The applied position of the snapshot.
     pub fn applied(&self) -> Applied {
         self.applied
     }
@@ -155,13 +157,13 @@ impl StagedSnapshot {
         self.conf_state.as_ref()
     }
 
-    /// Bytes that arrived for it.
+    /// Bytes received.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The next opening decides by the log whether it counts, or this process uses it from here on. To be dropped
-    /// once its generation is the one in use.
+    /// Keeps the staged data on drop. Either this process installs it, or the next open decides from the log whether it
+    /// is current. Drop `self` once its generation is the current one.
     pub(super) fn adopt(&mut self) -> (Arc<Engine>, u64) {
         self.claim.adopted = true;
         (Arc::clone(&self.engine), self.claim.generation)
@@ -176,11 +178,11 @@ impl std::fmt::Debug for StagedSnapshot {
     }
 }
 
-/// Takes chunks in whose checksums are put right, and behind them the end that fits.
+/// Fuzz entry point: stages the chunks with corrected checksums, followed by a matching end chunk.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn fuzz_chunks<'a>(chunks: impl Iterator<Item = &'a [u8]>) {
     let store = crate::memory_stores(&[Family("one"), Family("two")]).state;
-    let mut stage = store.stage().expect("nobody else stages");
+    let mut stage = store.stage().expect("no other snapshot is being staged");
     for chunk in chunks {
         let chunk = super::chunk::finish([&[0; 4], chunk].concat().as_slice().into());
         if stage.push(&chunk).is_err() {

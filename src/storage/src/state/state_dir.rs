@@ -1,9 +1,9 @@
-//! Where states live, by generation: 0 is the one a node starts with, each snapshot that replaces it gets the
-//! next number. The log says which one counts; all others are leftovers.
+//! The directories of the state, by generation. A member starts with generation 0, and each installed snapshot gets the
+//! next number. The log records the current generation; all others are leftovers.
 
 use crate::data_dir::file_error;
 use crate::data_dir::files::create_private_dir;
-use crate::engine::{Engine, MemoryHome, Profile, RocksEngine};
+use crate::engine::{Engine, MemoryStateDir, Profile, RocksEngine};
 use crate::{Family, Result};
 use rocksdb::Cache;
 use std::path::{Path, PathBuf};
@@ -11,33 +11,33 @@ use std::sync::Arc;
 
 const NAME: &str = "state";
 
-/// The place of all generations.
-pub(crate) enum Home {
+/// The location of all state generations.
+pub(crate) enum StateDir {
     Disk {
         path: PathBuf,
         profile: Profile,
         cache: Cache,
     },
-    Memory(MemoryHome),
+    Memory(MemoryStateDir),
 }
 
-impl Home {
-    pub(crate) fn disk(path: &Path, profile: Profile, cache: Cache) -> Home {
-        Home::Disk {
+impl StateDir {
+    pub(crate) fn disk(path: &Path, profile: Profile, cache: Cache) -> StateDir {
+        StateDir::Disk {
             path: path.to_path_buf(),
             profile,
             cache,
         }
     }
 
-    pub(crate) fn memory(home: MemoryHome) -> Home {
-        Home::Memory(home)
+    pub(crate) fn memory(state_dir: MemoryStateDir) -> StateDir {
+        StateDir::Memory(state_dir)
     }
 
-    /// Opens a generation, creating it.
+    /// Opens a generation, creating it if needed.
     pub(super) fn open(&self, generation: u64, families: &[Family]) -> Result<Engine> {
         match self {
-            Home::Disk {
+            StateDir::Disk {
                 path,
                 profile,
                 cache,
@@ -46,14 +46,14 @@ impl Home {
                 create_private_dir(&directory)?;
                 RocksEngine::open(&directory, profile, families, cache).map(Engine::rocks)
             }
-            Home::Memory(home) => Ok(home.open(generation, families)),
+            StateDir::Memory(state_dir) => Ok(state_dir.open(generation, families)),
         }
     }
 
-    /// Removes every generation but this one: staged and never installed, or replaced.
+    /// Removes all other generations: replaced ones, and staged ones that were never installed.
     pub(super) fn remove_others(&self, generation: u64) -> Result<()> {
         match self {
-            Home::Disk { path, .. } => {
+            StateDir::Disk { path, .. } => {
                 for entry in std::fs::read_dir(path).map_err(file_error("list", path))? {
                     let entry = entry.map_err(file_error("list", path))?;
                     let found = entry.file_name().to_str().and_then(generation_of);
@@ -64,10 +64,10 @@ impl Home {
                     }
                 }
             }
-            Home::Memory(home) => {
-                for found in home.generations() {
+            StateDir::Memory(state_dir) => {
+                for found in state_dir.generations() {
                     if found != generation {
-                        home.remove(found);
+                        state_dir.remove(found);
                     }
                 }
             }
@@ -75,34 +75,34 @@ impl Home {
         Ok(())
     }
 
-    /// Gives up a generation that no opened engine uses.
+    /// Deletes a generation that no open engine uses.
     pub(super) fn remove(&self, generation: u64) {
         match self {
-            Home::Disk { path, .. } => {
+            StateDir::Disk { path, .. } => {
                 let directory = path.join(name(generation));
                 if let Err(error) = std::fs::remove_dir_all(&directory) {
-                    // The next opening removes it.
+                    // The next open removes it.
                     log::warn!(
-                        "remove the unfinished state {}: {error}",
+                        "failed to remove the unfinished state {}: {error}",
                         directory.display()
                     );
                 }
             }
-            Home::Memory(home) => home.remove(generation),
+            StateDir::Memory(state_dir) => state_dir.remove(generation),
         }
     }
 
-    /// Gives up a generation once the last who reads it is done.
-    pub(super) fn bury(&self, generation: u64, engine: &Arc<Engine>) {
+    /// Deletes a generation once its last reader is gone.
+    pub(super) fn delete_when_unused(&self, generation: u64, engine: &Arc<Engine>) {
         match self {
-            Home::Disk { path, .. } => engine.bury(path.join(name(generation))),
-            Home::Memory(home) => home.remove(generation),
+            StateDir::Disk { path, .. } => engine.delete_when_unused(path.join(name(generation))),
+            StateDir::Memory(state_dir) => state_dir.remove(generation),
         }
     }
 
     pub(super) fn set_current(&self, generation: u64) {
-        if let Home::Memory(home) = self {
-            home.set_current(generation);
+        if let StateDir::Memory(state_dir) = self {
+            state_dir.set_current(generation);
         }
     }
 }

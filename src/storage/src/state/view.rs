@@ -1,5 +1,5 @@
-//! What readers see: the state as of one moment. All who read between two changes share one snapshot of it,
-//! because taking and dropping one costs more than reading a key.
+//! Point-in-time views of the state. All readers between two commits share one engine snapshot, because creating and
+//! releasing one costs more than reading a key.
 
 use crate::engine::{Engine, EngineView};
 use crate::{Cursor, Family, Order, Read, Result};
@@ -27,50 +27,49 @@ impl OwnedView {
     }
 }
 
-/// Consistent snapshot of the state. Goes on showing the same state when a snapshot of another node replaces it.
+/// A consistent snapshot of the state. It stays valid when another member's snapshot replaces the state.
 #[derive(Clone)]
-pub struct View(Arc<Moment>);
+pub struct View(Arc<SharedView>);
 
-struct Moment {
-    /// Changes that had been committed when the snapshot was about to be taken; it may show more.
+struct SharedView {
+    /// Number of commits just before the snapshot was taken. The snapshot may include later ones.
     changes: u64,
     state: OwnedView,
     derived: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
-/// The snapshot that readers share until the next change.
+/// Caches the snapshot that readers share until the next commit.
 #[derive(Default)]
-pub(super) struct Newest {
-    /// Committed so far. Counted after the change is visible and before anybody hears of it.
+pub(super) struct ViewCache {
+    /// Number of commits. Incremented after a commit is visible and before it is acknowledged.
     changes: AtomicU64,
-    moment: ArcSwapOption<Moment>,
+    cached: ArcSwapOption<SharedView>,
 }
 
-impl Newest {
+impl ViewCache {
     /// A view with every change that was counted before the call.
     pub(super) fn view(&self, engine: impl FnOnce() -> Arc<Engine>) -> View {
         let changes = self.changes.load(Ordering::Acquire);
-        if let Some(moment) = self.moment.load().as_ref()
-            && moment.changes == changes
+        if let Some(cached) = self.cached.load().as_ref()
+            && cached.changes == changes
         {
-            return View(Arc::clone(moment));
+            return View(Arc::clone(cached));
         }
-        let moment = Arc::new(Moment {
+        let cached = Arc::new(SharedView {
             changes,
             state: OwnedView::take(engine()),
             derived: OnceLock::new(),
         });
-        self.moment.store(Some(Arc::clone(&moment)));
-        View(moment)
+        self.cached.store(Some(Arc::clone(&cached)));
+        View(cached)
     }
 
-    /// Lets go of the shared snapshot, because a change is about to end its use: it would hold back the space of
-    /// what is deleted.
+    /// Drops the shared snapshot before a commit makes it stale, so that it does not pin deleted data.
     pub(super) fn release(&self) {
-        self.moment.store(None);
+        self.cached.store(None);
     }
 
-    /// Counts a change that is visible from now on.
+    /// Counts a commit that has become visible.
     pub(super) fn changed(&self) {
         self.changes.fetch_add(1, Ordering::Release);
     }
@@ -105,7 +104,7 @@ impl Read for View {
             return Ok(T::clone(known));
         }
         let value = derive(self)?;
-        // Another reader, or another type, may have been first.
+        // Another reader may have cached a value first, possibly of another type.
         let _ = self.0.derived.set(Box::new(value.clone()));
         Ok(value)
     }

@@ -1,4 +1,4 @@
-//! Damaged data is an error that says so, never a shorter log or an older state.
+//! Corruption must be reported as an error, never as a shorter log or an older state.
 
 use super::node::{KEYS, Node, commit, on_both};
 use std::fs;
@@ -30,12 +30,12 @@ fn check_record(node: &mut Node, value: Option<&[u8]>) -> Result<()> {
     node.tamper_log("log", &3_u64.to_be_bytes(), value);
     let (_directory, stores) = node.open()?;
     assert_eq!(stores.log.read(1..3, usize::MAX)?.len(), 2);
-    let damaged = stores.log.read(1..6, usize::MAX);
+    let result = stores.log.read(1..6, usize::MAX);
     assert!(
-        damaged.as_ref().is_err_and(|error| error.is_corruption()),
-        "{damaged:?}"
+        result.as_ref().is_err_and(|error| error.is_corruption()),
+        "{result:?}"
     );
-    let message = damaged.map_or_else(|error| error.to_string(), |_| String::new());
+    let message = result.map_or_else(|error| error.to_string(), |_| String::new());
     assert_eq!(
         message.contains("3 is missing"),
         value.is_none(),
@@ -48,7 +48,7 @@ fn check_record(node: &mut Node, value: Option<&[u8]>) -> Result<()> {
 }
 
 #[test]
-fn a_damaged_record_is_found_when_it_is_read() {
+fn corrupt_record_is_detected_on_read() {
     let mut flipped = sealed(3);
     flipped[6] ^= 1;
     on_both(|node| check_record(node, None));
@@ -65,14 +65,14 @@ fn check_opening(node: &mut Node, damage: impl Fn(&Node)) -> Result<()> {
     Ok(())
 }
 
-/// A record, intact in itself, at the one index that has no successor.
-fn end_of_numbers(node: &Node) {
+/// Writes an otherwise valid record at index `u64::MAX`.
+fn record_at_max_index(node: &Node) {
     let index = u64::MAX;
     node.tamper_log("log", &index.to_be_bytes(), Some(&sealed(index)));
 }
 
 #[test]
-fn opening_refuses_what_does_not_fit_together() {
+fn open_rejects_inconsistent_data() {
     on_both(|node| {
         check_opening(node, |node| {
             node.tamper_log("log", &1_u64.to_be_bytes(), None)
@@ -80,7 +80,7 @@ fn opening_refuses_what_does_not_fit_together() {
     });
     on_both(|node| check_opening(node, |node| node.tamper_log("log", b"eight by", Some(b"x"))));
     on_both(|node| check_opening(node, |node| node.tamper_log("log", b"odd", Some(b"x"))));
-    on_both(|node| check_opening(node, end_of_numbers));
+    on_both(|node| check_opening(node, record_at_max_index));
     on_both(|node| {
         check_opening(node, |node| {
             node.tamper_log("meta", b"first_index", Some(b"x"))
@@ -98,13 +98,13 @@ fn check_value(node: &mut Node) -> Result<()> {
     fill(node)?;
     node.tamper_log("meta", b"value/hard_state", Some(b"some other bytes"));
     let (_directory, stores) = node.open()?;
-    let damaged = stores.log.value("hard_state");
-    assert!(damaged.is_err_and(|error| error.is_corruption()));
+    let result = stores.log.value("hard_state");
+    assert!(result.is_err_and(|error| error.is_corruption()));
     Ok(())
 }
 
 #[test]
-fn a_damaged_value_is_found_when_it_is_read() {
+fn corrupt_value_is_detected_on_read() {
     on_both(check_value);
 }
 
@@ -120,7 +120,7 @@ fn scan_all<R: Read>(reader: &R, order: Order) -> Result<usize> {
 
 /// Flips one bit in the first data block of a table file: the block's checksum must reveal it.
 #[test]
-fn a_flipped_bit_in_a_table_is_an_error_not_a_short_scan() -> Result<()> {
+fn flipped_bit_in_table_fails_scan() -> Result<()> {
     let node = Node::rocks();
     let (directory, mut stores) = node.open()?;
     commit(&mut stores, |batch| {
@@ -138,7 +138,7 @@ fn a_flipped_bit_in_a_table_is_an_error_not_a_short_scan() -> Result<()> {
         unreachable!("the node was made on RocksDB")
     };
     let tables = fs::read_dir(directory.join("state")).expect("the state is there");
-    // The largest table holds the keys; that of the position stays whole, so the store opens.
+    // The largest table holds the keys. The position's table stays intact, so the store opens.
     let table = tables
         .map(|entry| entry.expect("the directory is readable").path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "sst"))
@@ -153,8 +153,8 @@ fn a_flipped_bit_in_a_table_is_an_error_not_a_short_scan() -> Result<()> {
     let view = stores.state.view();
     for order in [Order::Forward, Order::Reverse] {
         let scanned = scan_all(&view, order);
-        let damaged = scanned.as_ref().is_err_and(|error| error.is_corruption());
-        assert!(damaged, "{order:?}: {scanned:?}");
+        let result = scanned.as_ref().is_err_and(|error| error.is_corruption());
+        assert!(result, "{order:?}: {scanned:?}");
     }
     let read = view.get(KEYS, &0_u32.to_be_bytes());
     assert!(read.is_err_and(|error| error.is_corruption()));

@@ -1,4 +1,4 @@
-//! What closing, crashing and copying keep.
+//! What survives reopening, crashes and checkpoints.
 
 use super::node::{FAMILIES, KEYS, Node, OTHER, commit, copy, on_both};
 use super::reads::entries;
@@ -52,7 +52,7 @@ fn check_reopen(node: &mut Node) -> Result<()> {
 }
 
 #[test]
-fn what_was_written_is_there_after_reopening() {
+fn writes_survive_reopen() {
     on_both(check_reopen);
 }
 
@@ -86,7 +86,7 @@ fn check_crash(node: &mut Node) -> Result<()> {
 }
 
 #[test]
-fn a_crash_keeps_the_synced_log_and_the_flushed_state_together() {
+fn crash_keeps_synced_log_and_flushed_state() {
     on_both(check_crash);
 }
 
@@ -115,7 +115,7 @@ fn check_checkpoint(node: &mut Node) -> Result<()> {
 }
 
 #[test]
-fn a_checkpoint_opens_with_the_content_of_its_moment() {
+fn checkpoint_keeps_point_in_time_content() {
     on_both(check_checkpoint);
 }
 
@@ -137,10 +137,10 @@ fn disk_bytes_follow_the_data() {
     on_both(check_disk_bytes);
 }
 
-/// Row `n` is rewritten by every change, in two families; only one of them ever fills its buffer.
-/// If RocksDB flushed families one by one, a crash image would show the position beside its change.
+/// Every commit rewrites one row in each of two column families, and only one of them ever fills its write buffer. If
+/// RocksDB flushed them separately, a crash image would hold a position that does not match its data.
 #[test]
-fn a_background_flush_never_separates_the_position_from_the_change() -> Result<()> {
+fn background_flush_is_atomic_across_column_families() -> Result<()> {
     let root = tempfile::tempdir().expect("the temporary directory is writable");
     let options = OpenOptions {
         state_families: FAMILIES,
@@ -161,8 +161,8 @@ fn a_background_flush_never_separates_the_position_from_the_change() -> Result<(
         }
         let image = root.path().join(format!("image-{step}"));
         copy(&live, &image);
-        // A copy that takes a while may miss a table that its manifest names; a power failure
-        // cannot. Such a copy does not open and says nothing.
+        // Unlike a power failure, a slow copy may miss a table that its manifest names. Such a copy does not open; skip
+        // it.
         let Ok((_image_directory, copied)) = DataDir::open(&image, &options) else {
             continue;
         };
@@ -210,7 +210,7 @@ fn check_reclaim(node: &mut Node) -> Result<()> {
     assert_eq!(untouched, before, "it went on after it was told to stop");
     stores.state.reclaim(|| true)?;
     let after = stores.state.disk_bytes()?;
-    // In memory there is nothing to give back.
+    // The in-memory engine has nothing to reclaim.
     let held = (keys.len() as u64) << 16;
     assert!(
         before < held || after + held / 10 * 9 < before,
@@ -221,6 +221,6 @@ fn check_reclaim(node: &mut Node) -> Result<()> {
 }
 
 #[test]
-fn space_of_what_was_deleted_is_given_back() {
+fn reclaim_frees_deleted_space() {
     on_both(check_reclaim);
 }

@@ -1,4 +1,4 @@
-//! The log: no holes, whole suffixes, honest bounds.
+//! The log: contiguity, suffix replacement, truncation and bounds.
 
 use super::node::{Node, on_both};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -84,7 +84,7 @@ fn check_contiguity(node: &mut Node) -> Result<()> {
 }
 
 #[test]
-fn holes_are_refused_also_in_an_empty_log() {
+fn gaps_are_rejected_even_in_empty_log() {
     on_both(check_contiguity);
 }
 
@@ -118,7 +118,7 @@ fn check_suffix(node: &mut Node) -> Result<()> {
 }
 
 #[test]
-fn a_new_suffix_replaces_the_old_one_whole() {
+fn new_suffix_replaces_entire_old_suffix() {
     on_both(check_suffix);
 }
 
@@ -167,7 +167,7 @@ fn check_truncation(node: &mut Node) -> Result<()> {
 }
 
 #[test]
-fn truncation_moves_the_first_index_for_good() {
+fn truncation_survives_reopen() {
     on_both(check_truncation);
 }
 
@@ -187,12 +187,12 @@ fn check_read_limits(node: &mut Node) -> Result<()> {
 }
 
 #[test]
-fn a_read_stops_at_its_byte_limit() {
+fn read_stops_at_byte_limit() {
     on_both(check_read_limits);
 }
 
-/// A reader meets the log while its suffix is replaced by a shorter one, again and again: it may be
-/// told that a record is not written (yet), never that the log is damaged.
+/// Reads while the log's suffix is repeatedly replaced with a shorter one. The reader may get `Unavailable`, but never
+/// a corruption error.
 fn check_race(node: &mut Node) -> Result<()> {
     let (_directory, stores) = node.open()?;
     append(&stores.log, 1..=20, "a")?;
@@ -224,13 +224,13 @@ fn check_race(node: &mut Node) -> Result<()> {
             write(7..=20)
         });
         done.store(true, Ordering::Release);
-        let reads = reader.join().expect("the reader met only honest answers");
+        let reads = reader.join().expect("the reader does not panic");
         assert!(reads > 0);
         written
     })
 }
 
 #[test]
-fn a_reader_beside_a_writer_sees_no_damage() {
+fn concurrent_reader_sees_no_corruption() {
     on_both(check_race);
 }

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use storage::{LogWrite, Order, Read, Record, Result};
 
-/// Few and short keys, so that operations meet.
+/// Few, short keys, so that operations collide.
 fn keys() -> impl Strategy<Value = Vec<u8>> {
     vec(0..3_u8, 0..3)
 }
@@ -39,7 +39,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 type Model = BTreeMap<Vec<u8>, Vec<u8>>;
 type Scanned = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// What the model says a scan from `seek` (None: from its beginning) shows.
+/// The model's result for a scan from `seek` (`None`: from the start).
 fn expected(
     model: &Model,
     start: &[u8],

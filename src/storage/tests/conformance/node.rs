@@ -43,8 +43,8 @@ impl Node {
         }
     }
 
-    /// The node dies with `opened` in use; what was not made durable is gone as far as the engine
-    /// can lose it (the files of RocksDB are taken as the operating system has them).
+    /// Crashes the node while `opened` is in use. The in-memory engine loses unsynced data; RocksDB's files are copied
+    /// as the OS has them.
     pub fn crash(&mut self, opened: (DataDir, Stores)) {
         match self {
             Node::Rocks { root, directory } => {
@@ -79,7 +79,7 @@ impl Node {
         }
     }
 
-    /// Changes bytes of the closed node's log behind its back.
+    /// Corrupts the closed node's log, bypassing the store.
     pub fn tamper_log(&self, family: &'static str, key: &[u8], value: Option<&[u8]>) {
         match self {
             Node::Rocks { directory, .. } => tamper(&directory.join("raft"), family, key, value),
@@ -87,7 +87,7 @@ impl Node {
         }
     }
 
-    /// Changes bytes of the closed node's state behind its back.
+    /// Corrupts the closed node's state, bypassing the store.
     pub fn tamper_state(&self, family: &'static str, key: &[u8], value: Option<&[u8]>) {
         match self {
             Node::Rocks { directory, .. } => tamper(&directory.join("state"), family, key, value),

@@ -1,4 +1,4 @@
-//! Reading: exact values, bounds, directions, seeks, views that stand still.
+//! Reads: values, bounds, directions, seeks and view isolation.
 
 use super::node::{KEYS, Node, OTHER, commit, on_both};
 use storage::{Order, Read, Result, Stores};
@@ -129,7 +129,7 @@ pub fn check_seek_table(mut cursor: storage::Cursor<'_>, table: &[(&str, &str)])
 }
 
 #[test]
-fn a_seek_never_leaves_the_bounds() {
+fn seek_stays_within_bounds() {
     on_both(check_seeks);
 }
 
@@ -153,6 +153,6 @@ fn check_view(node: &mut Node) -> Result<()> {
 }
 
 #[test]
-fn a_view_stands_still_over_all_families() {
+fn view_is_isolated_across_column_families() {
     on_both(check_view);
 }

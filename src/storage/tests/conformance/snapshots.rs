@@ -1,4 +1,4 @@
-//! A state on its way to another node: whole or not at all.
+//! Snapshot transfer: a snapshot is installed completely or not at all.
 
 use super::node::{KEYS, Node, OTHER, commit, on_both};
 use proptest::prelude::*;
@@ -32,7 +32,7 @@ fn push_all(stage: &mut SnapshotStage, chunks: &[Vec<u8>]) -> Result<()> {
 fn sent() -> Vec<Vec<u8>> {
     let sender = Node::memory();
     let (_directory, mut stores) = sender.open().expect("a new disk");
-    fill(&mut stores).expect("no fault is planted");
+    fill(&mut stores).expect("no fault is injected");
     chunks(&stores.state.snapshot().expect("there is a state")).expect("it can be read")
 }
 
@@ -120,7 +120,7 @@ fn node_crash(
     Ok(opened)
 }
 
-/// What was installed serves on, and can be sent in turn.
+/// The installed state accepts writes and can itself be sent.
 fn check_second(stores: &mut Stores, first: &[Vec<u8>]) -> Result<()> {
     let second = chunks(&stores.state.snapshot()?)?;
     assert_ne!(second[0], first[0], "it stands for a later position");
@@ -133,7 +133,7 @@ fn check_second(stores: &mut Stores, first: &[Vec<u8>]) -> Result<()> {
 }
 
 #[test]
-fn a_snapshot_replaces_state_and_log_and_survives_a_crash() {
+fn installed_snapshot_replaces_state_and_log_durably() {
     on_both(check_installed);
 }
 
@@ -148,16 +148,12 @@ fn check_frozen(node: &mut Node) -> Result<()> {
         before,
         "what is applied meanwhile does not show"
     );
-    assert_eq!(
-        before,
-        sent(),
-        "both engines say the same of the same state"
-    );
+    assert_eq!(before, sent(), "both engines produce the same chunks");
     Ok(())
 }
 
 #[test]
-fn a_snapshot_does_not_move() {
+fn snapshot_ignores_later_writes() {
     on_both(check_frozen);
 }
 
@@ -206,12 +202,12 @@ fn check_refused(node: &mut Node) -> Result<()> {
 }
 
 #[test]
-fn what_is_not_the_whole_snapshot_is_refused_and_the_state_serves_on() {
+fn invalid_snapshot_is_rejected_and_state_is_unaffected() {
     on_both(check_refused);
 }
 
 #[test]
-fn an_empty_state_cannot_be_sent() {
+fn empty_state_cannot_be_snapshotted() {
     on_both(|node| {
         let (_directory, stores) = node.open()?;
         assert!(matches!(
@@ -226,12 +222,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
     #[test]
-    fn hostile_chunks_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..300), sealed in any::<bool>()) {
+    fn random_chunks_are_rejected(bytes in prop::collection::vec(any::<u8>(), 0..300), sealed in any::<bool>()) {
         let (_directory, stores) = Node::memory().open().expect("a new disk");
-        let mut stage = stores.state.stage().expect("nobody stages");
+        let mut stage = stores.state.stage().expect("no other snapshot is being staged");
         let mut chunk = bytes;
         if sealed && chunk.len() > 8 {
-            // With a right checksum and number, so that what is behind them is looked at.
+            // Use a valid checksum and number in order to reach the body's parser.
             chunk[4..8].fill(0);
             let checksum = crc32c::crc32c(&chunk[4..]);
             chunk[..4].copy_from_slice(&checksum.to_le_bytes());

@@ -1,4 +1,4 @@
-//! Views are shared between changes, and yet none misses a change that was committed before it was asked for.
+//! Views are shared between commits, but each must include every commit that preceded its creation.
 
 use super::node::{KEYS, Node, commit, on_both};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,7 +6,7 @@ use storage::{Read, Result, StateStore};
 
 const COUNTER: &[u8] = b"counter";
 
-/// Enough for readers and writer to meet at every point of a change.
+/// Enough commits for the readers to interleave with every step of one.
 const CHANGES: u64 = 3000;
 
 fn counter<R: Read>(reader: &R) -> Result<u64> {
@@ -27,7 +27,7 @@ fn read_until(is_over: &AtomicBool, state: &StateStore) -> Result<()> {
     Ok(())
 }
 
-/// Ends the readers also when the writer panics.
+/// Stops the readers on drop, even if the writer panics.
 struct End<'a>(&'a AtomicBool);
 
 impl Drop for End<'_> {
@@ -62,6 +62,6 @@ fn check_newest(node: &mut Node) -> Result<()> {
 }
 
 #[test]
-fn a_view_shows_everything_committed_before_it() {
+fn view_includes_all_earlier_commits() {
     on_both(check_newest);
 }

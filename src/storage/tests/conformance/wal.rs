@@ -60,7 +60,7 @@ fn is_refused(node: &Node) -> bool {
 }
 
 #[test]
-fn a_corrupt_synced_record_is_refused_and_no_file_is_changed() -> Result<()> {
+fn corrupt_synced_record_is_rejected_without_changing_files() -> Result<()> {
     for index in [1, 11, RECORDS] {
         let (node, raft) = killed(RECORDS)?;
         let (file, at) = corrupt(&raft, index);
@@ -112,7 +112,7 @@ fn a_lost_wal_file_is_refused() -> Result<()> {
 }
 
 #[test]
-fn a_stamp_of_another_directory_in_a_payload_proves_nothing() -> Result<()> {
+fn foreign_stamp_in_payload_is_ignored() -> Result<()> {
     let (_other, raft) = killed(RECORDS)?;
     let payload = fs::read(raft.join("SYNCED")).expect("a marker").into();
     let mut node = Node::rocks();

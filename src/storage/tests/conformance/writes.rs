@@ -1,4 +1,4 @@
-//! Writing the state: a batch is atomic, reads itself, and carries the position.
+//! State writes: a batch is atomic, reads its own writes and stores the applied position.
 
 use super::node::{KEYS, Node, OTHER, commit, on_both};
 use super::reads::{check_seek_table, entries};
@@ -44,7 +44,7 @@ fn check_own_writes(node: &mut Node) -> Result<()> {
 }
 
 #[test]
-fn a_batch_reads_its_own_writes_and_a_dropped_one_leaves_nothing() {
+fn batch_reads_own_writes_and_is_discarded_on_drop() {
     on_both(check_own_writes);
 }
 
@@ -71,11 +71,11 @@ fn check_position(node: &mut Node) -> Result<()> {
 }
 
 #[test]
-fn the_position_and_the_membership_come_back() {
+fn position_and_membership_survive_reopen() {
     on_both(check_position);
 }
 
-/// Runs a commit that must panic and says whether it did.
+/// Runs a commit and returns whether it panicked.
 fn refused(node: &Node, run: impl FnOnce(&mut storage::Stores) -> Result<()>) -> Result<bool> {
     let (_directory, mut stores) = node.open()?;
     commit(&mut stores, |batch| batch.put(KEYS, b"a", b"1"))?;
@@ -97,7 +97,7 @@ fn commit_at(stores: &mut storage::Stores, index_step: i64, term_step: i64) -> R
 }
 
 #[test]
-fn the_position_never_goes_back() {
+fn applied_position_never_decreases() {
     for node in [Node::memory, Node::rocks] {
         let check = |index, term| refused(&node(), |stores| commit_at(stores, index, term));
         assert!(check(0, 0).expect("opens"), "the same index again");
@@ -107,7 +107,7 @@ fn the_position_never_goes_back() {
 }
 
 #[test]
-fn nobody_writes_the_position_beside_commit() {
+fn only_commit_writes_applied_position() {
     let family = storage::Family("applied");
     let put = |stores: &mut storage::Stores| {
         stores.writer.begin().put(family, b"position", b"forged");
@@ -148,7 +148,7 @@ fn check_ahead(node: &mut Node) -> Result<()> {
 }
 
 #[test]
-fn what_is_written_ahead_needs_no_commit() {
+fn put_ahead_persists_without_commit() {
     on_both(check_ahead);
 }
 
@@ -165,7 +165,7 @@ fn check_housekeeping(node: &mut Node) -> Result<()> {
 }
 
 #[test]
-fn housekeeping_leaves_the_position() {
+fn housekeeping_keeps_applied_position() {
     on_both(check_housekeeping);
 }
 

@@ -1,6 +1,6 @@
-//! What a process holds of the simulated disk: its databases, the identity file and the log's marker file.
+//! A process's handles to the simulated disk: its databases, the identity file and the log's marker file.
 
-use super::{Contents, EngineResult, Fault, MemoryDisk, Which, failure, overwrite};
+use super::{Contents, DatabaseId, EngineResult, Fault, MemoryDisk, failure, overwrite};
 use crate::Family;
 use crate::engine::Engine;
 use crate::engine::journal::Batch;
@@ -9,13 +9,13 @@ use crate::error::EngineError;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Where the states of a simulated disk are made.
-pub(crate) struct MemoryHome(pub(super) Device);
+/// Creates and removes the state generations of a simulated disk.
+pub(crate) struct MemoryStateDir(pub(super) Device);
 
-impl MemoryHome {
+impl MemoryStateDir {
     pub(crate) fn open(&self, generation: u64, families: &[Family]) -> Engine {
         let device = Device {
-            which: Which::State(generation),
+            which: DatabaseId::State(generation),
             disk: self.0.disk.clone(),
             boot: self.0.boot,
             _holder: Arc::clone(&self.0._holder),
@@ -27,7 +27,7 @@ impl MemoryHome {
         MemoryMarker(self.0.disk.clone())
     }
 
-    /// Generations that are there.
+    /// The existing generations.
     pub(crate) fn generations(&self) -> Vec<u64> {
         self.0.disk.lock().states.keys().copied().collect()
     }
@@ -39,7 +39,7 @@ impl MemoryHome {
         }
     }
 
-    /// This one counts from here on.
+    /// Marks a generation as the current one.
     pub(crate) fn set_current(&self, generation: u64) {
         self.0.disk.lock().current = generation;
     }
@@ -48,9 +48,9 @@ impl MemoryHome {
 /// One database of the disk, as the process of one boot sees it.
 pub(in crate::engine) struct Device {
     pub(super) disk: MemoryDisk,
-    pub(super) which: Which,
+    pub(super) which: DatabaseId,
     pub(super) boot: u64,
-    /// Keeps a second opening out while this one lives.
+    /// Prevents a second open while this handle is alive.
     pub(super) _holder: Arc<()>,
 }
 
@@ -59,16 +59,16 @@ impl Device {
         let mut contents = self.disk.lock();
         let fault = contents.begin(self.boot, batch.bytes)?;
         let operation = contents.operations;
-        let area = contents.area(self.which);
+        let database = contents.database(self.which);
         if fault != Some(Fault::NoSpace) {
-            area.journal.push(batch);
+            database.journal.push(batch);
         }
         if let Some(fault) = fault {
             return Err(failure(fault, operation));
         }
         if sync {
-            let batches = area.settle();
-            if let Which::Log = self.which {
+            let batches = database.settle();
+            if let DatabaseId::Log = self.which {
                 let Contents { wal, log, .. } = &mut *contents;
                 wal.synced(batches, &log.durable);
             }
@@ -81,7 +81,7 @@ impl Device {
         if let Some(fault) = contents.begin(self.boot, 0)? {
             return Err(failure(fault, contents.operations));
         }
-        contents.area(self.which).settle();
+        contents.database(self.which).settle();
         Ok(())
     }
 
@@ -98,7 +98,7 @@ impl Device {
     }
 
     pub(in crate::engine) fn durable<T>(&self, read: impl FnOnce(&Image) -> T) -> T {
-        read(&self.disk.lock().area(self.which).durable)
+        read(&self.disk.lock().database(self.which).durable)
     }
 }
 

@@ -14,19 +14,19 @@ fn put(value: &[u8]) -> Changes<'_> {
     }]
 }
 
-/// An empty state.
-fn open(folder: &Path) -> RocksEngine {
+/// Opens an empty state database.
+fn open(dir: &Path) -> RocksEngine {
     let profile = Profile::State {
         write_buffer_bytes: 64 << 20,
     };
     let cache = block_cache(1 << 20);
-    RocksEngine::open(folder, &profile, &[KEYS], &cache).expect("it opens")
+    RocksEngine::open(dir, &profile, &[KEYS], &cache).expect("it opens")
 }
 
 #[test]
-fn a_scan_does_not_go_over_the_same_deleted_keys_for_ever() {
-    let folder = tempfile::tempdir().expect("the temporary directory is writable");
-    let engine = open(folder.path());
+fn scans_eventually_stop_skipping_tombstones() {
+    let dir = tempfile::tempdir().expect("the temporary directory is writable");
+    let engine = open(dir.path());
     let write = |changes: &Changes<'_>| {
         let written = engine.write(changes, Durability::Flushed);
         written.expect("a write");
@@ -54,7 +54,7 @@ fn a_scan_does_not_go_over_the_same_deleted_keys_for_ever() {
         counted.metric(PerfMetric::InternalDeleteSkippedCount)
     };
     assert!(steps_over() > 10_000);
-    // A flush, which other writes set off, and compactions, which begin when readers let go of what they saw.
+    // Further writes trigger the flush, and releasing a snapshot triggers the compactions.
     let is_quick = (0..5_000).any(|_| {
         write(&self::put(b"value"));
         drop(engine.view());
@@ -64,10 +64,10 @@ fn a_scan_does_not_go_over_the_same_deleted_keys_for_ever() {
 }
 
 #[test]
-fn large_writes_get_through_while_rocksdb_slows_writes_down() {
-    let folder = tempfile::tempdir().expect("the temporary directory is writable");
-    let engine = open(folder.path());
-    // One file at the first level counts as a compaction that does not keep up.
+fn large_writes_complete_during_write_slowdown() {
+    let dir = tempfile::tempdir().expect("the temporary directory is writable");
+    let engine = open(dir.path());
+    // A single level-0 file is enough to slow down writes.
     let eager = [
         ("level0_file_num_compaction_trigger", "100"),
         ("level0_slowdown_writes_trigger", "1"),
@@ -84,15 +84,15 @@ fn large_writes_get_through_while_rocksdb_slows_writes_down() {
     let (done_tx, done_rx) = sync_channel(1);
     let writer = std::thread::Builder::new().name("writer".to_owned());
     let writing = writer.spawn(move || {
-        // Each takes longer at that rate than the shortest pause.
+        // At the delayed rate, each write takes longer than the shortest pause.
         let value = vec![1; 1 << 20];
         let written = (0..16).try_for_each(|_| engine.write(&put(&value), Durability::Flushed));
         done_tx.send(written)
     });
-    // At that rate they take a second, and twice that with the tries. Each took a second when it tried too early.
+    // At that rate, the writes take one second, or two with retries. Retrying too early made each one take a second.
     let written = done_rx.recv_timeout(Duration::from_secs(10));
     written.expect("they wait too long").expect("a write");
     let writing = writing.expect("a thread").join();
-    let told = writing.expect("the writer does not panic");
-    told.expect("somebody listens");
+    let sent = writing.expect("the writer does not panic");
+    sent.expect("the receiver is alive");
 }
