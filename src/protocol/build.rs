@@ -5,7 +5,7 @@ use std::env;
 use std::error::Error;
 use std::path::PathBuf;
 
-/// What clients of etcd may call.
+/// The etcd client API.
 const ETCD: [&str; 4] = [
     "proto/etcd/auth.proto",
     "proto/etcd/authpb.proto",
@@ -13,14 +13,14 @@ const ETCD: [&str; 4] = [
     "proto/etcd/rpc.proto",
 ];
 
-/// What our own clients may call beside that.
+/// The native client API.
 const NATIVE: [&str; 3] = [
     "proto/placement/v1/coordination.proto",
     "proto/placement/v1/kv.proto",
     "proto/placement/v1/placement.proto",
 ];
 
-/// What only members of a center exchange or store; reflection does not speak of it.
+/// Messages that only members exchange or store. Not exposed by reflection.
 const INTERNAL: [&str; 5] = [
     "proto/placement/internal/v1/auth.proto",
     "proto/placement/internal/v1/command.proto",
@@ -29,10 +29,10 @@ const INTERNAL: [&str; 5] = [
     "proto/placement/internal/v1/peer.proto",
 ];
 
-/// Public too: the services that etcd has in packages of their own.
+/// The etcd lock and election services, which have their own packages. Also public.
 const ETCD_QUEUES: [&str; 2] = ["proto/etcd/election.proto", "proto/etcd/lock.proto"];
 
-/// Messages with a secret in them. They print without it, see src/secret.rs.
+/// Messages that contain a secret. src/secret.rs gives them a redacting `Debug`.
 const SECRET: [&str; 5] = [
     ".etcdserverpb.AuthenticateRequest",
     ".etcdserverpb.AuthenticateResponse",
@@ -41,8 +41,8 @@ const SECRET: [&str; 5] = [
     ".placement.internal.v1.UserRecord",
 ];
 
-/// What all sets are generated with. The internal files import some of the public ones, which are then
-/// generated twice: the same must come of it, and the whole of it comes last.
+/// Settings shared by all file sets. The internal files import some public ones, which are therefore generated twice:
+/// the output must match, and the complete public set must be generated after the internal one.
 fn builder() -> tonic_prost_build::Builder {
     tonic_prost_build::configure()
         .bytes(".")
@@ -60,7 +60,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     native()
         .build_server(false)
         .compile_protos(&NATIVE, &["proto"])?;
-    // Apart from the clients, because a server sends the news of a cluster as bytes.
+    // Servers are generated separately from clients because they send `WatchClusterResponse` as pre-encoded bytes.
     let servers = out.join("servers");
     std::fs::create_dir_all(&servers)?;
     native()

@@ -1,5 +1,5 @@
-//! What the server, `placement-ctl` and the Rust client share to reach each other: name lookups, TCP connections,
-//! gRPC channels, and the rules and error messages for certificates.
+//! Networking shared by the server, `placement-ctl` and the Rust client: name lookups, TCP connections, gRPC channels,
+//! and certificate validation with its error messages.
 
 mod channel;
 mod dial;

@@ -1,7 +1,7 @@
-//! The codec of the native services: the bytes of tonic's own, written and read in one piece.
+//! Codec of the native services. Wire-compatible with tonic's, but encodes and decodes in one contiguous buffer.
 //!
-//! prost writes a number byte by byte, and with tonic's buffers each byte is several calls. A message with a thousand
-//! shards is nothing but numbers.
+//! prost writes a varint byte by byte, and each byte costs several calls on tonic's buffers. A message with a thousand
+//! shards consists almost entirely of varints.
 
 use bytes::{Buf, BufMut};
 use prost::Message;
@@ -9,7 +9,7 @@ use std::marker::PhantomData;
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
-/// Larger messages are mostly values, which gain nothing by being copied once more.
+/// Larger messages are mostly byte values, for which the extra copy does not pay.
 const COPIED_BYTES_MAX: usize = 256 << 10;
 
 /// Sends `T` and receives `U`.
@@ -59,7 +59,7 @@ impl<T, U: Message + Default> Decoder for Contiguous<T, U> {
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
         let bytes = buffer.copy_to_bytes(buffer.remaining());
-        // The code that gRPC names for a message that cannot be parsed.
+        // gRPC specifies INTERNAL for a message that cannot be parsed.
         let message = U::decode(bytes).map_err(|error| Status::internal(error.to_string()))?;
         Ok(Some(message))
     }

@@ -1,10 +1,10 @@
-//! A message that is encoded already, for a server that has a quicker way to its bytes than building it.
+//! A pre-encoded message, for a server that can produce the bytes faster than by building the message.
 
 use bytes::{Buf, BufMut};
 use prost::encoding::{DecodeContext, WireType, skip_field};
 use prost::{DecodeError, Message};
 
-/// The fields of a message as they go on the wire. For sending only.
+/// The wire encoding of a message's fields. For sending only.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Encoded(pub Vec<u8>);
 

@@ -1,8 +1,7 @@
-//! The wire: messages and services generated from `proto/`, and two messages written by hand. No logic
-//! lives here.
+//! Wire types: messages and services generated from `proto/`, plus two hand-written messages. No logic lives here.
 //!
-//! Public APIs (`etcdserverpb`, `v3lockpb`, `v3electionpb`, `mvccpb`, `placement_v1`) and what only our own nodes read
-//! (`internal_v1`, the commands of the Raft log) are separate packages, because they change for
+//! The public APIs (`etcdserverpb`, `v3lockpb`, `v3electionpb`, `mvccpb`, `placement::v1`) are separate packages from
+//! the internal messages (`placement::internal::v1`, such as the Raft log's commands), because they change for
 //! different reasons.
 
 mod codec;
@@ -13,7 +12,7 @@ mod watch;
 pub use encoded::Encoded;
 pub use watch::WatchResponse;
 
-/// Generated code documents itself by the comments of the .proto files.
+/// Declares a module of generated code, which is documented by the comments of the .proto files.
 macro_rules! generated {
     ($(#[$doc:meta])* $name:ident, $($file:literal),+) => {
         $(#[$doc])*

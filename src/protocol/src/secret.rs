@@ -1,5 +1,5 @@
-//! How messages print that hold a password, a token or the hash of a password: without it. Whoever logs a request
-//! for other reasons must not write a secret down with it.
+//! `Debug` implementations that redact passwords, tokens and password hashes, so that logging a request never leaks a
+//! secret.
 
 use crate::etcdserverpb::{
     AuthUserAddRequest, AuthUserChangePasswordRequest, AuthenticateRequest, AuthenticateResponse,
@@ -7,7 +7,7 @@ use crate::etcdserverpb::{
 use crate::placement::internal::v1::UserRecord;
 use std::fmt;
 
-/// Stands where a secret is.
+/// Placeholder for a secret.
 const HIDDEN: &str = "(hidden)";
 
 impl fmt::Debug for AuthenticateRequest {
@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn secrets_are_not_printed() {
-        let secret = || "planted".to_owned();
+        let secret = || "hunter2".to_owned();
         let printed = [
             format!(
                 "{:?}",
@@ -103,7 +103,7 @@ mod tests {
             ),
         ];
         for text in printed {
-            assert!(text.contains(HIDDEN) && !text.contains("planted"), "{text}");
+            assert!(text.contains(HIDDEN) && !text.contains("hunter2"), "{text}");
         }
     }
 }

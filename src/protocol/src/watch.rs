@@ -1,6 +1,5 @@
-//! The answer of a watch, written by hand for the sake of its events: they are encoded once and then shared
-//! by the answers to all watchers, so that here they are bytes. On the wire nothing differs from the message
-//! of the .proto file, which is also what reflection shows.
+//! A hand-written `WatchResponse` whose events are bytes, so that each event is encoded once and shared by all
+//! watchers. It is wire-identical to the message in the .proto file, which reflection shows.
 
 use crate::etcdserverpb::ResponseHeader;
 use bytes::Bytes;
@@ -8,13 +7,13 @@ use bytes::Bytes;
 /// `etcdserverpb.WatchResponse`; see the .proto file for what the fields mean.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct WatchResponse {
-    /// Where the store stands.
+    /// The response header, with the store's revision.
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
-    /// The watcher that is spoken of.
+    /// The watcher that this response is for.
     #[prost(int64, tag = "2")]
     pub watch_id: i64,
-    /// Answers a request to create a watcher.
+    /// Set in the response to a create request.
     #[prost(bool, tag = "3")]
     pub created: bool,
     /// The watcher has ended.
@@ -26,7 +25,7 @@ pub struct WatchResponse {
     /// Why the watcher ended.
     #[prost(string, tag = "6")]
     pub cancel_reason: String,
-    /// More of the same revisions follows.
+    /// More events of the same revisions follow in the next response.
     #[prost(bool, tag = "7")]
     pub fragment: bool,
     /// Encoded messages `mvccpb.Event`.
@@ -40,7 +39,7 @@ mod tests {
     use crate::mvccpb::{Event, KeyValue, event::EventType};
     use prost::Message;
 
-    /// The same message with the types that a generator gives its fields.
+    /// The same message with the field types that prost would generate.
     #[derive(Clone, PartialEq, prost::Message)]
     struct Generated {
         #[prost(message, optional, tag = "1")]
@@ -62,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn encoded_events_look_like_events() {
+    fn encoded_events_are_wire_compatible() {
         let put = Event {
             r#type: EventType::Put.into(),
             kv: Some(KeyValue {
@@ -77,7 +76,7 @@ mod tests {
             prev_kv: put.kv.clone(),
             ..put.clone()
         };
-        // A put of nothing at all: the shortest event is empty, and still one.
+        // A default event encodes to zero bytes, but must still count as an event.
         let events = vec![put, delete, Event::default()];
         let ours = WatchResponse {
             header: Some(ResponseHeader::default()),

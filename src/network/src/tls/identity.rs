@@ -1,4 +1,4 @@
-//! What one side brings to a handshake: its certificate and key and, for a client, the rest of its configuration.
+//! A side's own certificate and key, and the TLS configuration of a client.
 
 use super::version1::upgrade;
 use super::{Verifier, describe, provider};

@@ -1,4 +1,4 @@
-//! TLS on top of rustls: the algorithms, which certificates are accepted, and what a failure means.
+//! TLS on top of rustls: supported algorithms, certificate validation and error explanations.
 
 mod ecdsa;
 mod explain;
@@ -13,13 +13,10 @@ pub use verifier::Verifier;
 use rustls::crypto::CryptoProvider;
 use std::sync::{Arc, LazyLock};
 
-/// The algorithms, named explicitly because the default of the process may differ.
+/// The crypto provider. Passed explicitly because the process default may differ.
 pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
-        #[expect(
-            deprecated,
-            reason = "it lacks key exchanges that withstand quantum computers, and no others"
-        )]
+        #[expect(deprecated, reason = "it only lacks post-quantum key exchanges")]
         let mut provider = rustls::crypto::ring::default_provider();
         ecdsa::extend(&mut provider);
         let algorithms = &mut provider.signature_verification_algorithms;

@@ -1,4 +1,5 @@
-//! Which certificates a CA file vouches for: those that chain to a CA in it and, as in etcd, those that are in it.
+//! Certificate validation. A certificate is trusted if it chains to a CA in the CA file or, as in etcd, is itself in
+//! that file.
 
 use super::provider;
 use super::version1::upgrade;
@@ -22,7 +23,7 @@ pub struct Verifier<V: ?Sized> {
     chains: Option<Arc<V>>,
     /// The certificates in the file, each with whether it is revoked.
     listed: Vec<(CertificateDer<'static>, bool)>,
-    /// The issuers that a client is asked to choose its certificate by.
+    /// Issuer hints sent to clients for choosing a certificate.
     issuers: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
 }
