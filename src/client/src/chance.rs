@@ -1,14 +1,14 @@
-//! Random numbers of the system: where this crate leaves something to chance on purpose.
+//! The crate's only source of system randomness.
 
 use crate::Error;
 
-/// Fills `bytes`.
+/// Fills `bytes` with random data.
 pub(crate) fn fill(bytes: &mut [u8]) -> Result<(), Error> {
     getrandom::fill(bytes)
-        .map_err(|error| Error::Invalid(format!("the system gives no random numbers: {error}")))
+        .map_err(|error| Error::Invalid(format!("cannot get random numbers: {error}")))
 }
 
-/// One number.
+/// A random `u64`.
 pub(crate) fn number() -> Result<u64, Error> {
     let mut bytes = [0; 8];
     fill(&mut bytes)?;

@@ -1,9 +1,9 @@
-//! The client, and how it asks: which member, how long, how often, and what it makes of the answers.
+//! The client and its request loop: member selection, deadlines, retries and login.
 
 use crate::login::{Login, Token};
-use crate::members::{Members, Turn};
-use crate::patience::{Patience, after, share};
-use crate::verdict::{self, Verdict, judge};
+use crate::members::{Members, MemberCursor};
+use crate::backoff::{Backoff, after, share};
+use crate::retry::{self, RetryDecision, classify};
 use crate::{Error, Options};
 use protocol::etcdserverpb::AuthenticateRequest;
 use protocol::etcdserverpb::auth_client::AuthClient;
@@ -19,19 +19,19 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-/// Largest answer taken: a page of large values, or the shards of a large cluster.
-pub(crate) const ANSWER_BYTES_MAX: usize = 256 << 20;
+/// Maximum response size. Fits a page of large values or the shards of a large cluster.
+pub(crate) const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
-/// Logins for one request: the second is for a user that was changed during the first.
+/// Maximum logins per request. The second covers a user that was modified during the first.
 const LOGINS_MAX: usize = 2;
 
 /// A client of the placement center.
 ///
-/// Cheap to clone; all clones share connections, login and session. What is read through one client never goes back in
-/// time, and holds everything that was written through it, whichever member answers.
+/// Cheap to clone; clones share connections, login and session. Reads through one client are monotonic and see its own
+/// writes, whichever member serves them.
 ///
-/// A request goes to another member when one fails, for as long as its deadline allows. What may have taken effect is
-/// not sent twice: see [`Error::OutcomeUnknown`].
+/// A failed request is retried on another member until its deadline. A write that may have taken effect is never
+/// resent: see [`Error::OutcomeUnknown`].
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
@@ -41,78 +41,78 @@ struct Shared {
     members: Members,
     login: Option<Login>,
     deadline: Duration,
-    /// The newest revision that an answer has shown.
+    /// The highest revision seen in a response.
     seen: AtomicI64,
-    /// Whatever renews something in the background. Each ends by itself once nobody holds what it renews.
-    keepers: Mutex<JoinSet<()>>,
+    /// Background tasks. Each exits when the handle that it serves is dropped.
+    tasks: Mutex<JoinSet<()>>,
 }
 
-/// How a question may be asked.
+/// Retry, deadline and consistency options of one call.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ask {
-    /// A second time does no harm.
-    repeatable: bool,
-    /// The answer goes on and on: only its beginning has a deadline.
+pub(crate) struct CallOptions {
+    /// Safe to send twice.
+    idempotent: bool,
+    /// The response is a stream; the deadline applies only to opening it.
     stream: bool,
-    /// Whoever is asked may take all the time there is. One that hangs is found out by its silence on the connection.
+    /// One attempt may use the whole deadline. A hung member is detected by connection keep-alives instead.
     waits: bool,
-    /// Whoever answers must have applied this revision.
+    /// The serving member must have applied this revision.
     min_revision: i64,
-    /// Instead of the client's own deadline.
+    /// Overrides the client's deadline.
     time: Option<Duration>,
 }
 
-impl Ask {
-    /// Something that can be asked twice.
-    pub(crate) const READ: Ask = Ask {
-        repeatable: true,
+impl CallOptions {
+    /// An idempotent call.
+    pub(crate) const IDEMPOTENT: CallOptions = CallOptions {
+        idempotent: true,
         stream: false,
         waits: false,
         min_revision: 0,
         time: None,
     };
-    /// Something that must take effect once at most.
-    pub(crate) const WRITE: Ask = Ask {
-        repeatable: false,
-        ..Ask::READ
+    /// A call that must take effect at most once.
+    pub(crate) const AT_MOST_ONCE: CallOptions = CallOptions {
+        idempotent: false,
+        ..CallOptions::IDEMPOTENT
     };
-    /// Something that is told for as long as somebody listens, by a member that has a leader.
-    pub(crate) const STREAM: Ask = Ask {
+    /// A streaming call. Requires a member that has a leader.
+    pub(crate) const STREAM: CallOptions = CallOptions {
         stream: true,
-        ..Ask::READ
+        ..CallOptions::IDEMPOTENT
     };
 
-    /// Something that is answered when its turn comes, and keeps its turn when it is asked again.
-    pub(crate) const TURN: Ask = Ask {
+    /// A call that blocks in a queue and keeps its position when retried.
+    pub(crate) const BLOCKING: CallOptions = CallOptions {
         waits: true,
-        ..Ask::READ
+        ..CallOptions::IDEMPOTENT
     };
 
-    /// Of a state that holds `revision`.
-    pub(crate) fn since(self, revision: i64) -> Ask {
-        Ask {
+    /// Requires a member that has applied `revision`.
+    pub(crate) fn since(self, revision: i64) -> CallOptions {
+        CallOptions {
             min_revision: revision,
             ..self
         }
     }
 
-    /// With a deadline of its own.
-    pub(crate) fn within(self, time: Duration) -> Ask {
-        Ask {
+    /// Overrides the deadline.
+    pub(crate) fn within(self, time: Duration) -> CallOptions {
+        CallOptions {
             time: Some(time),
             ..self
         }
     }
 }
 
-/// Why no attempt has succeeded.
+/// Why all attempts failed.
 enum Failed {
     LogInAgain(Status),
-    Finally(Error),
+    Fatal(Error),
 }
 
 impl Client {
-    /// A client that speaks to these members, `host:port` each. It connects with its first request.
+    /// Creates a client for these members, each `host:port`. It connects on the first request.
     ///
     /// ```
     /// # use placement_client::Client;
@@ -122,7 +122,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// As [`Options::client`], which is for clients with TLS or a user.
+    /// As [`Options::client`]. Use [`Options`] to configure TLS or a user.
     pub fn new<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> Result<Client, Error> {
         Options::new(endpoints).client()
     }
@@ -134,81 +134,81 @@ impl Client {
                 login,
                 deadline,
                 seen: AtomicI64::new(0),
-                keepers: Mutex::default(),
+                tasks: Mutex::default(),
             }),
         }
     }
 
-    /// The newest revision that an answer has shown to this client. Give it to another client with
-    /// [`Client::saw`], and that one reads nothing older.
+    /// The highest revision that this client has seen. Pass it to another client's [`Client::saw`], and that client
+    /// reads nothing older.
     pub fn seen(&self) -> i64 {
         self.shared.seen.load(SeqCst)
     }
 
-    /// From now on, nothing is read that is older than `revision`.
+    /// Makes all later reads at least as new as `revision`.
     pub fn saw(&self, revision: i64) {
         self.shared.seen.fetch_max(revision, SeqCst);
     }
 
-    /// How many members there are to ask.
+    /// The number of configured members.
     pub(crate) fn members(&self) -> usize {
         self.shared.members.len()
     }
 
-    /// How long a request may take.
+    /// The default request deadline.
     pub(crate) fn deadline(&self) -> Duration {
         self.shared.deadline
     }
 
-    /// Lets something go on in the background until it ends by itself.
-    pub(crate) fn keep(&self, keeper: impl Future<Output = ()> + Send + 'static) {
-        let mut keepers = self
+    /// Spawns a background task owned by the client.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let mut tasks = self
             .shared
-            .keepers
+            .tasks
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        while keepers.try_join_next().is_some() {}
-        keepers.spawn(keeper);
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn(task);
     }
 
-    /// Asks until somebody answers, the center refuses, or the time is over. `call` is made once for each attempt.
-    pub(crate) async fn ask<Q, A, F>(
+    /// Retries until a member responds, the request is rejected or the deadline passes. Runs `call` once per attempt.
+    pub(crate) async fn call<Q, A, F>(
         &self,
-        how: Ask,
-        question: Q,
+        options: CallOptions,
+        message: Q,
         call: impl Fn(Channel, Request<Q>) -> F,
     ) -> Result<A, Error>
     where
         Q: Clone,
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        let (_, answer) = self.ask_member(how, question, call).await?;
-        Ok(answer)
+        let (_, response) = self.call_member(options, message, call).await?;
+        Ok(response)
     }
 
-    /// The member of this turn has failed later on: others are asked from now on.
-    pub(crate) fn pass(&self, turn: Turn) {
-        self.shared.members.pass(turn);
+    /// Switches to the next member after this one failed later, for example in the middle of a stream.
+    pub(crate) fn advance(&self, cursor: MemberCursor) {
+        self.shared.members.advance(cursor);
     }
 
-    /// Like [`Client::ask`]; tells also who has answered.
-    pub(crate) async fn ask_member<Q, A, F>(
+    /// Like [`Client::call`], and also returns which member responded.
+    pub(crate) async fn call_member<Q, A, F>(
         &self,
-        how: Ask,
-        question: Q,
+        options: CallOptions,
+        message: Q,
         call: impl Fn(Channel, Request<Q>) -> F,
-    ) -> Result<(Turn, A), Error>
+    ) -> Result<(MemberCursor, A), Error>
     where
         Q: Clone,
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        let end = after(how.time.unwrap_or(self.shared.deadline));
+        let end = after(options.time.unwrap_or(self.shared.deadline));
         let mut logins = 0;
         loop {
             let token = self.token(end).await?;
-            match self.attempts((how, end), &token, &question, &call).await {
-                Ok(answer) => return Ok(answer),
-                Err(Failed::Finally(error)) => return Err(error),
+            match self.attempts((options, end), &token, &message, &call).await {
+                Ok(response) => return Ok(response),
+                Err(Failed::Fatal(error)) => return Err(error),
                 Err(Failed::LogInAgain(status)) => {
                     logins += 1;
                     if self.shared.login.is_none() || logins > LOGINS_MAX {
@@ -222,45 +222,45 @@ impl Client {
 
     async fn attempts<Q, A, F>(
         &self,
-        (how, end): (Ask, Instant),
+        (options, end): (CallOptions, Instant),
         token: &Token,
-        question: &Q,
+        message: &Q,
         call: &impl Fn(Channel, Request<Q>) -> F,
-    ) -> Result<(Turn, A), Failed>
+    ) -> Result<(MemberCursor, A), Failed>
     where
         Q: Clone,
         F: Future<Output = Result<Response<A>, Status>>,
     {
         let members = &self.shared.members;
-        let mut patience = Patience::new(members.len());
-        let mut trouble = Trouble::default();
+        let mut backoff = Backoff::new(members.len());
+        let mut errors = AttemptErrors::default();
         loop {
-            let (turn, member) = members.current();
+            let (cursor, member) = members.current();
             let left = end.saturating_duration_since(Instant::now());
-            let time = share(left, how.repeatable && !how.waits && members.len() > 1);
-            let request = request(question.clone(), how, token, time);
+            let time = share(left, options.idempotent && !options.waits && members.len() > 1);
+            let request = request(message.clone(), options, token, time);
             let status = match timeout(time, call(member.channel(), request)).await {
-                Ok(Ok(answer)) => return Ok((turn, answer.into_inner())),
+                Ok(Ok(response)) => return Ok((cursor, response.into_inner())),
                 Ok(Err(status)) => member.connector.explain(status),
-                Err(_) => Status::deadline_exceeded("no answer in time"),
+                Err(_) => Status::deadline_exceeded("request timed out"),
             };
-            trouble.add(member.address.url(), &status);
-            let verdict = judge(&status);
-            match verdict {
-                Verdict::Refused => return Err(Failed::Finally(refused(&status))),
-                Verdict::LogInAgain => return Err(Failed::LogInAgain(status)),
-                Verdict::NotApplied | Verdict::Unknown => {}
+            errors.add(member.address.url(), &status);
+            let decision = classify(&status);
+            match decision {
+                RetryDecision::Refused => return Err(Failed::Fatal(refused(&status))),
+                RetryDecision::LogInAgain => return Err(Failed::LogInAgain(status)),
+                RetryDecision::NotApplied | RetryDecision::Unknown => {}
             }
-            match verdict::leader(&status) {
-                Some(leader) => members.prefer(turn, leader),
-                None => members.pass(turn),
+            match retry::leader(&status) {
+                Some(leader) => members.prefer(cursor, leader),
+                None => members.advance(cursor),
             }
-            if verdict == Verdict::Unknown && !how.repeatable {
-                return Err(Failed::Finally(trouble.unknown()));
+            if decision == RetryDecision::Unknown && !options.idempotent {
+                return Err(Failed::Fatal(errors.unknown()));
             }
-            let pause = patience.pause();
+            let pause = backoff.next_delay();
             if Instant::now() + pause >= end {
-                return Err(Failed::Finally(trouble.unavailable()));
+                return Err(Failed::Fatal(errors.unavailable()));
             }
             if !pause.is_zero() {
                 sleep(pause).await;
@@ -268,7 +268,7 @@ impl Client {
         }
     }
 
-    /// The token of the user, if the client is somebody.
+    /// The user's token, if credentials are configured.
     async fn token(&self, end: Instant) -> Result<Token, Error> {
         let Some(login) = &self.shared.login else {
             return Ok(Token::default());
@@ -279,59 +279,60 @@ impl Client {
         Ok(login.token())
     }
 
-    /// Has a token got in place of the one with the number `spent`, and waits for it until `end`.
+    /// Replaces token number `spent`, waiting until `end` at most.
     async fn log_in(&self, spent: u64, end: Instant) -> Result<(), Error> {
-        let (mut told, answer) = oneshot::channel();
+        let (mut sender, response) = oneshot::channel();
         let client = self.clone();
-        // Others wait for the same login: it has to go on also while nobody polls the request that has begun it.
-        self.keep(async move {
+        // Other requests wait for the same login, so it must progress even if the request that started it is not
+        // polled.
+        self.spawn(async move {
             tokio::select! {
-                done = client.renew_token(spent, end) => drop(told.send(done)),
-                () = told.closed() => {}
+                done = client.renew_token(spent, end) => drop(sender.send(done)),
+                () = sender.closed() => {}
             }
         });
-        match timeout_at(end, answer).await {
+        match timeout_at(end, response).await {
             Ok(Ok(done)) => done,
             Ok(Err(_)) => Err(Error::Lost(
-                "the client that logged in has ended".to_owned(),
+                "the login task has stopped".to_owned(),
             )),
             Err(_) => Err(Error::Unavailable {
-                message: "nobody has logged in in time".to_owned(),
+                message: "login timed out".to_owned(),
                 leader: None,
             }),
         }
     }
 
-    /// Gets a token in place of the one with the number `spent`, unless somebody else has.
+    /// Logs in to replace token number `spent`, unless another request already has.
     async fn renew_token(&self, spent: u64, end: Instant) -> Result<(), Error> {
         let Some(login) = &self.shared.login else {
             return Ok(());
         };
-        let _turn = login.turn.lock().await;
+        let _turn = login.lock.lock().await;
         if login.token().number != spent {
             return Ok(());
         }
-        let question = AuthenticateRequest {
+        let message = AuthenticateRequest {
             name: login.name.clone(),
             password: login.password.clone(),
         };
         let call =
             |channel, request| async move { AuthClient::new(channel).authenticate(request).await };
-        let nobody = Token::default();
-        let asked = self
-            .attempts((Ask::READ, end), &nobody, &question, &call)
+        let no_token = Token::default();
+        let pending = self
+            .attempts((CallOptions::IDEMPOTENT, end), &no_token, &message, &call)
             .await;
-        let token = match asked {
-            Ok((_, answer)) => {
-                let token = answer.token.parse::<MetadataValue<Ascii>>();
-                Some(token.map_err(|_| Error::strange("token that can be sent"))?)
+        let token = match pending {
+            Ok((_, response)) => {
+                let token = response.token.parse::<MetadataValue<Ascii>>();
+                Some(token.map_err(|_| Error::missing_field("token that can be sent"))?)
             }
-            // Access is not restricted: everybody is served, and nobody has a token.
-            Err(Failed::Finally(Error::Refused {
+            // Authentication is disabled: no token is needed.
+            Err(Failed::Fatal(Error::Refused {
                 code: Code::FailedPrecondition,
                 ..
             })) => None,
-            Err(Failed::Finally(error)) => return Err(error),
+            Err(Failed::Fatal(error)) => return Err(error),
             Err(Failed::LogInAgain(status)) => return Err(refused(&status)),
         };
         login.renew(token);
@@ -349,19 +350,19 @@ impl fmt::Debug for Client {
     }
 }
 
-/// A question with all that goes with it.
-fn request<Q>(question: Q, how: Ask, token: &Token, time: Duration) -> Request<Q> {
-    let mut request = Request::new(question);
-    if !how.stream {
+/// Wraps a message with its timeout and metadata.
+fn request<Q>(message: Q, options: CallOptions, token: &Token, time: Duration) -> Request<Q> {
+    let mut request = Request::new(message);
+    if !options.stream {
         request.set_timeout(time);
     }
     let metadata = request.metadata_mut();
-    if how.stream {
-        // Who has no leader tells nothing new, and does not know it.
+    if options.stream {
+        // A member without a leader would keep the stream open but never deliver anything new.
         metadata.insert("hasleader", MetadataValue::from_static("true"));
     }
-    if how.min_revision > 0 {
-        metadata.insert("min-revision", how.min_revision.into());
+    if options.min_revision > 0 {
+        metadata.insert("min-revision", options.min_revision.into());
     }
     if let Some(token) = &token.value {
         metadata.insert("token", token.clone());
@@ -376,18 +377,18 @@ pub(crate) fn refused(status: &Status) -> Error {
     }
 }
 
-/// What each member said last, for the person who reads the error.
+/// The last failure of each member, for the error message.
 #[derive(Default)]
-struct Trouble {
-    said: BTreeMap<String, String>,
-    /// The last failure of each that was not a timeout.
+struct AttemptErrors {
+    last_errors: BTreeMap<String, String>,
+    /// Each member's last failure other than a timeout.
     causes: BTreeMap<String, String>,
     leader: Option<String>,
 }
 
-impl Trouble {
+impl AttemptErrors {
     fn add(&mut self, member: &str, status: &Status) {
-        let mut text = verdict::text(status);
+        let mut text = retry::text(status);
         let is_timeout = matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled);
         // The last attempt gets whatever time is left. Its timeout must not hide why the earlier ones failed.
         if !is_timeout {
@@ -395,15 +396,15 @@ impl Trouble {
         } else if let Some(cause) = self.causes.get(member) {
             text = format!("{text}, and before that: {cause}");
         }
-        self.said.insert(member.to_owned(), text);
-        if let Some(leader) = verdict::leader(status) {
+        self.last_errors.insert(member.to_owned(), text);
+        if let Some(leader) = retry::leader(status) {
             self.leader = Some(leader.to_owned());
         }
     }
 
     fn message(&self) -> String {
-        let said = self.said.iter();
-        let lines: Vec<String> = said
+        let last_errors = self.last_errors.iter();
+        let lines: Vec<String> = last_errors
             .map(|(member, text)| format!("{member}: {text}"))
             .collect();
         lines.join("; ")

@@ -1,9 +1,9 @@
-//! Elections: one leader among those who stand for it, for as long as its lease lives.
+//! Leader election. A candidate leads for as long as its lease is alive.
 
-use crate::client::{ANSWER_BYTES_MAX, Ask, Client};
+use crate::client::{RESPONSE_BYTES_MAX, CallOptions, Client};
 use crate::lock::lost;
-use crate::members::Turn;
-use crate::patience::{FOR_EVER, Patience};
+use crate::members::MemberCursor;
+use crate::backoff::{FOREVER, Backoff};
 use crate::{Condition, Error, Item, Lease};
 use bytes::Bytes;
 use protocol::v3electionpb::election_client::ElectionClient;
@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-/// A leadership, until it is resigned or dropped, or its lease ends.
+/// A won election. Lasts until resigned or dropped, or until its lease ends.
 #[derive(Debug)]
 pub struct Leadership {
     client: Client,
@@ -24,24 +24,24 @@ pub struct Leadership {
     token: i64,
 }
 
-/// Tells who leads. See [`Client::observe`].
+/// A stream of an election's leaders. See [`Client::observe`].
 #[derive(Debug)]
 pub struct Observer {
     client: Client,
     name: Bytes,
-    stream: Option<(Turn, Streaming<LeaderResponse>)>,
-    /// What was told last.
-    told: Option<Item>,
-    patience: Patience,
+    stream: Option<(MemberCursor, Streaming<LeaderResponse>)>,
+    /// The last item returned.
+    last: Option<Item>,
+    backoff: Backoff,
 }
 
 fn election(channel: Channel) -> ElectionClient<Channel> {
-    ElectionClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+    ElectionClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
 impl Client {
-    /// Stands for the leadership of `name`, and waits until this client leads. `value` is what the leader says of
-    /// itself, such as its address. If this process dies, another one leads after `time`.
+    /// Campaigns in election `name` and waits until this client leads. `value` is the leader's published value, such as
+    /// its address. If this process dies, another candidate takes over after `time`.
     ///
     /// ```no_run
     /// # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {
@@ -59,7 +59,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Lost`] when the lease has ended while this waited, else as for any request.
+    /// [`Error::Lost`] if the lease ends while waiting, otherwise as for any request.
     pub async fn campaign(
         &self,
         name: impl Into<Bytes>,
@@ -67,57 +67,57 @@ impl Client {
         time: Duration,
     ) -> Result<Leadership, Error> {
         let lease = self.lease(time).await?;
-        let question = CampaignRequest {
+        let message = CampaignRequest {
             name: name.into(),
             lease: lease.id(),
             value: value.into(),
         };
-        // Asked again with the same lease, it is the same place in the queue.
-        let waiting = self.ask(
-            Ask::TURN.within(FOR_EVER),
-            question,
+        // A retry with the same lease keeps its position in the queue.
+        let waiting = self.call(
+            CallOptions::BLOCKING.within(FOREVER),
+            message,
             |channel, request| async move { election(channel).campaign(request).await },
         );
-        let answer = tokio::select! {
-            answer = waiting => answer?,
+        let response = tokio::select! {
+            response = waiting => response?,
             () = lease.ended() => return Err(lost("candidate")),
         };
         Ok(Leadership {
             client: self.clone(),
             lease,
-            key: answer.leader.ok_or_else(|| Error::strange("leadership"))?,
-            token: self.note(answer.header)?,
+            key: response.leader.ok_or_else(|| Error::missing_field("leadership"))?,
+            token: self.observe_header(response.header)?,
         })
     }
 
-    /// Who leads `name`: the value is what the leader says of itself. `None` if nobody does.
+    /// The leader of election `name` with its published value, or `None` if there is no leader.
     ///
     /// # Errors
     /// [`Error::Refused`] and [`Error::Unavailable`].
     pub async fn leader(&self, name: impl Into<Bytes>) -> Result<Option<Item>, Error> {
         let question = LeaderRequest { name: name.into() };
-        let asked = self.ask(Ask::READ, question, |channel, request| async move {
+        let pending = self.call(CallOptions::IDEMPOTENT, question, |channel, request| async move {
             election(channel).leader(request).await
         });
-        match asked.await {
-            Ok(answer) => {
-                self.note(answer.header)?;
-                Ok(answer.kv.map(Item::from))
+        match pending.await {
+            Ok(response) => {
+                self.observe_header(response.header)?;
+                Ok(response.kv.map(Item::from))
             }
-            // How etcd says it.
+            // etcd's error text.
             Err(Error::Refused { message, .. }) if message == "election: no leader" => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// Tells who leads `name`, now and whenever that changes.
+    /// Observes the current leader of election `name` and every change.
     pub fn observe(&self, name: impl Into<Bytes>) -> Observer {
         Observer {
             client: self.clone(),
             name: name.into(),
             stream: None,
-            told: None,
-            patience: Patience::new(self.members()),
+            last: None,
+            backoff: Backoff::new(self.members()),
         }
     }
 }
@@ -128,13 +128,13 @@ impl Leadership {
         self.token
     }
 
-    /// Holds in a transaction for as long as this leadership does.
+    /// A transaction condition that is true while this leadership lasts.
     pub fn condition(&self) -> Condition {
         Condition::created_at(self.key.key.clone(), self.key.rev)
     }
 
-    /// Whether this client certainly leads at this moment, unless the whole machine has slept: see [`Lease::holds`]. Ask
-    /// right before doing what only the leader may do.
+    /// Whether this client certainly still leads, unless the machine was suspended: see [`Lease::holds`]. Check right
+    /// before each leader-only action.
     pub fn holds(&self) -> bool {
         self.lease.holds()
     }
@@ -144,79 +144,79 @@ impl Leadership {
         self.lease.ended().await;
     }
 
-    /// Says something else of this leader, without another election.
+    /// Updates the leader's published value without a new election.
     ///
     /// # Errors
     /// [`Error::Refused`] when this client does not lead any more.
     pub async fn proclaim(&self, value: impl Into<Bytes>) -> Result<(), Error> {
-        let question = ProclaimRequest {
+        let message = ProclaimRequest {
             leader: Some(self.key.clone()),
             value: value.into(),
         };
-        // Said twice, it is the same.
-        let asked = self
+        // Idempotent.
+        let pending = self
             .client
-            .ask(Ask::READ, question, |channel, request| async move {
+            .call(CallOptions::IDEMPOTENT, message, |channel, request| async move {
                 election(channel).proclaim(request).await
             });
-        self.client.note(asked.await?.header).map(drop)
+        self.client.observe_header(pending.await?.header).map(drop)
     }
 
-    /// Lets the next candidate lead. Dropping the leadership does the same, a little later.
+    /// Lets the next candidate lead. Dropping the leadership does the same asynchronously.
     ///
     /// # Errors
-    /// [`Error::Unavailable`]: another one leads when the lease has ended.
+    /// [`Error::Unavailable`]: the next candidate leads once the lease expires.
     pub async fn resign(self) -> Result<(), Error> {
         self.lease.release().await
     }
 }
 
 impl Observer {
-    /// Waits for the next leader, or for the next thing that the present one says. Every leader is told, in order,
-    /// except those that came and went while no member could be asked.
+    /// Waits for the next leader or the current leader's next value. Returns every leader in order, except those that
+    /// came and went while no member was reachable.
     ///
-    /// Can be dropped and called again without missing anything.
+    /// Cancel safe.
     ///
     /// # Errors
     /// [`Error::Refused`].
     pub async fn next(&mut self) -> Result<Item, Error> {
         loop {
-            let Some((turn, stream)) = &mut self.stream else {
+            let Some((cursor, stream)) = &mut self.stream else {
                 self.stream = self.open().await?;
                 continue;
             };
             match stream.message().await {
-                Ok(Some(answer)) => {
-                    self.patience.renew();
-                    self.client.note(answer.header)?;
-                    // A new stream begins with the present leader, who may have been told before. Revisions do not say
-                    // what is new: who waited for its turn has written before the last word of the leader before it.
-                    let said = answer.kv.map(Item::from);
-                    if let Some(item) = said.filter(|said| self.told.as_ref() != Some(said)) {
-                        self.told = Some(item.clone());
+                Ok(Some(response)) => {
+                    self.backoff.reset();
+                    self.client.observe_header(response.header)?;
+                    // A new stream starts with the current leader, which may be a duplicate. Revisions cannot detect
+                    // that: a queued candidate wrote its key before its predecessor's last update.
+                    let current = response.kv.map(Item::from);
+                    if let Some(item) = current.filter(|current| self.last.as_ref() != Some(current)) {
+                        self.last = Some(item.clone());
                         return Ok(item);
                     }
                 }
                 Ok(None) | Err(_) => {
-                    self.client.pass(*turn);
+                    self.client.advance(*cursor);
                     self.stream = None;
-                    sleep(self.patience.pause()).await;
+                    sleep(self.backoff.next_delay()).await;
                 }
             }
         }
     }
 
-    async fn open(&self) -> Result<Option<(Turn, Streaming<LeaderResponse>)>, Error> {
-        let question = LeaderRequest {
+    async fn open(&self) -> Result<Option<(MemberCursor, Streaming<LeaderResponse>)>, Error> {
+        let message = LeaderRequest {
             name: self.name.clone(),
         };
-        let ask = Ask::STREAM.since(self.client.seen());
-        let asked = self
+        let options = CallOptions::STREAM.since(self.client.seen());
+        let pending = self
             .client
-            .ask_member(ask, question, |channel, request| async move {
+            .call_member(options, message, |channel, request| async move {
                 election(channel).observe(request).await
             });
-        match asked.await {
+        match pending.await {
             Ok(stream) => Ok(Some(stream)),
             Err(error) if error.may_retry() => Ok(None),
             Err(error) => Err(error),

@@ -1,18 +1,18 @@
-//! Where a member listens: `host:port`, or a URL with `http` or `https`.
+//! Member addresses: `host:port`, or an `http` or `https` URL.
 
 use crate::Error;
 use tonic::transport::Uri;
 
-/// The checked address of a member, with its scheme and nothing behind the port.
+/// A validated member address: scheme, host and port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Address(String);
 
 impl Address {
-    /// Without a scheme, `encrypted` decides which one is meant.
+    /// `encrypted` selects the scheme if `text` has none.
     pub(crate) fn parse(text: &str, encrypted: bool) -> Result<Address, Error> {
-        let wrong = |reason: &str| {
+        let invalid = |reason: &str| {
             Error::Invalid(format!(
-                "{text:?} is no address of a member: {reason}; write host:port, or http(s)://host:port"
+                "{text:?} is not a valid member address: {reason}; use host:port, or http(s)://host:port"
             ))
         };
         let trimmed = text.trim().trim_end_matches('/');
@@ -21,20 +21,20 @@ impl Address {
             (false, true) => format!("https://{trimmed}"),
             (false, false) => format!("http://{trimmed}"),
         };
-        let uri: Uri = url.parse().map_err(|_| wrong("it cannot be read"))?;
+        let uri: Uri = url.parse().map_err(|_| invalid("it cannot be parsed"))?;
         let scheme = uri.scheme_str().unwrap_or_default().to_lowercase();
         if uri.path().len() > 1 || uri.query().is_some() {
-            return Err(wrong("something follows the port"));
+            return Err(invalid("something follows the port"));
         }
         let port = uri.port_u16().filter(|port| *port != 0);
-        let port = port.ok_or_else(|| wrong("it has no port"))?;
+        let port = port.ok_or_else(|| invalid("it has no port"))?;
         let host = uri.host().filter(|host| !host.is_empty());
-        let host = host.ok_or_else(|| wrong("it has no host"))?.to_lowercase();
+        let host = host.ok_or_else(|| invalid("it has no host"))?.to_lowercase();
         match (scheme.as_str(), encrypted) {
             ("http", false) | ("https", true) => Ok(Address(format!("{scheme}://{host}:{port}"))),
-            ("http", true) => Err(wrong("TLS is set up, and the scheme says http")),
-            ("https", false) => Err(wrong("https needs TLS to be set up: see `Options::tls`")),
-            _ => Err(wrong("the scheme is neither http nor https")),
+            ("http", true) => Err(invalid("TLS is set up, and the scheme says http")),
+            ("https", false) => Err(invalid("https needs TLS to be set up: see `Options::tls`")),
+            _ => Err(invalid("the scheme is neither http nor https")),
         }
     }
 
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_host_and_port() {
+    fn parses_host_and_port() {
         let cases = [
             ("127.0.0.1:8871", false, "http://127.0.0.1:8871"),
             ("http://Center.example:1/", false, "http://center.example:1"),
@@ -68,9 +68,9 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused_with_what_is_wrong() {
+    fn rejects_invalid_addresses_with_reason() {
         let cases = [
-            ("", false, "cannot be read"),
+            ("", false, "cannot be parsed"),
             ("center", false, "no port"),
             ("center:0", false, "no port"),
             (":8871", false, "no host"),
@@ -78,7 +78,7 @@ mod tests {
             ("ftp://center:8871", false, "neither http nor https"),
             ("https://center:8871", false, "needs TLS"),
             ("http://center:8871", true, "scheme says http"),
-            ("a b:1", false, "cannot be read"),
+            ("a b:1", false, "cannot be parsed"),
             ("center:99999", false, "no port"),
         ];
         for (text, encrypted, reason) in cases {

@@ -1,9 +1,8 @@
-//! What went wrong, told so that a program can act on it: may it ask again, where is the leader, and was the
-//! request applied.
+//! Client errors. They say whether to retry, where the leader is, and whether the request was applied.
 
 use tonic::Code;
 
-/// What became of a request that was answered with an error.
+/// Whether a failed request took effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// It had no effect and never will have.
@@ -12,46 +11,44 @@ pub enum Outcome {
     Unknown,
 }
 
-/// Why a request has no ordinary answer.
+/// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// An option or an argument that cannot work. Nothing was sent.
+    /// An invalid option or argument. Nothing was sent.
     #[error("{0}")]
     Invalid(String),
-    /// The center has decided against the request, which had no effect. Asking the same again changes nothing,
-    /// unless something else changes first.
-    #[error("the center refuses: {message}")]
+    /// The center rejected the request, which had no effect. A retry fails the same way until something else changes.
+    #[error("request rejected: {message}")]
     Refused {
-        /// The kind of refusal, as gRPC has it.
+        /// The gRPC status code.
         code: Code,
-        /// What stands in the way.
+        /// The reason.
         message: String,
     },
-    /// No member could do it in time. It had no effect, so it can be tried again.
-    #[error("the center cannot be asked: {message}")]
+    /// No member served the request in time. It had no effect and can be retried.
+    #[error("the center is unavailable: {message}")]
     Unavailable {
-        /// Which members were tried, and what each of them said.
+        /// The members tried, each with its error.
         message: String,
-        /// URL of the member that leads, if one of them named it.
+        /// The leader's URL, if a member reported it.
         leader: Option<String>,
     },
-    /// A write was sent, and nobody said what became of it. Read before writing again, or write so that a second
-    /// time does no harm.
-    #[error("it is not known whether the request took effect: {message}")]
+    /// A write was sent but its outcome is unknown. Read before writing again, or make the write idempotent.
+    #[error("request outcome unknown: {message}")]
     OutcomeUnknown {
-        /// What happened instead of an answer.
+        /// The members tried, each with its error.
         message: String,
-        /// URL of the member that leads, if one of them named it.
+        /// The leader's URL, if a member reported it.
         leader: Option<String>,
     },
-    /// A lease has ended, and with it the lock, the leadership or the registration that hung on it.
+    /// A lease has ended, and with it the lock, leadership or registration that depended on it.
     #[error("{0}")]
     Lost(String),
 }
 
 impl Error {
-    /// What became of the request.
+    /// Whether the request took effect.
     pub fn outcome(&self) -> Outcome {
         match self {
             Error::OutcomeUnknown { .. } => Outcome::Unknown,
@@ -59,13 +56,13 @@ impl Error {
         }
     }
 
-    /// Whether the very same request may be sent again and may then succeed. False for an unknown outcome: only the
-    /// caller knows whether a second time does harm.
+    /// Whether the same request can safely be resent and may then succeed. False for an unknown outcome: only the
+    /// caller knows whether the request is idempotent.
     pub fn may_retry(&self) -> bool {
         matches!(self, Error::Unavailable { .. })
     }
 
-    /// URL of the member that leads, when the error knows it.
+    /// The leader's URL, if known.
     pub fn leader(&self) -> Option<&str> {
         match self {
             Error::Unavailable { leader, .. } | Error::OutcomeUnknown { leader, .. } => {
@@ -75,7 +72,7 @@ impl Error {
         }
     }
 
-    /// The kind of a refusal.
+    /// The status code of a rejection.
     pub fn code(&self) -> Option<Code> {
         match self {
             Error::Refused { code, .. } => Some(*code),
@@ -83,10 +80,10 @@ impl Error {
         }
     }
 
-    pub(crate) fn strange(what: &str) -> Error {
+    pub(crate) fn missing_field(what: &str) -> Error {
         Error::Refused {
             code: Code::Internal,
-            message: format!("the answer has no {what}"),
+            message: format!("the response has no {what}"),
         }
     }
 }
@@ -96,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_says_what_to_do() {
+    fn error_reports_outcome_retry_and_leader() {
         let leader = || Some("http://a:1".to_owned());
         let message = String::new;
         let cases = [
@@ -125,6 +122,6 @@ mod tests {
             assert_eq!(error.may_retry(), may_retry, "{error:?}");
             assert_eq!(error.leader(), leader, "{error:?}");
         }
-        assert_eq!(Error::strange("header").code(), Some(Code::Internal));
+        assert_eq!(Error::missing_field("header").code(), Some(Code::Internal));
     }
 }

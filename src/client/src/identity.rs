@@ -1,16 +1,16 @@
-//! Who this process is, as no other ever was: said with everything that it registers.
+//! The unique identity of this process, sent with everything that it registers.
 
-use crate::chance;
+use crate::random;
 use protocol::placement::v1::Identity;
 use std::sync::LazyLock;
 use std::time::SystemTime;
 
-/// Drawn when it is first asked for, and the same from then on.
+/// Generated on first use.
 static IDENTITY: LazyLock<Identity> = LazyLock::new(|| {
     let mut incarnation = [0; 16];
-    // Without random numbers it does not say which run it is; the center tells it by its number and its start.
-    let drawn = chance::fill(&mut incarnation);
-    // When it was there at the latest, for people: nothing is counted from it.
+    // Without randomness the incarnation is empty; the center then identifies the process by id and start time.
+    let drawn = random::fill(&mut incarnation);
+    // An upper bound on the start time, for display. No timeout depends on it.
     #[allow(clippy::disallowed_methods)]
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     let now = now.unwrap_or_default().as_millis();
@@ -24,7 +24,7 @@ static IDENTITY: LazyLock<Identity> = LazyLock::new(|| {
     }
 });
 
-/// This process.
+/// The identity of this process.
 pub(crate) fn identity() -> Identity {
     IDENTITY.clone()
 }
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_is_itself() {
+    fn identity_is_stable() {
         assert_eq!(identity(), identity());
         assert_eq!(identity().incarnation.len(), 16);
         assert!(identity().started_ms > 0);

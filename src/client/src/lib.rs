@@ -4,7 +4,7 @@
 
 pub mod balance;
 pub mod broker;
-mod chance;
+mod random;
 mod client;
 pub mod cluster;
 mod election;
@@ -17,25 +17,29 @@ mod lock;
 mod login;
 mod members;
 mod options;
-mod patience;
+mod backoff;
 pub mod registry;
-mod verdict;
+mod retry;
 mod watch;
 
 pub use client::Client;
 pub use election::{Leadership, Observer};
 pub use error::{Error, Outcome};
 pub use kv::{
-    Answer, Answered, Condition, Consistency, Item, Operation, Pages, Pipeline, Read, Txn,
-    TxnAnswer,
+    OperationResult, ResponseFuture, Condition, Consistency, Item, Operation, Pages, Pipeline, Read, Txn,
+    TxnResult,
 };
 pub use lease::Lease;
 pub use lock::Lock;
 pub use options::{Options, Tls};
 pub use tonic::Code;
-pub use watch::{Change, Told, Watch, Watcher};
+pub use watch::{Change, Watch, WatchEvent, Watcher};
 
-/// The examples of the documentation, which have to compile.
+// The names of version 0.1.0.
+#[doc(hidden)]
+pub use {OperationResult as Answer, ResponseFuture as Answered, TxnResult as TxnAnswer, WatchEvent as Told};
+
+/// Compiles the examples in `docs/client.md`.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/client.md")]
 pub struct Documentation;

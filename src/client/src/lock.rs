@@ -1,17 +1,17 @@
-//! Locks: held by one client at a time, for as long as its lease lives.
+//! Distributed locks, held by one client at a time while its lease is alive.
 
-use crate::client::{Ask, Client};
-use crate::patience::FOR_EVER;
+use crate::client::{CallOptions, Client};
+use crate::backoff::FOREVER;
 use crate::{Condition, Error, Lease};
 use bytes::Bytes;
 use protocol::v3lockpb::LockRequest;
 use protocol::v3lockpb::lock_client::LockClient;
 use std::time::Duration;
 
-/// A lock that this client has, until it is released or dropped, or its lease ends.
+/// A held lock. Lasts until released or dropped, or until its lease ends.
 ///
-/// No lock keeps a process from being paused and going on later without it. So let what it protects check: give it the
-/// [`Lock::token`], or make writes to the center depend on [`Lock::condition`].
+/// A process can be paused and resume after losing the lock. So have the protected resource check [`Lock::token`], or
+/// guard writes to the center with [`Lock::condition`].
 #[derive(Debug)]
 pub struct Lock {
     lease: Lease,
@@ -20,8 +20,8 @@ pub struct Lock {
 }
 
 impl Client {
-    /// Takes the lock `name`, and waits for it as long as it takes. If this process dies, others get the lock after
-    /// `time`. Dropping the future gives up the place in the queue.
+    /// Acquires the lock `name`, waiting without limit. If this process dies, the lock is released after `time`.
+    /// Dropping the future leaves the queue.
     ///
     /// ```no_run
     /// # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {
@@ -39,45 +39,45 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Lost`] when the lease has ended while this waited, else as for any request.
+    /// [`Error::Lost`] if the lease ends while waiting, otherwise as for any request.
     pub async fn lock(&self, name: impl Into<Bytes>, time: Duration) -> Result<Lock, Error> {
-        self.lock_within(name, time, FOR_EVER).await
+        self.lock_within(name, time, FOREVER).await
     }
 
-    /// Takes the lock `name`, and waits for it `patience` at most.
+    /// Acquires the lock `name`, waiting at most `wait`.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] also when others had the lock all the time, else as [`Client::lock`].
+    /// As [`Client::lock`], and [`Error::Unavailable`] if the wait times out.
     pub async fn lock_within(
         &self,
         name: impl Into<Bytes>,
         time: Duration,
-        patience: Duration,
+        wait: Duration,
     ) -> Result<Lock, Error> {
         let lease = self.lease(time).await?;
-        let question = LockRequest {
+        let message = LockRequest {
             name: name.into(),
             lease: lease.id(),
         };
-        // Asked again with the same lease, it is the same place in the queue.
-        let waiting = self.ask(
-            Ask::TURN.within(patience),
-            question,
+        // A retry with the same lease keeps its position in the queue.
+        let waiting = self.call(
+            CallOptions::BLOCKING.within(wait),
+            message,
             |channel, request| async move { LockClient::new(channel).lock(request).await },
         );
-        let answer = tokio::select! {
-            answer = waiting => answer?,
+        let response = tokio::select! {
+            response = waiting => response?,
             () = lease.ended() => return Err(lost("lock")),
         };
         Ok(Lock {
-            token: self.note(answer.header)?,
-            key: answer.key,
+            token: self.observe_header(response.header)?,
+            key: response.key,
             lease,
         })
     }
 
-    /// Runs `work` under the lock `name`, and gives the lock back when it has ended. `work` gets the fencing token, and
-    /// is dropped where it stands if the lock is lost.
+    /// Runs `work` under the lock `name`, then releases the lock. `work` receives the fencing token, and is cancelled
+    /// if the lock is lost.
     ///
     /// ```no_run
     /// # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {
@@ -105,7 +105,7 @@ impl Client {
             done = work(lock.token) => done,
             () = lock.lost() => return Err(lost("lock")),
         };
-        // If this fails, the others wait until the lease ends; the work is done all the same.
+        // The work is done. If the release fails, others wait until the lease expires.
         let _ = lock.release().await;
         Ok(done)
     }
@@ -116,19 +116,19 @@ pub(crate) fn lost(what: &str) -> Error {
 }
 
 impl Lock {
-    /// The fencing token: higher than that of everybody who had the lock before. Whatever the lock protects keeps the
-    /// highest one that it has seen, and refuses lower ones.
+    /// The fencing token, higher than that of every earlier holder. The protected resource should remember the highest
+    /// token it has seen and reject lower ones.
     pub fn token(&self) -> i64 {
         self.token
     }
 
-    /// Holds in a transaction for as long as this lock does.
+    /// A transaction condition that is true while this lock is held.
     pub fn condition(&self) -> Condition {
-        // The key has the number of the lease in its name, so nobody makes it again.
+        // The key contains the lease id, so it is never recreated.
         Condition::exists(self.key.clone())
     }
 
-    /// Whether the lock is certainly held at this moment, unless the whole machine has slept: see [`Lease::holds`].
+    /// Whether the lock is certainly held now, unless the machine was suspended: see [`Lease::holds`].
     pub fn holds(&self) -> bool {
         self.lease.holds()
     }
@@ -138,10 +138,10 @@ impl Lock {
         self.lease.ended().await;
     }
 
-    /// Gives the lock to whoever is next. Dropping it does the same, a little later.
+    /// Releases the lock to the next waiter. Dropping it does the same asynchronously.
     ///
     /// # Errors
-    /// [`Error::Unavailable`]: others get the lock when the lease has ended.
+    /// [`Error::Unavailable`]: the lock is released when the lease expires.
     pub async fn release(self) -> Result<(), Error> {
         self.lease.release().await
     }

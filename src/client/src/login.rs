@@ -1,20 +1,20 @@
-//! Who the client is, and the token that stands for it. The center forgets tokens that nobody uses, and all of them
-//! when it restarts, so the client logs in again whenever one is refused.
+//! The client's credentials and auth token. The center drops idle tokens, and all tokens when it restarts, so the
+//! client logs in again whenever its token is rejected.
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
 use tonic::metadata::{Ascii, MetadataValue};
 
-/// Name and password, and what the center gave for them. Does not print its secrets.
+/// Credentials and the current token. `Debug` omits the secrets.
 pub(crate) struct Login {
     pub(crate) name: String,
     pub(crate) password: String,
     token: Mutex<Token>,
-    /// Held by whoever logs in: once is enough for all who wait.
-    pub(crate) turn: tokio::sync::Mutex<()>,
+    /// Held during a login, so concurrent requests share one.
+    pub(crate) lock: tokio::sync::Mutex<()>,
 }
 
-/// A token, and how many there were before it.
+/// A token and its sequence number.
 #[derive(Clone, Default)]
 pub(crate) struct Token {
     pub(crate) number: u64,
@@ -27,7 +27,7 @@ impl Login {
             name,
             password,
             token: Mutex::default(),
-            turn: tokio::sync::Mutex::default(),
+            lock: tokio::sync::Mutex::default(),
         }
     }
 
@@ -37,16 +37,17 @@ impl Login {
         token.clone()
     }
 
-    /// Keeps the token of a login, or a placeholder if access is open and the center gave none.
+    /// Stores a login's token, or a placeholder if authentication is disabled and the center issued none.
     pub(crate) fn renew(&self, value: Option<MetadataValue<Ascii>>) {
         let mut token = self.token.lock().unwrap_or_else(PoisonError::into_inner);
         token.number += 1;
         token.value = value.or_else(|| self.placeholder());
     }
 
-    /// Names the user to a center with open access, which can then report which brokers have a login. Once access is
-    /// restricted it is refused as an invalid token, so the client logs in. A request without any token would instead
-    /// be taken for the user in the client certificate, and be denied for good if there is no such user.
+    /// Identifies the user while authentication is disabled, so the center can report which brokers have credentials.
+    /// Once authentication is enabled it is rejected as an invalid token, and the client logs in. A request without any
+    /// token would instead be attributed to the user in the client certificate, and be denied permanently if there is
+    /// no such user.
     fn placeholder(&self) -> Option<MetadataValue<Ascii>> {
         let digits: String = self
             .name
@@ -74,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn open_access_leaves_a_placeholder_that_names_the_user() {
+    fn placeholder_token_names_the_user() {
         let login = Login::new("ann".to_owned(), "secret".to_owned());
         login.renew(None);
         assert_eq!(login.token().value.expect("a token"), "user-616e6e");

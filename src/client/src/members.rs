@@ -1,4 +1,4 @@
-//! The members of the center as this client knows them, and which of them is asked at the moment.
+//! The configured members of the center, and which one currently receives requests.
 
 use crate::endpoint::Address;
 use network::Connector;
@@ -6,12 +6,12 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tonic::transport::{Channel, Endpoint};
 
-/// Members in the order in which they are asked. All requests go to one until it fails: its connection is warm, and
-/// what one client reads there never goes back in time.
+/// Members in rotation order. All requests go to one member until it fails, which reuses its connection and keeps reads
+/// monotonic.
 #[derive(Debug)]
 pub(crate) struct Members {
     all: Vec<Member>,
-    turn: AtomicUsize,
+    cursor: AtomicUsize,
 }
 
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(crate) struct Member {
     pub(crate) address: Address,
     endpoint: Endpoint,
     pub(crate) connector: Connector,
-    /// Made when first used, because that needs a runtime.
+    /// Created on first use, because that needs a runtime.
     channel: OnceLock<Channel>,
 }
 
@@ -33,7 +33,7 @@ impl Member {
         }
     }
 
-    /// Connects when something is sent, and again after a connection has ended.
+    /// A channel that connects on demand and reconnects after a failure.
     pub(crate) fn channel(&self) -> Channel {
         let open = || {
             self.endpoint
@@ -43,49 +43,50 @@ impl Member {
     }
 }
 
-/// Which member was asked, so that nobody passes on from one that others have passed on from before.
+/// The rotation position that an attempt used. Keeps concurrent failures on one member from advancing the rotation more
+/// than once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Turn(usize);
+pub(crate) struct MemberCursor(usize);
 
 impl Members {
-    /// `start`: whom to ask first. Clients that start elsewhere share the load.
+    /// `start` selects the first member; varying it spreads clients over the members.
     ///
     /// # Panics
-    /// Without a member.
+    /// If `all` is empty.
     pub(crate) fn new(all: Vec<Member>, start: usize) -> Members {
-        assert!(!all.is_empty(), "a client has somebody to ask");
-        let turn = AtomicUsize::new(start % all.len());
-        Members { all, turn }
+        assert!(!all.is_empty(), "a client needs at least one member");
+        let cursor = AtomicUsize::new(start % all.len());
+        Members { all, cursor }
     }
 
     pub(crate) fn len(&self) -> usize {
         self.all.len()
     }
 
-    /// Whom to ask now.
-    pub(crate) fn current(&self) -> (Turn, &Member) {
-        let turn = self.turn.load(Relaxed);
-        (Turn(turn), &self.all[turn % self.all.len()])
+    /// The member to send to.
+    pub(crate) fn current(&self) -> (MemberCursor, &Member) {
+        let cursor = self.turn.load(Relaxed);
+        (MemberCursor(cursor), &self.all[cursor % self.all.len()])
     }
 
-    /// The member of this turn has failed: the next one is asked, unless somebody has seen to that.
-    pub(crate) fn pass(&self, Turn(turn): Turn) {
-        let next = turn.wrapping_add(1);
-        // Fails when another request was faster, which is as good.
-        let _ = self.turn.compare_exchange(turn, next, Relaxed, Relaxed);
+    /// Advances past a failed member, unless another request already has.
+    pub(crate) fn advance(&self, MemberCursor(cursor): MemberCursor) {
+        let next = cursor.wrapping_add(1);
+        // Fails if another request advanced first, which is fine.
+        let _ = self.turn.compare_exchange(cursor, next, Relaxed, Relaxed);
     }
 
-    /// Asks the member at a URL next, if it is one of those that this client was given: others may not be
-    /// reachable from here.
-    pub(crate) fn prefer(&self, Turn(turn): Turn, url: &str) {
+    /// Switches to the member at `url` if it is a configured one, otherwise to the next. Other addresses may be
+    /// unreachable from here.
+    pub(crate) fn prefer(&self, MemberCursor(cursor): MemberCursor, url: &str) {
         let length = self.all.len();
-        let encrypted = self.all[turn % length].address.url().starts_with("https");
+        let encrypted = self.all[cursor % length].address.url().starts_with("https");
         let wanted = Address::parse(url, encrypted).ok();
         let mut members = self.all.iter();
-        let place = wanted.and_then(|wanted| members.position(|member| member.address == wanted));
-        let distance = place.map_or(1, |place| (place + length - turn % length) % length);
-        let next = turn.wrapping_add(distance);
-        let _ = self.turn.compare_exchange(turn, next, Relaxed, Relaxed);
+        let index = wanted.and_then(|wanted| members.position(|member| member.address == wanted));
+        let distance = index.map_or(1, |index| (index + length - cursor % length) % length);
+        let next = cursor.wrapping_add(distance);
+        let _ = self.turn.compare_exchange(cursor, next, Relaxed, Relaxed);
     }
 }
 
@@ -106,25 +107,25 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_of_those_who_failed_passes_on() {
+    fn concurrent_failures_advance_once() {
         let members = members(4);
-        let (turn, member) = members.current();
+        let (cursor, member) = members.current();
         assert_eq!(member.address.url(), "http://127.0.0.1:2");
-        members.pass(turn);
-        members.pass(turn);
+        members.advance(cursor);
+        members.advance(cursor);
         assert_eq!(current(&members), "http://127.0.0.1:3");
-        members.pass(members.current().0);
+        members.advance(members.current().0);
         assert_eq!(current(&members), "http://127.0.0.1:1");
     }
 
     #[test]
-    fn the_leader_is_asked_if_it_is_known() {
+    fn prefers_known_leader() {
         let members = members(0);
         members.prefer(members.current().0, "http://127.0.0.1:3/");
         assert_eq!(current(&members), "http://127.0.0.1:3");
         members.prefer(members.current().0, "http://127.0.0.1:2");
         assert_eq!(current(&members), "http://127.0.0.1:2");
-        // Not one of ours: whoever is next.
+        // Not a configured member: use the next one.
         members.prefer(members.current().0, "http://10.0.0.1:2");
         assert_eq!(current(&members), "http://127.0.0.1:3");
     }

@@ -1,24 +1,23 @@
-//! What a client is made with.
+//! Client options.
 
 use crate::client::Client;
 use crate::endpoint::Address;
 use crate::login::Login;
 use crate::members::{Member, Members};
-use crate::{Error, chance};
+use crate::{Error, random};
 use network::Connector;
 use std::io;
 use std::time::Duration;
 
-/// How long a request may take unless [`Options::deadline`] says otherwise: an election of a new leader, with time to
-/// spare.
+/// Default request deadline. Covers a leader election with time to spare.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// Longest wait for a connection, after the name lookup: a machine that is off does not even refuse.
+/// Connect timeout, excluding name resolution. A host that is down does not even refuse the connection.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
-/// Finds out that the member behind a quiet stream hangs.
+/// HTTP/2 ping interval. Detects a hung member behind an idle stream.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
-/// How long the answer to a ping may take.
+/// HTTP/2 ping timeout.
 const PING_TIME_MAX: Duration = Duration::from_secs(4);
-/// What one stream and one connection may have under way: a page of large values.
+/// HTTP/2 flow control window per stream, sized for a page of large values. A connection gets twice as much.
 const WINDOW_BYTES: u32 = 4 << 20;
 
 /// How to reach the placement center.
@@ -46,7 +45,7 @@ pub struct Options {
     login: Option<Login>,
 }
 
-/// Whom the client believes, and what it shows of itself. All in PEM. Does not print.
+/// Trusted CAs and an optional client certificate, all in PEM. `Debug` hides the contents.
 #[derive(Clone)]
 pub struct Tls {
     authorities: Vec<u8>,
@@ -61,7 +60,7 @@ impl std::fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Believes members whose certificates these authorities have signed.
+    /// Trusts members whose certificates are signed by these CAs.
     pub fn new(authorities: impl Into<Vec<u8>>) -> Tls {
         Tls {
             authorities: authorities.into(),
@@ -70,7 +69,7 @@ impl Tls {
         }
     }
 
-    /// Shows a certificate to members that ask for one. Where access is restricted, its name can be the user's.
+    /// Presents a client certificate. With authentication enabled, its name can identify the user.
     pub fn identity(self, certificate: impl Into<Vec<u8>>, key: impl Into<Vec<u8>>) -> Tls {
         Tls {
             identity: Some((certificate.into(), key.into())),
@@ -78,7 +77,7 @@ impl Tls {
         }
     }
 
-    /// Expects this name in the certificates of members, instead of the host of their address.
+    /// Expects this name in members' certificates instead of the host of their address.
     pub fn server_name(self, name: impl Into<String>) -> Tls {
         Tls {
             server_name: Some(name.into()),
@@ -95,8 +94,7 @@ impl Tls {
 }
 
 impl Options {
-    /// The members of the center, `host:port` each, or URLs. One is enough to find out whether it answers; name all
-    /// of them, so that the client goes on when one is down.
+    /// The members of the center, as `host:port` or URLs. One is enough to connect; list all of them for failover.
     pub fn new<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> Options {
         Options {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
@@ -106,12 +104,12 @@ impl Options {
         }
     }
 
-    /// How long a request may take, attempts at several members included. 10 seconds by default.
+    /// The deadline of a request, including all retries. 10 seconds by default.
     pub fn deadline(self, deadline: Duration) -> Options {
         Options { deadline, ..self }
     }
 
-    /// Speaks TLS.
+    /// Enables TLS.
     pub fn tls(self, tls: Tls) -> Options {
         Options {
             tls: Some(tls),
@@ -119,7 +117,7 @@ impl Options {
         }
     }
 
-    /// Logs in as a user when the center asks for one, and again when it has forgotten the login.
+    /// Sets the credentials. The client logs in when required, and again when its token expires.
     pub fn user(self, name: impl Into<String>, password: impl Into<String>) -> Options {
         Options {
             login: Some(Login::new(name.into(), password.into())),
@@ -127,19 +125,19 @@ impl Options {
         }
     }
 
-    /// A client with these options. It connects with its first request.
+    /// Creates the client. It connects on the first request.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when an address, a certificate or the deadline cannot work.
+    /// [`Error::Invalid`] for an invalid address, certificate or deadline.
     pub fn client(self) -> Result<Client, Error> {
         if self.endpoints.is_empty() {
             return Err(Error::Invalid(
-                "name a member of the placement center, host:port".to_owned(),
+                "no endpoints: specify at least one member as host:port".to_owned(),
             ));
         }
         if self.deadline.is_zero() {
             return Err(Error::Invalid(
-                "a deadline of no time is never met".to_owned(),
+                "the deadline must be greater than zero".to_owned(),
             ));
         }
         let member = |text: &String| {
@@ -152,7 +150,7 @@ impl Options {
             .iter()
             .map(member)
             .collect::<Result<_, Error>>()?;
-        let start = usize::try_from(chance::number()? >> 33).unwrap_or(0);
+        let start = usize::try_from(random::number()? >> 33).unwrap_or(0);
         Ok(Client::with(
             Members::new(members, start),
             self.login,
@@ -180,10 +178,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_work_is_refused_before_anything_is_sent() {
+    fn rejects_invalid_options() {
         let error = |options: Options| options.client().expect_err("refused").to_string();
         let none: [&str; 0] = [];
-        assert!(error(Options::new(none)).contains("name a member"));
+        assert!(error(Options::new(none)).contains("no endpoints"));
         assert!(error(Options::new(["a:1"]).deadline(Duration::ZERO)).contains("deadline"));
         assert!(error(Options::new(["a:1", "b"])).contains("no port"));
         let tls = Tls::new("no certificate").identity("a", "b");
@@ -193,11 +191,11 @@ mod tests {
 
     #[test]
     fn secrets_do_not_print() {
-        let tls = Tls::new("planted").identity("planted", "planted");
-        let options = Options::new(["a:1"]).user("ann", "planted").tls(tls);
+        let tls = Tls::new("canary").identity("canary", "canary");
+        let options = Options::new(["a:1"]).user("ann", "canary").tls(tls);
         let printed = format!("{options:?}");
         assert!(
-            printed.contains("ann") && !printed.contains("planted"),
+            printed.contains("ann") && !printed.contains("canary"),
             "{printed}"
         );
     }

@@ -1,57 +1,56 @@
-//! How long to wait between attempts, and until when to make them. Pure but for the clock.
+//! Retry backoff and deadlines. Pure except for the clock.
 
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Pause after every member was asked once; doubles each time.
-const PAUSE_FIRST: Duration = Duration::from_millis(20);
-/// Longest pause: an election takes about as long, and nobody should wait much longer than it takes.
-const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// A wait without an end, in effect. Further ahead some clocks cannot count.
-pub(crate) const FOR_EVER: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
+/// Delay after the first round over all members; doubles each round.
+const DELAY_FIRST: Duration = Duration::from_millis(20);
+/// Maximum delay, about the duration of an election.
+const DELAY_MAX: Duration = Duration::from_millis(500);
+/// Effectively no timeout. Some clocks overflow further ahead.
+pub(crate) const FOREVER: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 
-/// The pauses of one request, or of one stream that is opened again and again.
+/// Backoff state of one request, or of one stream across reconnects.
 #[derive(Debug)]
-pub(crate) struct Patience {
+pub(crate) struct Backoff {
     members: usize,
     failures: u32,
 }
 
-impl Patience {
-    /// For a client with this many members to ask.
-    pub(crate) fn new(members: usize) -> Patience {
-        Patience {
+impl Backoff {
+    /// For a client with this many members.
+    pub(crate) fn new(members: usize) -> Backoff {
+        Backoff {
             members,
             failures: 0,
         }
     }
 
-    /// Something went well: the next failure is the first again.
-    pub(crate) fn renew(&mut self) {
+    /// Resets after a success.
+    pub(crate) fn reset(&mut self) {
         self.failures = 0;
     }
 
-    /// How long to wait after one more failure. Nothing as long as there is somebody else to ask.
-    pub(crate) fn pause(&mut self) -> Duration {
+    /// The delay after another failure. Zero until every member has been tried in this round.
+    pub(crate) fn next_delay(&mut self) -> Duration {
         self.failures = self.failures.saturating_add(1);
         let members = u32::try_from(self.members).unwrap_or(u32::MAX).max(1);
         if !self.failures.is_multiple_of(members) {
             return Duration::ZERO;
         }
         let rounds = (self.failures / members - 1).min(16);
-        PAUSE_MAX.min(PAUSE_FIRST * 2_u32.pow(rounds))
+        DELAY_MAX.min(DELAY_FIRST * 2_u32.pow(rounds))
     }
 }
 
-/// The moment that is `time` from now.
+/// The instant `time` from now, capped at [`FOREVER`].
 pub(crate) fn after(time: Duration) -> Instant {
-    Instant::now() + time.min(FOR_EVER)
+    Instant::now() + time.min(FOREVER)
 }
 
-/// How much of what is left one attempt may use up. When there are others to ask, a member that hangs must leave time
-/// for them.
-pub(crate) fn share(left: Duration, may_ask_others: bool) -> Duration {
-    match may_ask_others {
+/// One attempt's share of the remaining time. A hung member must leave time for the others.
+pub(crate) fn share(left: Duration, can_fail_over: bool) -> Duration {
+    match can_fail_over {
         true => left / 2,
         false => left,
     }
@@ -62,24 +61,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everybody_is_asked_before_the_first_pause() {
-        let mut patience = Patience::new(3);
-        let pauses: Vec<u128> = (0..9).map(|_| patience.pause().as_millis()).collect();
-        assert_eq!(pauses, [0, 0, 20, 0, 0, 40, 0, 0, 80]);
+    fn tries_all_members_before_first_delay() {
+        let mut backoff = Backoff::new(3);
+        let delays: Vec<u128> = (0..9).map(|_| backoff.next_delay().as_millis()).collect();
+        assert_eq!(delays, [0, 0, 20, 0, 0, 40, 0, 0, 80]);
         for _ in 0..300 {
-            assert!(patience.pause() <= PAUSE_MAX);
+            assert!(backoff.next_delay() <= DELAY_MAX);
         }
-        patience.renew();
-        assert_eq!(patience.pause(), Duration::ZERO);
-        assert_eq!(Patience::new(1).pause(), PAUSE_FIRST);
+        backoff.reset();
+        assert_eq!(backoff.next_delay(), Duration::ZERO);
+        assert_eq!(Backoff::new(1).next_delay(), DELAY_FIRST);
     }
 
     #[test]
-    fn a_member_that_hangs_leaves_time_for_the_others() {
+    fn attempt_leaves_time_for_other_members() {
         let second = Duration::from_secs(1);
         assert_eq!(share(second, true), second / 2);
         assert_eq!(share(second, false), second);
-        // No overflow, however long somebody wants to wait.
+        // No overflow for any duration.
         assert!(after(Duration::MAX) > Instant::now());
     }
 }

@@ -1,35 +1,35 @@
-//! What a failed attempt means: the one place that reads gRPC statuses. Pure.
+//! Classifies failed attempts. The only place that interprets gRPC statuses. Pure.
 
 use std::error::Error as _;
 use tonic::{Code, ConnectError, Status};
 
-/// Tells what became of a request that was answered with an error.
+/// Metadata key: whether a failed request was applied.
 const OUTCOME: &str = "placement-outcome";
-/// The URL of the leader's gRPC API.
+/// Metadata key: the URL of the leader's gRPC API.
 const LEADER: &str = "placement-leader-address";
 
-/// What is to be done about a failed attempt.
+/// How to proceed after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// Another attempt would end in the same way.
+pub(crate) enum RetryDecision {
+    /// A retry would fail the same way.
     Refused,
-    /// The token is not known any more, or says nothing since the user was changed.
+    /// The token has expired, or is outdated because the user was modified.
     LogInAgain,
-    /// It had no effect; another member, or a later moment, may help.
+    /// No effect; another member or a later retry may succeed.
     NotApplied,
     /// It may have had an effect.
     Unknown,
 }
 
-/// Reads a status.
-pub(crate) fn judge(status: &Status) -> Verdict {
+/// Classifies a status.
+pub(crate) fn classify(status: &Status) -> RetryDecision {
     let outcome = status.metadata().get(OUTCOME);
     match outcome.and_then(|outcome| outcome.to_str().ok()) {
         Some("not-applied") => not_applied(status),
-        Some(_) => Verdict::Unknown,
-        // Never sent, or an answer that did not come from a handler of the center.
-        None if was_never_sent(status) => Verdict::NotApplied,
-        None => unexplained(status),
+        Some(_) => RetryDecision::Unknown,
+        // Never sent, or the response did not come from one of the center's handlers.
+        None if was_never_sent(status) => RetryDecision::NotApplied,
+        None => classify_by_code(status),
     }
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn leader(status: &Status) -> Option<&str> {
     status.metadata().get(LEADER)?.to_str().ok()
 }
 
-/// What the status says in the end: of a connection that failed, the reason that the system gave.
+/// The status's root cause, such as the OS error of a failed connection.
 pub(crate) fn text(status: &Status) -> String {
     let mut text = status.message().to_owned();
     let mut cause = status.source();
@@ -52,7 +52,7 @@ pub(crate) fn text(status: &Status) -> String {
     }
 }
 
-/// Whether a refusal says no more than that it is not known who asks, or not any more.
+/// Whether an error text only means that the token is missing or no longer valid.
 pub(crate) fn wants_login(text: &str) -> bool {
     let reasons = [
         "user name is empty",
@@ -62,19 +62,19 @@ pub(crate) fn wants_login(text: &str) -> bool {
     reasons.iter().any(|reason| text.contains(reason))
 }
 
-/// Reads a status that says that nothing was done.
-pub(crate) fn not_applied(status: &Status) -> Verdict {
+/// Classifies a status that is marked as not applied.
+pub(crate) fn not_applied(status: &Status) -> RetryDecision {
     let says = |text: &str| status.message().contains(text);
     match status.code() {
-        Code::Unauthenticated => Verdict::LogInAgain,
-        Code::InvalidArgument if wants_login(status.message()) => Verdict::LogInAgain,
-        Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded => Verdict::NotApplied,
-        // What one member lacks, another one has: a store that can be read, the key that signs tokens.
-        Code::Internal | Code::DataLoss => Verdict::NotApplied,
-        Code::Unimplemented if says("signs no tokens") => Verdict::NotApplied,
-        // The same code says that the store is full, which waiting does not mend.
-        Code::ResourceExhausted if says("too many requests") => Verdict::NotApplied,
-        _ => Verdict::Refused,
+        Code::Unauthenticated => RetryDecision::LogInAgain,
+        Code::InvalidArgument if wants_login(status.message()) => RetryDecision::LogInAgain,
+        Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded => RetryDecision::NotApplied,
+        // Faults of one member: an unreadable store, or no token signing key.
+        Code::Internal | Code::DataLoss => RetryDecision::NotApplied,
+        Code::Unimplemented if says("signs no tokens") => RetryDecision::NotApplied,
+        // This code also means that the store is full, where retrying does not help.
+        Code::ResourceExhausted if says("too many requests") => RetryDecision::NotApplied,
+        _ => RetryDecision::Refused,
     }
 }
 
@@ -89,9 +89,9 @@ fn was_never_sent(status: &Status) -> bool {
     false
 }
 
-/// Codes that say by themselves that nothing was done. Others may have been made on this side, for want of an
-/// answer or because it could not be read.
-fn unexplained(status: &Status) -> Verdict {
+/// Classifies a status without outcome metadata. Some codes imply that nothing was applied; the others may have been
+/// generated locally, after a missing or undecodable response.
+fn classify_by_code(status: &Status) -> RetryDecision {
     let too_large = status.message().contains("larger than max");
     match status.code() {
         Code::Unimplemented
@@ -101,9 +101,9 @@ fn unexplained(status: &Status) -> Verdict {
         | Code::NotFound
         | Code::AlreadyExists
         | Code::FailedPrecondition
-        | Code::Aborted => Verdict::Refused,
-        Code::ResourceExhausted if too_large => Verdict::Refused,
-        _ => Verdict::Unknown,
+        | Code::Aborted => RetryDecision::Refused,
+        Code::ResourceExhausted if too_large => RetryDecision::Refused,
+        _ => RetryDecision::Unknown,
     }
 }
 
@@ -112,57 +112,57 @@ mod tests {
     use super::*;
     use tonic::metadata::MetadataMap;
 
-    fn told(code: Code, message: &str, outcome: &'static str) -> Status {
+    fn status(code: Code, message: &str, outcome: &'static str) -> Status {
         let mut metadata = MetadataMap::new();
         metadata.insert(OUTCOME, outcome.parse().expect("ascii"));
         Status::with_metadata(code, message, metadata)
     }
 
     #[test]
-    fn the_word_of_the_center_decides() {
+    fn outcome_metadata_decides() {
         let cases = [
-            (Code::Unavailable, "no leader", Verdict::NotApplied),
+            (Code::Unavailable, "no leader", RetryDecision::NotApplied),
             (
                 Code::ResourceExhausted,
                 "too many requests",
-                Verdict::NotApplied,
+                RetryDecision::NotApplied,
             ),
             (
                 Code::ResourceExhausted,
                 "mvcc: database space exceeded",
-                Verdict::Refused,
+                RetryDecision::Refused,
             ),
             (
                 Code::Unauthenticated,
                 "invalid auth token",
-                Verdict::LogInAgain,
+                RetryDecision::LogInAgain,
             ),
             (
                 Code::InvalidArgument,
                 "revision of auth store is old",
-                Verdict::LogInAgain,
+                RetryDecision::LogInAgain,
             ),
             (
                 Code::InvalidArgument,
                 "key is not provided",
-                Verdict::Refused,
+                RetryDecision::Refused,
             ),
-            (Code::Aborted, "stale", Verdict::Refused),
-            (Code::Unimplemented, "not served", Verdict::Refused),
-            (Code::Unknown, "mutex: session is expired", Verdict::Refused),
+            (Code::Aborted, "stale", RetryDecision::Refused),
+            (Code::Unimplemented, "not served", RetryDecision::Refused),
+            (Code::Unknown, "mutex: session is expired", RetryDecision::Refused),
         ];
-        for (code, message, verdict) in cases {
+        for (code, message, decision) in cases {
             assert_eq!(
-                judge(&told(code, message, "not-applied")),
-                verdict,
+                classify(&status(code, message, "not-applied")),
+                decision,
                 "{message}"
             );
-            assert_eq!(judge(&told(code, message, "unknown")), Verdict::Unknown);
+            assert_eq!(classify(&status(code, message, "unknown")), RetryDecision::Unknown);
         }
     }
 
     #[test]
-    fn a_fault_of_one_member_is_no_word_of_the_center() {
+    fn single_member_fault_is_retried() {
         let faults = [
             (Code::Internal, "the local store could not be read"),
             (
@@ -171,26 +171,26 @@ mod tests {
             ),
         ];
         for (code, message) in faults {
-            let verdict = judge(&told(code, message, "not-applied"));
-            assert_eq!(verdict, Verdict::NotApplied, "{message}");
+            let decision = classify(&status(code, message, "not-applied"));
+            assert_eq!(decision, RetryDecision::NotApplied, "{message}");
         }
     }
 
     #[test]
-    fn silence_is_an_unknown_outcome_unless_nothing_was_sent() {
+    fn no_response_is_unknown_unless_never_sent() {
         for code in [
             Code::Unavailable,
             Code::Cancelled,
             Code::Unknown,
             Code::OutOfRange,
         ] {
-            assert_eq!(judge(&Status::new(code, "")), Verdict::Unknown, "{code:?}");
+            assert_eq!(classify(&Status::new(code, "")), RetryDecision::Unknown, "{code:?}");
         }
         let refused = std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
         let never_sent = Status::from_error(Box::new(ConnectError(refused.into())));
-        assert_eq!(judge(&never_sent), Verdict::NotApplied);
+        assert_eq!(classify(&never_sent), RetryDecision::NotApplied);
         assert_eq!(text(&never_sent), "connection refused");
-        assert_eq!(judge(&Status::not_found("")), Verdict::Refused);
+        assert_eq!(classify(&Status::not_found("")), RetryDecision::Refused);
         assert_eq!(
             text(&Status::unavailable("")),
             Code::Unavailable.description()

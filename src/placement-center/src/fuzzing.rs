@@ -1,5 +1,5 @@
-//! What this crate decodes, behind one door for the fuzz targets in `fuzz/`. Compiled for them and for the tests, which
-//! read the same corpus again; the product does not contain this module.
+//! Entry points for the fuzz targets in `fuzz/`. Also compiled for the tests, which replay the corpus; not part of the
+//! product.
 
 use crate::backup::fuzz_file;
 use crate::http::fuzz_request;
@@ -14,7 +14,7 @@ use storage::{Applied, Family, Stores, memory_stores};
 /// A decoder, and the name of its corpus.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// All of them.
+/// All targets.
 pub const TARGETS: &[Target] = &[
     ("backups", backups),
     ("commands", commands),
@@ -24,7 +24,7 @@ pub const TARGETS: &[Target] = &[
     ("state", state),
 ];
 
-/// Cuts a text into pieces, each behind its length of two bytes; the last is what is left.
+/// Splits the input into pieces, each with a two-byte length prefix. The last may be cut short.
 pub(crate) fn pieces(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (length, rest) = bytes.split_first_chunk::<2>()?;
@@ -35,7 +35,7 @@ pub(crate) fn pieces(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Commands of the log, each applied if it is understood. What they leave can be opened again.
+/// Applies log commands until one is rejected, then checks that the state can be reopened.
 pub fn commands(bytes: &[u8]) {
     let Stores {
         state, mut writer, ..
@@ -53,7 +53,7 @@ pub fn commands(bytes: &[u8]) {
         let mut batch = writer.begin();
         let command = Bytes::from([&[1], command].concat());
         if machine.apply(context, command, &mut batch).is_err() {
-            // The node stops, and nothing of the batch stays.
+            // The member would stop here, and the batch is discarded.
             break;
         }
         batch.commit(applied).expect("the memory takes it");
@@ -63,8 +63,8 @@ pub fn commands(bytes: &[u8]) {
         return;
     }
     let mut batch = writer.begin();
-    let tidied = machine.housekeep(&mut batch);
-    tidied.expect("what was applied can be tidied");
+    let cleaned = machine.housekeep(&mut batch);
+    cleaned.expect("what was applied can be tidied");
     batch.commit_housekeeping().expect("the memory takes it");
     let reopened = Machine::open(&state);
     let (_, again) = reopened.expect("what was applied can be opened");
@@ -73,7 +73,7 @@ pub fn commands(bytes: &[u8]) {
     }
 }
 
-/// Replies on their way between members, and what these tell each other besides.
+/// Decodes forwarded replies and other messages between members.
 pub fn replies(bytes: &[u8]) {
     let Some((kind, rest)) = bytes.split_first() else {
         return;
@@ -83,13 +83,13 @@ pub fn replies(bytes: &[u8]) {
         return fuzz_answers(*kind, rest);
     }
     if let Ok(reply) = decode_reply(rest) {
-        let told = format!("{reply:?}");
+        let expected = format!("{reply:?}");
         let again = decode_reply(encode_reply(reply)).expect("our own reply");
-        assert_eq!(format!("{again:?}"), told);
+        assert_eq!(format!("{again:?}"), expected);
     }
 }
 
-/// A backup that is restored.
+/// Reads a backup file.
 pub fn backups(bytes: &[u8]) {
     fuzz_file(bytes);
 }
@@ -99,7 +99,7 @@ pub fn gateway(bytes: &[u8]) {
     fuzz_gateway(bytes);
 }
 
-/// Requests of clients: paths, queries, bodies, and what headers say of user, session and deadline.
+/// Parses client requests: paths, queries, bodies, and the user, session and deadline headers.
 pub fn requests(bytes: &[u8]) {
     match bytes.split_first() {
         Some((0..=127, rest)) => fuzz_request(rest),
@@ -108,8 +108,7 @@ pub fn requests(bytes: &[u8]) {
     }
 }
 
-/// Rows of the state as they lie on the disk: the place of the family, then key and value. All sub state machines are
-/// opened on them, and read.
+/// Opens and reads all state machines on arbitrary rows. Each row is a column family index and key, then a value.
 pub fn state(bytes: &[u8]) {
     let Stores {
         state, mut writer, ..
@@ -159,7 +158,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn the_corpus_of_the_fuzz_targets_is_survived() {
+    fn corpus_does_not_panic() {
         for (name, decode) in TARGETS {
             let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus");
             let inputs = std::fs::read_dir(corpus.join(name)).expect("every target has a corpus");

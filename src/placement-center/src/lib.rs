@@ -23,5 +23,5 @@ pub mod tls;
 pub mod versioned;
 pub mod watch;
 
-// The connections between members, which any replicated state machine can use.
+// Peer connections, which are independent of the state machine.
 pub(crate) use replica::{guests, peer};

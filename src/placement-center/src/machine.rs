@@ -1,5 +1,4 @@
-//! All sub state machines on one log: decodes a command, hands it to its owner, wraps the reply. Knows
-//! no key and no revision.
+//! The top-level state machine: decodes each log command and dispatches it to the sub state machine that owns it.
 
 mod access;
 mod bump;
@@ -25,11 +24,10 @@ use protocol::placement::internal::v1::{
 use std::sync::Arc;
 use storage::{Applied, ApplyBatch, Family, StateStore};
 
-/// First byte of every command. A command of another version stops the node: guessing would let
-/// replicas diverge.
+/// First byte of every command. An unknown version stops the member, since guessing could make replicas diverge.
 const COMMAND_V1: u8 = 1;
 
-/// The families of all sub state machines; the state store is opened with them.
+/// The column families of all sub state machines, for opening the state store.
 pub const FAMILIES: &[Family] = &families();
 
 const OWNED: [&[Family]; 6] = [
@@ -62,24 +60,24 @@ const fn families() -> [Family; FAMILIES_COUNT] {
     all
 }
 
-/// What readers outside the apply thread may know of the machine. Cheap to clone.
+/// Read handles for use outside the apply thread. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Published {
-    /// Figures of the key-value store.
+    /// Key-value store statistics.
     pub kv: Arc<kv::Published>,
     /// The leases.
     pub leases: Arc<lease::Published>,
     /// The members of the center.
     pub members: Arc<members::Published>,
-    /// Cluster control.
+    /// Placement state.
     pub placement: Arc<placement::Published>,
-    /// Names, locks, services and what else processes coordinate by.
+    /// Registry state: names, locks, services and so on.
     pub coordination: Arc<coordination::Published>,
     /// Users and roles.
     pub auth: Arc<auth::Published>,
     /// Alarms and the results of corruption checks.
     pub integrity: Arc<crate::integrity::Published>,
-    /// The newest changes of keys, for those who watch.
+    /// Recent key changes, for watchers.
     pub recent: Arc<Recent>,
 }
 
@@ -105,7 +103,7 @@ impl Machine {
         Machine::open_tuned(state, &Tuning::default())
     }
 
-    /// The same, with other bounds of the changes kept for watchers.
+    /// Like [`Machine::open`], with custom limits for the changes retained for watchers.
     ///
     /// # Errors
     /// As [`Machine::open`].
@@ -158,18 +156,18 @@ impl StateMachine for Machine {
         if bump::moves_revisions(&command) {
             return self.move_revisions(&command, context.index, batch);
         }
-        let (signs, command) = decode(command)?;
-        let Signs {
+        let (header, command) = decode(command)?;
+        let CommandHeader {
             author,
             fence,
             integrity,
-        } = signs;
+        } = header;
         if let Some(command) = integrity {
             self.integrity.apply(command, batch);
             return Ok(Reply::Auth(Ok(())));
         }
         if self.auth.is_enabled()
-            && let Err(refusal) = self.permit(author.as_ref(), &command, batch)?
+            && let Err(refusal) = self.authorize(author.as_ref(), &command, batch)?
         {
             return Ok(Reply::Auth(Err(refusal)));
         }
@@ -208,13 +206,13 @@ impl StateMachine for Machine {
                 Reply::Decided(self.checkpoint(&checkpoint, context, batch))
             }
             command::Command::Placement(command) => {
-                Reply::Placed(self.place((&command, author.as_ref()), context, batch)?)
+                Reply::Placed(self.apply_placement((&command, author.as_ref()), context, batch)?)
             }
             command::Command::Registry(command) => {
-                Reply::Answered(self.coordinate((&command, author.as_ref()), context, batch)?)
+                Reply::Answered(self.apply_coordination((&command, author.as_ref()), context, batch)?)
             }
             command::Command::Auth(change) => {
-                Reply::Auth(self.change_access(&change, context, batch))
+                Reply::Auth(self.apply_auth_change(&change, context, batch))
             }
         })
     }
@@ -225,7 +223,7 @@ impl StateMachine for Machine {
         membership: &Membership,
         batch: &mut ApplyBatch<'_>,
     ) -> Result<(), MachineError> {
-        let said = MembershipContext::decode(membership.context.clone())
+        let change = MembershipContext::decode(membership.context.clone())
             .map_err(|error| MachineError::Command(error.to_string()))?;
         let configuration = members::Configuration {
             voters: &membership.voters,
@@ -233,7 +231,7 @@ impl StateMachine for Machine {
             learners: &membership.learners,
         };
         self.members
-            .reconfigured(context.index, configuration, &said, batch);
+            .reconfigured(context.index, configuration, &change, batch);
         let was_removed = |id| self.members.was_removed(id);
         self.integrity.forget_members(was_removed, batch);
         Ok(())
@@ -261,7 +259,7 @@ impl StateMachine for Machine {
 
     fn restored(&mut self, state: &StateStore) -> Result<(), MachineError> {
         let view = state.view();
-        // First of all, and before any watcher hears of the new state.
+        // Auth comes first, before any watcher sees the new state.
         self.auth = auth::Store::open(&view)?;
         self.auth.publish(&self.published.auth);
         self.kv = kv::Store::open(&view)?;
@@ -282,32 +280,33 @@ impl StateMachine for Machine {
     }
 }
 
-/// Reply of one command, headers carrying the revision alone; a refusal is a reply.
+/// The reply to one command, including rejections. Response headers carry only the revision.
 #[derive(Clone, Debug)]
 pub enum Reply {
-    /// Of a put.
+    /// Reply to a put.
     Put(Result<PutResponse, kv::Refusal>),
-    /// Of a delete.
+    /// Reply to a delete.
     DeleteRange(Result<DeleteRangeResponse, kv::Refusal>),
-    /// Of a transaction.
+    /// Reply to a transaction.
     Txn(Result<TxnResponse, kv::Refusal>),
-    /// Of a compaction.
+    /// Reply to a compaction.
     Compact(Result<CompactionResponse, kv::Refusal>),
-    /// Of a member that started.
+    /// Reply to a member's startup announcement.
     Announce(members::Announced),
-    /// Of a new address of a member.
+    /// Reply to a member address update.
     UpdateMember(members::Updated),
-    /// Of a grant.
+    /// Reply to a lease grant.
     LeaseGrant(Result<LeaseGrantResponse, kv::Refusal>),
-    /// Of a revocation.
+    /// Reply to a lease revocation.
     LeaseRevoke(Result<LeaseRevokeResponse, kv::Refusal>),
-    /// Of what the leader decided about leases; whether it was of the term of its entry, and so had an effect.
+    /// Whether the leader's lease expiry or checkpoint took effect, which requires that it was committed in the term in
+    /// which it was decided.
     Decided(bool),
-    /// Of a command of cluster control; its refusal is a reply, too.
+    /// Reply to a placement command.
     Placed(placement::Placed),
-    /// Of a command of coordination; its refusal is a reply, too.
+    /// Reply to a coordination command.
     Answered(coordination::Answered),
-    /// Of a change of users, roles or alarms, or of any command that its author may not have done.
+    /// Reply to a change of users, roles or alarms, or to any command that was denied.
     Auth(Result<(), auth::Refusal>),
 }
 
@@ -331,7 +330,7 @@ pub fn encode_compact(request: CompactionRequest) -> Bytes {
     encode(command::Command::Compact(request))
 }
 
-/// Encodes a compaction that the leader decides by itself.
+/// Encodes an auto-compaction for the log.
 pub fn encode_forget(revision: i64) -> Bytes {
     encode(command::Command::Forget(CompactionRequest {
         revision,
@@ -351,7 +350,7 @@ pub fn encode_update_member(update: MemberUpdate) -> Bytes {
     encode(command::Command::UpdateMember(update))
 }
 
-/// Encodes a command of cluster control for the log.
+/// Encodes a placement command for the log.
 pub fn encode_placement(command: &scheduler::Command) -> Bytes {
     encode(command::Command::Placement(placement::encode_command(
         command,
@@ -379,20 +378,20 @@ fn encode_whole(command: &Command) -> Bytes {
     out.into()
 }
 
-/// Has an encoded put, delete or transaction take effect only while a broker serves under its registration.
+/// Makes an encoded put, delete or transaction conditional on a broker still serving under its registration.
 pub fn fence(command: &Bytes, fence: Fence) -> Bytes {
     let fence = Command {
         fence: Some(fence),
         ..Command::default()
     };
-    // Messages that follow one another are one message with the fields of both.
+    // Concatenated protobuf messages decode as one merged message.
     let mut out = BytesMut::with_capacity(command.len() + fence.encoded_len());
     out.put_slice(command);
     fence.encode_raw(&mut out);
     out.freeze()
 }
 
-/// The reply to a write whose broker does not serve any more. Other commands know no fence.
+/// The reply to a write from a fenced broker. Other commands cannot be fenced.
 fn fenced(command: &command::Command) -> Option<Reply> {
     match command {
         command::Command::Put(_) => Some(Reply::Put(Err(kv::Refusal::Fenced))),
@@ -402,27 +401,27 @@ fn fenced(command: &command::Command) -> Option<Reply> {
     }
 }
 
-/// What a command carries beside itself.
+/// The fields that accompany a command.
 #[derive(Clone, Debug, PartialEq, Default)]
-struct Signs {
-    /// Who asked for it.
+struct CommandHeader {
+    /// The user who issued it.
     author: Option<auth::Author>,
-    /// Who must serve for it to take effect.
+    /// The broker registration that must be serving for it to take effect.
     fence: Option<Fence>,
-    /// What to apply in its place.
+    /// An integrity command to apply instead.
     integrity: Option<command::Integrity>,
 }
 
-/// Decodes a command and its signs; keys and values share the memory of `bytes`.
-fn decode(mut bytes: Bytes) -> Result<(Signs, command::Command), MachineError> {
+/// Decodes a command and its header. Keys and values share the memory of `bytes`.
+fn decode(mut bytes: Bytes) -> Result<(CommandHeader, command::Command), MachineError> {
     match bytes.first() {
         Some(&COMMAND_V1) => {}
         Some(version) => {
             return Err(MachineError::Command(format!(
-                "version {version} is not known, this program writes {COMMAND_V1}"
+                "unknown version {version}; this binary writes {COMMAND_V1}"
             )));
         }
-        None => return Err(MachineError::Command("it is empty".to_owned())),
+        None => return Err(MachineError::Command("empty command".to_owned())),
     }
     let body = bytes.split_off(1);
     let Command {
@@ -432,9 +431,9 @@ fn decode(mut bytes: Bytes) -> Result<(Signs, command::Command), MachineError> {
         integrity,
     } = Command::decode(body).map_err(|error| MachineError::Command(error.to_string()))?;
     let command =
-        command.ok_or_else(|| MachineError::Command("its kind is not known".to_owned()))?;
+        command.ok_or_else(|| MachineError::Command("unknown command kind".to_owned()))?;
     Ok((
-        Signs {
+        CommandHeader {
             author,
             fence,
             integrity,

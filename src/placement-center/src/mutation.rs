@@ -1,42 +1,42 @@
-//! Planted bugs of state machine, leases and watches, each the absence of one guard. Compiled for the simulator's
-//! tests alone; the product does not contain this module. What is planted holds for the thread that planted it.
+//! Mutants of the state machine, leases and watches, each removing one safeguard. Compiled only for the simulator's
+//! tests. A mutant is active per thread.
 
 use std::cell::Cell;
 
-/// A planted bug.
+/// A mutant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutation {
-    /// A watcher is also told of the kinds of changes that it left out, where a batch holds them.
+    /// A watcher also receives the event types that it filtered out, if a batch contains them.
     KindForgotten,
-    /// What waits for a stream is handed out newest first.
+    /// A stream's queued responses are sent newest first.
     NewestFirst,
-    /// Whoever has to be brought up past a gap begins one revision too early.
+    /// Catch-up after a gap starts one revision too early.
     LastAgain,
-    /// Every change of a revision is told by itself.
+    /// Each change of a revision is sent separately.
     RevisionInParts,
-    /// A watcher that begins in the past counts as synced.
+    /// A watcher that starts in the past counts as synced.
     PastForgotten,
-    /// A stream without room misses what comes, and is told of the rest.
+    /// A full stream drops new events and later continues.
     FullMisses,
-    /// Those who are behind are told of progress, too.
+    /// Lagging watchers also receive progress notifications.
     ProgressAhead,
-    /// Of several who watch a key, the last decides whether the version before is read.
+    /// The last of a key's watchers decides whether the previous version is read.
     PreviousOfLast,
-    /// Every put is told as the first of its key.
+    /// Every put is reported as creating its key.
     AlwaysNew,
-    /// The end of leases counts in whatever term it is committed.
+    /// A lease expiry applies in whatever term it is committed.
     ExpiryOfAnyTerm,
-    /// So does what is written down of them.
+    /// A lease checkpoint applies in whatever term it is committed.
     CheckpointOfAnyTerm,
-    /// A new leader gives every lease its whole time, whatever was written down.
+    /// A new leader ignores checkpoints and gives every lease its full TTL.
     RemainingForgotten,
-    /// A new leader gives leases what was written down, though they were renewed since.
+    /// A new leader uses checkpoints of leases that were renewed since.
     CheckpointKept,
-    /// The registry is not told of leases whose time is over.
+    /// The registry is not notified of expired leases.
     DeathUntold,
-    /// Who follows the registry is told of a state that took the place of another as if it had grown out of it.
+    /// The registry history is kept when a snapshot replaces the state.
     HistoryKept,
-    /// Who was told a part of a change counts as told of all of it.
+    /// A follower that received part of a change counts as having received all of it.
     PartCounts,
 }
 
@@ -44,7 +44,7 @@ thread_local! {
     static PLANTED: Cell<Option<Mutation>> = const { Cell::new(None) };
 }
 
-/// Plants a bug in everything that runs on this thread, in place of the one planted before.
+/// Activates a mutant on this thread, replacing the previous one.
 pub fn plant(mutation: Option<Mutation>) {
     PLANTED.set(mutation);
 }

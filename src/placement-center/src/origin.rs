@@ -1,6 +1,6 @@
-//! Keeps pages of other sites from using this server through somebody's browser. A browser sends their requests
-//! without asking, with the certificate or the password that it knows, and it reaches ports that the site does not:
-//! first of all those of its own machine. Programs send none of the headers that betray a page.
+//! Protection against cross-site requests and DNS rebinding. A browser sends other sites' requests with its stored
+//! credentials, and can reach ports that those sites cannot, above all on localhost. Non-browser clients send none of
+//! the headers checked here.
 
 use crate::config::Config;
 use http::uri::Authority;
@@ -8,69 +8,68 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, Uri, header};
 use std::net::IpAddr;
 
 const SITE: &str = "sec-fetch-site";
-/// Sent before a page of a public address reaches into a private network.
+/// Lets a page on a public address reach a private network.
 const PRIVATE_NETWORK: HeaderName = HeaderName::from_static("access-control-allow-private-network");
-/// How long a browser may remember what it was allowed, in seconds.
-const REMEMBERED: HeaderValue = HeaderValue::from_static("600");
+/// How long a browser may cache a preflight response, in seconds.
+const PREFLIGHT_MAX_AGE: HeaderValue = HeaderValue::from_static("600");
 
-/// Whose pages may use this server.
+/// The origins allowed to use this server.
 #[derive(Clone, Debug, Default)]
 pub struct Origins {
-    /// As browsers write them.
+    /// In the form of the `Origin` header.
     allowed: Vec<String>,
-    /// Whether only names count that nobody outside can have made up; see [`Origins::knows`].
+    /// Whether only host names that cannot be rebound are accepted; see [`Origins::is_trusted_host`].
     is_local: bool,
 }
 
-/// What a request has to do with pages of other sites.
+/// The CORS classification of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Visit {
-    /// Nothing.
+    /// Needs no CORS headers.
     Plain,
-    /// It comes from an origin that may.
+    /// A request from an allowed origin.
     Guest(HeaderValue),
-    /// A browser asks on behalf of such an origin; [`Visit::sign`] makes any answer the one that it expects.
+    /// A preflight from an allowed origin. [`Visit::sign`] turns any response into a valid reply.
     Question(HeaderValue),
 }
 
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Foreign {
-    /// The page is not from here.
-    #[error("a page of another site asks for a change")]
+    /// A cross-site write.
+    #[error("cross-site write request rejected")]
     Page,
-    /// The page says that it is from here, under a name that this server does not have: somebody made the name lead
-    /// here after the browser had loaded the page.
+    /// The `Host` is not a name of this server, which indicates DNS rebinding.
     #[error("this server is not known as {0}")]
     Name(String),
 }
 
 impl Foreign {
-    /// What whoever meant well can do about it.
+    /// How a legitimate user can fix it.
     pub(crate) fn hint(&self) -> &'static str {
         match self {
             Foreign::Page => {
-                "use the console of this server, or name the origin of the page in allowed_origins; a proxy before \
-                 the server has to pass the Host header on"
+                "use this server's console, or add the page's origin to allowed_origins; a proxy in front of \
+                 the server must forward the Host header"
             }
             Foreign::Name(_) => {
-                "ask for localhost or the address, or name the origin in allowed_origins"
+                "use localhost or the IP address, or add the origin to allowed_origins"
             }
         }
     }
 }
 
 impl Origins {
-    /// Those of a node.
+    /// The origins in a member's configuration.
     pub(crate) fn of(config: &Config) -> Origins {
         Origins {
             allowed: config.allowed_origins.clone(),
-            // With TLS the certificate proves the name. Beyond the loopback, names are the business of the network.
+            // With TLS the certificate proves the name. On a non-loopback address any name may be legitimate.
             is_local: config.addr.is_loopback() && !config.tls.client.is_set(),
         }
     }
 
-    /// Judges the head of a request.
+    /// Checks a request's method and headers.
     pub(crate) fn judge(
         &self,
         method: &Method,
@@ -81,7 +80,7 @@ impl Origins {
             .get(header::HOST)
             .and_then(|host| host.to_str().ok());
         let host = host.or_else(|| uri.authority().map(Authority::as_str));
-        if let Some(host) = host.filter(|host| !self.knows(host)) {
+        if let Some(host) = host.filter(|host| !self.is_trusted_host(host)) {
             return Err(Foreign::Name(host.to_owned()));
         }
         let origin = headers.get(header::ORIGIN);
@@ -91,24 +90,24 @@ impl Origins {
                 .iter()
                 .any(|allowed| allowed.as_bytes() == origin.as_bytes())
         {
-            let asks = *method == Method::OPTIONS
+            let is_preflight = *method == Method::OPTIONS
                 && headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
-            return Ok(match asks {
+            return Ok(match is_preflight {
                 true => Visit::Question(origin.clone()),
                 false => Visit::Guest(origin.clone()),
             });
         }
-        // What a page of another site may not see, its browser does not show it.
+        // The browser hides the response to a cross-site read from the page.
         let only_reads = [Method::GET, Method::HEAD, Method::OPTIONS].contains(method);
-        match only_reads || is_own(headers, host) {
+        match only_reads || is_same_origin(headers, host) {
             true => Ok(Visit::Plain),
             false => Err(Foreign::Page),
         }
     }
 
-    /// Whether a browser can have come by this name honestly. A site can make its own names lead to this machine, so
-    /// that its pages count as ours. It cannot do that with an address, nor with a name that has no domain.
-    fn knows(&self, host: &str) -> bool {
+    /// Whether a host name is safe from DNS rebinding. A site can point its own names at this machine, making its pages
+    /// same-origin with ours. It cannot do that with an IP address or a name without a domain.
+    fn is_trusted_host(&self, host: &str) -> bool {
         if !self.is_local {
             return true;
         }
@@ -129,18 +128,18 @@ impl Origins {
     }
 }
 
-/// Whether no page asks, or one that came from this server. Browsers say so themselves, over connections that they
-/// trust; over others they name at least where the page came from.
-fn is_own(headers: &HeaderMap, host: Option<&str>) -> bool {
-    let said = |name: &str| {
+/// Whether the request is same-origin or not from a page. Browsers send `Sec-Fetch-Site` over trusted connections, and
+/// at least `Origin` over others.
+fn is_same_origin(headers: &HeaderMap, host: Option<&str>) -> bool {
+    let header_value = |name: &str| {
         let value = headers.get(name)?;
         Some(value.to_str().unwrap_or("?"))
     };
-    match (said(SITE), said("origin")) {
+    match (header_value(SITE), header_value("origin")) {
         (Some(site), _) => ["same-origin", "none"].contains(&site),
-        // A proxy may have changed Host. A page of another site cannot add this header, as the console does: its
-        // browser would first ask for permission, which only allowed origins get.
-        (None, Some(_)) if said("x-requested-with") == Some("XMLHttpRequest") => true,
+        // A proxy may have changed Host. The console sends this header; another site's page cannot without a preflight,
+        // which only allowed origins pass.
+        (None, Some(_)) if header_value("x-requested-with") == Some("XMLHttpRequest") => true,
         (None, Some(origin)) => {
             let authority = origin.split_once("://").map(|(_, authority)| authority);
             authority.is_some() && authority == host
@@ -150,12 +149,12 @@ fn is_own(headers: &HeaderMap, host: Option<&str>) -> bool {
 }
 
 impl Visit {
-    /// Whether the answer is what [`Visit::sign`] adds, and nothing else.
+    /// Whether this is a preflight, whose response needs only the headers from [`Visit::sign`].
     pub(crate) fn is_question(&self) -> bool {
         matches!(self, Visit::Question(_))
     }
 
-    /// Tells the browser who may see the answer.
+    /// Adds the CORS response headers.
     pub(crate) fn sign<B>(&self, response: &mut Response<B>) {
         let headers = response.headers_mut();
         let (Visit::Guest(origin) | Visit::Question(origin)) = self else {
@@ -168,10 +167,10 @@ impl Visit {
         if self.is_question() {
             let methods = HeaderValue::from_static("GET, POST, PUT, PATCH, DELETE");
             headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
-            // The star does not stand for this one.
+            // The wildcard does not cover `authorization`.
             let named = HeaderValue::from_static("*, authorization");
             headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, named);
-            headers.insert(header::ACCESS_CONTROL_MAX_AGE, REMEMBERED);
+            headers.insert(header::ACCESS_CONTROL_MAX_AGE, PREFLIGHT_MAX_AGE);
             headers.insert(PRIVATE_NETWORK, HeaderValue::from_static("true"));
         }
     }

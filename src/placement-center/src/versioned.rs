@@ -1,52 +1,52 @@
-//! Values as bytes with a version before them, for what the log, the state and other members are given of the pure
-//! models. Fields and variants are known by their order: a test of each model holds the bytes.
+//! Versioned postcard encoding of placement and registry values, for the log, the state and peer messages. Fields and
+//! variants are identified by position; golden tests pin the bytes.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// First byte of everything written here. Another meaning of the bytes behind it is another version.
+/// First byte of every encoded value. An incompatible encoding needs a new version.
 const V1: u8 = 1;
 
-/// Bytes that this version did not write.
+/// Why a value cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// Written by another version of this program.
-    #[error("version {0:?} is not known, this program writes {V1}")]
+    /// Written by another version.
+    #[error("unknown version {0:?}; this binary writes {V1}")]
     Version(Option<u8>),
-    /// Damaged.
+    /// Corrupt.
     #[error("{0}")]
-    Damaged(String),
+    Corrupt(String),
 }
 
-/// Encodes a value of a model.
+/// Encodes a value.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
-    // Room for a record of a shard, of which there are very many at once.
+    // Fits a shard record, the most frequent value.
     encode_in(value, Vec::with_capacity(64))
 }
 
-/// The same, behind what a buffer holds.
+/// Encodes a value and appends it to `bytes`.
 pub fn encode_in<T: Serialize + ?Sized>(value: &T, mut bytes: Vec<u8>) -> Vec<u8> {
     bytes.push(V1);
     let encoded = postcard::to_extend(value, bytes);
-    encoded.expect("a vector takes all, and every type of the model has a length")
+    encoded.expect("a Vec cannot fill up, and all sequences have a known length")
 }
 
-/// Decodes a value of a model.
+/// Decodes a value.
 ///
 /// # Errors
-/// When another version wrote it, or it is damaged.
+/// If another version wrote it, or it is corrupt.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     let body = match bytes.split_first() {
         Some((&V1, body)) => body,
         other => return Err(DecodeError::Version(other.map(|(version, _)| *version))),
     };
-    let damaged = |error: postcard::Error| DecodeError::Damaged(error.to_string());
-    let (value, rest) = postcard::take_from_bytes(body).map_err(damaged)?;
+    let corrupt = |error: postcard::Error| DecodeError::Corrupt(error.to_string());
+    let (value, rest) = postcard::take_from_bytes(body).map_err(corrupt)?;
     if rest.is_empty() {
         Ok(value)
     } else {
-        Err(DecodeError::Damaged(format!(
-            "{} bytes too many",
+        Err(DecodeError::Corrupt(format!(
+            "{} trailing bytes",
             rest.len()
         )))
     }
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trailing_field_defaults_only_at_the_end_of_the_input() {
+    fn trailing_field_defaults_only_at_end_of_input() {
         let new = |bytes: &[u8]| decode::<Extended>(bytes).map(|record| record.new);
         assert_eq!(new(&[V1, 7]), Ok(None));
         assert_eq!(new(&[V1, 7, 1, 1, b'a']), Ok(Some("a".to_owned())));

@@ -1,5 +1,4 @@
-//! Encryption of the links between members, as the links see it. Where certificates come from and how they are
-//! renewed is the business of whoever implements it.
+//! The interface through which peer links use TLS. The implementation loads and renews the certificates.
 
 use crate::socket::Socket;
 use rustls::pki_types::CertificateDer;
@@ -8,32 +7,33 @@ use std::io;
 use std::pin::Pin;
 use tokio::net::TcpStream;
 
-/// A connection on its way to being encrypted.
+/// A handshake in progress.
 pub type Securing<'a> = Pin<Box<dyn Future<Output = io::Result<Socket>> + Send + 'a>>;
 
-/// Resolves when a certificate is taken back, which may be never.
+/// Resolves when a certificate is revoked, which may be never.
 pub type Revocation = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// The certificates of members. Both sides show one, and each must be that of the member it stands for.
+/// Mutual TLS between members. Each side's certificate must match the member that it claims to be.
 pub trait Encryption: Debug + Send + Sync + 'static {
-    /// Connects as this node. `to` is the member that must answer, or 0 for any. Give it a deadline.
+    /// Performs the client handshake with member `to`, or with any member if that is 0. The caller must apply a
+    /// timeout.
     ///
     /// # Errors
-    /// Whoever answers is another one, or does not speak TLS.
+    /// If the peer is another member or does not speak TLS.
     fn connect(&self, stream: TcpStream, to: u64) -> Securing<'_>;
 
-    /// Lets somebody in who has a certificate of a member. Give it a deadline.
+    /// Performs the server handshake, requiring a member's certificate. The caller must apply a timeout.
     ///
     /// # Errors
-    /// It has none, or does not speak TLS.
+    /// If the peer has no such certificate or does not speak TLS.
     fn accept(&self, stream: TcpStream) -> Securing<'_>;
 
-    /// Whether the other side, who has shown this certificate, is the member that it says it is.
+    /// Checks that the peer's certificate belongs to `member`.
     ///
     /// # Errors
-    /// Why not.
+    /// If it is missing or belongs to another member.
     fn check(&self, certificate: Option<&CertificateDer<'_>>, member: u64) -> Result<(), String>;
 
-    /// Watches the certificate at the other end of a connection.
+    /// Watches the peer's certificate for revocation.
     fn revocation(&self, socket: &Socket) -> Revocation;
 }

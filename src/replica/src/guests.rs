@@ -1,74 +1,77 @@
-//! Who is connected to a port: how many in all, and how many from one address, so that a single machine cannot take
-//! the places of all others.
+//! Connection limits for a port, in total and per address, so that one host cannot use up all connections.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Bits of an IPv6 address that one machine cannot choose: whoever has one address has all of its network.
+// The names of version 0.1.0.
+#[doc(hidden)]
+pub use {ConnectionLimiter as Guests, ConnectionPermit as Guest};
+
+/// IPv6 addresses are counted per /64, since a host typically controls its whole network.
 const NETWORK_BITS: u32 = 64;
 
-/// The connections of a port.
+/// Limits the connections of a port.
 #[derive(Debug)]
-pub struct Guests {
+pub struct ConnectionLimiter {
     max: usize,
-    of_address_max: usize,
-    present: Mutex<Present>,
+    per_address_max: usize,
+    counts: Mutex<Counts>,
 }
 
 #[derive(Debug, Default)]
-struct Present {
+struct Counts {
     all: usize,
-    of_address: HashMap<IpAddr, usize>,
+    per_address: HashMap<IpAddr, usize>,
 }
 
-/// Why there is no place for one more.
+/// The limit that was reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Full {
-    /// The port has as many connections as it may have.
+    /// The port's total limit.
     #[error("all connections are in use")]
     Port,
-    /// The address has.
+    /// The per-address limit.
     #[error("the address has too many connections")]
     Address,
 }
 
-impl Guests {
-    /// Room for `max`, of which one address may have `of_address_max`.
-    pub fn new(max: usize, of_address_max: usize) -> Arc<Guests> {
-        Arc::new(Guests {
+impl ConnectionLimiter {
+    /// Allows `max` connections, of which one address may have `per_address_max`.
+    pub fn new(max: usize, per_address_max: usize) -> Arc<ConnectionLimiter> {
+        Arc::new(ConnectionLimiter {
             max,
-            of_address_max,
-            present: Mutex::default(),
+            per_address_max,
+            counts: Mutex::default(),
         })
     }
 
-    /// A place, until dropped.
+    /// Acquires a permit for one connection.
     ///
     /// # Errors
-    /// What is full.
-    pub fn enter(self: &Arc<Self>, address: IpAddr) -> Result<Guest, Full> {
-        let address = owner(address);
-        let mut present = self.present.lock();
-        if present.all >= self.max {
+    /// The limit that was reached.
+    pub fn enter(self: &Arc<Self>, address: IpAddr) -> Result<ConnectionPermit, Full> {
+        let address = host_key(address);
+        let mut counts = self.counts.lock();
+        if counts.all >= self.max {
             return Err(Full::Port);
         }
-        let here = present.of_address.get(&address).copied().unwrap_or(0);
-        if here >= self.of_address_max {
+        let count = counts.per_address.get(&address).copied().unwrap_or(0);
+        if count >= self.per_address_max {
             return Err(Full::Address);
         }
-        present.all += 1;
-        present.of_address.insert(address, here + 1);
-        Ok(Guest {
-            guests: Arc::clone(self),
+        counts.all += 1;
+        counts.per_address.insert(address, count + 1);
+        Ok(ConnectionPermit {
+            limiter: Arc::clone(self),
             address,
         })
     }
 }
 
-/// The address that stands for the machine.
-fn owner(address: IpAddr) -> IpAddr {
+/// The key under which an address is counted.
+fn host_key(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => {
             let network = address.to_bits() >> NETWORK_BITS << NETWORK_BITS;
@@ -78,21 +81,21 @@ fn owner(address: IpAddr) -> IpAddr {
     }
 }
 
-/// The place of one connection.
+/// A permit for one connection, released on drop.
 #[derive(Debug)]
-pub struct Guest {
-    guests: Arc<Guests>,
+pub struct ConnectionPermit {
+    limiter: Arc<ConnectionLimiter>,
     address: IpAddr,
 }
 
-impl Drop for Guest {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut present = self.guests.present.lock();
-        present.all -= 1;
-        if let Some(here) = present.of_address.get_mut(&self.address) {
-            *here -= 1;
-            if *here == 0 {
-                present.of_address.remove(&self.address);
+        let mut counts = self.limiter.counts.lock();
+        counts.all -= 1;
+        if let Some(count) = counts.per_address.get_mut(&self.address) {
+            *count -= 1;
+            if *count == 0 {
+                counts.per_address.remove(&self.address);
             }
         }
     }
@@ -107,9 +110,9 @@ mod tests {
     }
 
     #[test]
-    fn places_are_bounded_for_each_address_and_in_all() {
-        let guests = Guests::new(5, 2);
-        let enter = |text: &str| guests.enter(address(text));
+    fn limits_total_and_per_address() {
+        let limiter = ConnectionLimiter::new(5, 2);
+        let enter = |text: &str| limiter.enter(address(text));
         let first = [enter("10.0.0.1"), enter("10.0.0.1")];
         assert_eq!(enter("10.0.0.1").err(), Some(Full::Address));
         assert_eq!(enter("::ffff:10.0.0.1").err(), Some(Full::Address));
@@ -118,16 +121,16 @@ mod tests {
         drop(first);
         assert!(enter("10.0.0.1").is_ok());
         drop(others);
-        let present = guests.present.lock();
-        assert_eq!((present.all, present.of_address.len()), (0, 0));
+        let counts = limiter.counts.lock();
+        assert_eq!((counts.all, counts.per_address.len()), (0, 0));
     }
 
     #[test]
-    fn a_network_of_ipv6_is_one_machine() {
-        let guests = Guests::new(5, 1);
-        let _one = guests.enter(address("2001:db8::1")).expect("room");
-        let same = guests.enter(address("2001:db8::ffff:2"));
+    fn ipv6_network_counts_as_one_host() {
+        let limiter = ConnectionLimiter::new(5, 1);
+        let _one = limiter.enter(address("2001:db8::1")).expect("room");
+        let same = limiter.enter(address("2001:db8::ffff:2"));
         assert_eq!(same.err(), Some(Full::Address));
-        assert!(guests.enter(address("2001:db8:0:1::1")).is_ok());
+        assert!(limiter.enter(address("2001:db8:0:1::1")).is_ok());
     }
 }

@@ -1,32 +1,31 @@
-//! What a [`Replica`](crate::Replica) answers other members: whether they belong to the group, and what became of the
-//! commands that they forward.
+//! The [`Host`] of a [`Replica`](crate::Replica): admits the group's members and serves their forwarded commands.
 
 use crate::answer;
-use crate::peer::{Answer, Hello, Host, Unwelcome};
+use crate::peer::{Answer, Hello, Host, HandshakeRejection};
 use bytes::Bytes;
 use consensus::Handle;
 use prost::Message;
 use protocol::placement::internal::v1::JoinReply;
 use std::collections::BTreeSet;
 
-pub(crate) struct Founders {
+pub(crate) struct FixedMembership {
     pub(crate) members: BTreeSet<u64>,
     pub(crate) handle: Handle<Bytes>,
 }
 
-impl Host for Founders {
-    fn admit(&self, hello: &Hello) -> Result<(), Unwelcome> {
+impl Host for FixedMembership {
+    fn admit(&self, hello: &Hello) -> Result<(), HandshakeRejection> {
         match self.members.contains(&hello.from) {
             true => Ok(()),
-            false => Err(format!("node {} is no member of the group", hello.from).into()),
+            false => Err(format!("node {} is not a member of the group", hello.from).into()),
         }
     }
 
     fn request(&self, _from: u64, request: Bytes) -> Answer {
-        // Submitted before this returns: commands of one member keep their order.
+        // Submitted before returning, so one member's commands keep their order.
         let submitted = self.handle.submit(request);
         Box::pin(async move {
-            answer::encode(match submitted {
+            outcome::encode(match submitted {
                 Ok(pending) => pending.await,
                 Err(error) => Err(error),
             })
@@ -35,7 +34,7 @@ impl Host for Founders {
 
     fn join(&self, _request: Bytes) -> Answer {
         let reply = JoinReply {
-            refused: "the members of this group are those that founded it".to_owned(),
+            refused: "this group has a fixed membership".to_owned(),
             ..JoinReply::default()
         };
         Box::pin(std::future::ready(reply.encode_to_vec().into()))

@@ -1,18 +1,18 @@
-//! A replicated state machine on several machines: the group of `consensus`, with real connections between its members.
+//! Runs a `consensus` group over real network connections.
 //!
-//! * [`Replica`] is one member, ready to use: it opens its data directory, starts the group and connects it. Give it a
-//!   [`consensus::StateMachine`]; have commands applied, read the state and follow its changes on any member. The
-//!   program `example/replicated_counter.rs` runs three of them in one process.
-//! * [`wire()`] and [`peer::Transport`] are what it is made of, for programs that put a node together themselves, as
-//!   the placement center does: members that come and go, TLS, requests of their own between members.
+//! - [`Replica`] is a complete member: it opens its data directory, starts the group and connects it. Give it a
+//!   [`consensus::StateMachine`], then submit commands, read the state and follow changes on any member.
+//!   `example/replicated_counter.rs` runs three in one process.
+//! - [`wire()`] and [`peer::Transport`] are its building blocks, for programs that assemble a member themselves, as the
+//!   placement center does for dynamic membership, TLS and its own peer requests.
 //!
-//! Frames on plain TCP, bounded on every side; members prove to each other that they know the [`ClusterToken`].
+//! The protocol is size-limited frames over TCP. Members authenticate each other with the [`ClusterToken`].
 
 mod replica;
 
-mod answer;
+mod outcome;
 mod host;
-mod told;
+mod notifying;
 
 mod wire;
 
@@ -20,14 +20,14 @@ mod encryption;
 pub mod guests;
 mod identity;
 pub mod peer;
-mod shortage;
+mod accept_errors;
 mod socket;
 mod token;
 
 pub use encryption::{Encryption, Revocation, Securing};
 pub use identity::cluster_id;
 pub use replica::{Options, Replica, StartError};
-pub use shortage::accept_failed;
+pub use accept_errors::accept_failed;
 pub use socket::{ReadHalf, Socket, WriteHalf, prepare};
 pub use token::ClusterToken;
 pub use wire::{Wire, wire};

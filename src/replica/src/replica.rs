@@ -1,9 +1,9 @@
-//! One member of a replicated state machine, from its data directory to its connections. What commands mean is the
-//! state machine's business; the order of entries, and what survives a crash, that of `consensus` and `storage`.
+//! One member of a replicated state machine, from its data directory to its connections. The state machine interprets
+//! commands; `consensus` and `storage` provide ordering and durability.
 
-use crate::host::Founders;
+use crate::host::FixedMembership;
 use crate::peer::{RequestError, Settings, Transport, random};
-use crate::told::Told;
+use crate::notifying::Notifying;
 use crate::{ClusterToken, answer, cluster_id, wire};
 use bytes::Bytes;
 use consensus::{
@@ -18,29 +18,29 @@ use storage::{DataDir, Family, OpenOptions, StateStore, View};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// Pause before a request that found no leader tries again, if nothing is heard of a new one.
+/// Retry delay for a request that found no leader, unless a new leader appears sooner.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Bytes of messages that wait for one member.
+/// Maximum bytes queued for one member.
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 /// Rate at which a snapshot is sent.
 const SNAPSHOT_BYTES_PER_SECOND: u64 = 32 << 20;
 
-/// Who a member is, with whom, and where it keeps what it knows.
+/// A member's identity, peers and data directory.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// This member: one of `members`. A number belongs to a data directory for ever; a member that lost its disk must
-    /// not come back under its old one, because it has forgotten what it voted for.
+    /// This member's id, one of `members`. An id belongs to one data directory forever: a member that lost its disk has
+    /// forgotten its votes and must not return under its old id.
     pub node_id: u64,
-    /// The members of the group and where each is reached, `host:port`; the same on all of them. The numbers stay as
-    /// they were when the data directory was made.
+    /// All members and their `host:port` addresses, identical on each. The ids are fixed when the data directory is
+    /// created.
     pub members: BTreeMap<u64, String>,
-    /// The data directory; made if there is none.
+    /// The data directory; created if missing.
     pub data_path: PathBuf,
-    /// The families of the state machine.
+    /// The state machine's column families.
     pub families: &'static [Family],
-    /// What members prove to each other that they know. Without one, whoever reaches the port may speak for a member.
+    /// The secret that authenticates members. Without one, any client that reaches the port can impersonate a member.
     pub token: ClusterToken,
-    /// How long a command or a view may take, the wait for a leader included. 5 s.
+    /// Timeout of a command or view, including the wait for a leader. 5 s by default.
     pub patience: Duration,
 }
 
@@ -66,13 +66,13 @@ impl Options {
 /// Why a member did not start. Nothing keeps running then, and the directory is unlocked.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The data directory is locked, damaged or unreadable, or the state machine cannot read its state.
+    /// The data directory is locked, corrupt or unreadable, or the state machine cannot read its state.
     #[error("open the data directory")]
     Open(#[from] storage::Error),
     /// The group refused to start.
     #[error("start the consensus group")]
     Group(#[from] consensus::StartError),
-    /// The system has no random numbers, or the listener does not serve.
+    /// The random number generator or the listener failed.
     #[error("start the connections to other members")]
     Connections(#[from] std::io::Error),
     /// Opening panicked: a bug.
@@ -80,8 +80,8 @@ pub enum StartError {
     Panicked(#[from] tokio::task::JoinError),
 }
 
-/// Opens the data directory and starts the group on it, under the number that the group was founded with: members may
-/// have moved to other addresses since. Blocks.
+/// Opens the data directory and starts the group under its stored cluster id, since addresses may have changed after
+/// bootstrap. Blocks.
 fn open_group<S: consensus::StateMachine<Reply = Bytes>>(
     mut config: Config,
     data_path: &Path,
@@ -101,7 +101,7 @@ fn open_group<S: consensus::StateMachine<Reply = Bytes>>(
     Ok((handle, group, state, cluster_id))
 }
 
-/// A running member. Dropped without [`Replica::shutdown`] it ends as in a crash: nothing acknowledged is lost.
+/// A running member. Dropping it without [`Replica::shutdown`] acts like a crash: nothing acknowledged is lost.
 pub struct Replica {
     handle: Handle<Bytes>,
     group: Group,
@@ -149,7 +149,7 @@ impl Replica {
             let _entered = runtime.enter();
             let machine = |state: &StateStore| {
                 let machine = open(state)?;
-                Ok(Told {
+                Ok(Notifying {
                     machine,
                     applied_tx,
                 })
@@ -170,7 +170,7 @@ impl Replica {
             snapshot_bytes_per_second: SNAPSHOT_BYTES_PER_SECOND,
             dead_after,
         };
-        let host = Arc::new(Founders {
+        let host = Arc::new(FixedMembership {
             members: members.keys().copied().collect(),
             handle: handle.clone(),
         });
@@ -187,9 +187,8 @@ impl Replica {
         })
     }
 
-    /// Has a command applied on all members, whoever leads, and returns what the state machine replied. Commands that
-    /// are not awaited one after the other may be applied in any order. Dropping the future abandons the reply, not the
-    /// command.
+    /// Replicates a command through the current leader and returns the state machine's reply. Concurrent commands may
+    /// be applied in any order. Dropping the future abandons the reply, not the command.
     ///
     /// # Errors
     /// [`ProposeError`]; each variant says whether the command was applied.
@@ -204,7 +203,7 @@ impl Replica {
                 ) => refused,
                 ended => return ended,
             };
-            if !self.another_try(deadline).await {
+            if !self.wait_to_retry(deadline).await {
                 return Err(refused);
             }
         }
@@ -217,7 +216,7 @@ impl Replica {
         };
         let answer = self.transport.request(leader, Priority::Ordinary, command);
         match answer.await {
-            Ok(Ok(answer)) => answer::decode(answer, leader),
+            Ok(Ok(answer)) => outcome::decode(answer, leader),
             Ok(Err(RequestError::NotSent)) => Err(ProposeError::NotLeader { leader: None }),
             Ok(Err(RequestError::Overloaded)) => Err(ProposeError::Overloaded),
             Ok(Err(RequestError::Unknown)) | Err(_) => Err(ProposeError::OutcomeUnknown {
@@ -226,8 +225,7 @@ impl Replica {
         }
     }
 
-    /// The state with every command that was answered anywhere before the call: a linearizable query, on any member.
-    /// Cancel-safe.
+    /// A linearizable view on any member: it includes every command acknowledged before the call. Cancel-safe.
     ///
     /// # Errors
     /// [`ReadError`]; always safe to retry.
@@ -240,24 +238,24 @@ impl Replica {
                 Err(refused @ (ReadError::NoLeader | ReadError::LeaderChanged)) => refused,
                 Err(error) => return Err(error),
             };
-            if !self.another_try(deadline).await {
+            if !self.wait_to_retry(deadline).await {
                 return Err(refused);
             }
         }
     }
 
-    /// The state as this member knows it, at once; it may lag behind the others.
+    /// This member's local state, which may be stale.
     pub fn local_view(&self) -> View {
         self.state.view()
     }
 
-    /// Tells of the index of the newest log entry that a [`Replica::local_view`] shows. Changes that come in quick
-    /// succession are told as one: whoever must not miss any reads them from the state.
+    /// Subscribes to the last log index visible in [`Replica::local_view`]. Rapid updates are coalesced; read the state
+    /// to see every change.
     pub fn applied(&self) -> watch::Receiver<u64> {
         self.applied_rx.clone()
     }
 
-    /// The group itself: its status and counters, and the way to move leadership.
+    /// The consensus handle: status, counters and leadership transfer.
     pub fn handle(&self) -> &Handle<Bytes> {
         &self.handle
     }
@@ -270,10 +268,10 @@ impl Replica {
         }
     }
 
-    /// Hands leadership over, answers what is in flight for at most `time`, and makes the state durable.
+    /// Transfers leadership, finishes in-flight requests for at most `time`, and syncs the state.
     ///
     /// # Errors
-    /// [`FatalError`] if the member had died, or did on the way. What was acknowledged is safe even then.
+    /// [`FatalError`] if the member failed before or during shutdown. Acknowledged commands are safe even then.
     pub async fn shutdown(self, time: Duration) -> Result<(), FatalError> {
         let status = self.handle.status();
         if status.role == Role::Leader && status.voters.len() > 1 {
@@ -285,8 +283,8 @@ impl Replica {
         stopped
     }
 
-    /// Waits for news of the leader, or a moment; false when there is no time left.
-    async fn another_try(&self, deadline: Instant) -> bool {
+    /// Waits for a leader change or the retry delay; false if the deadline has passed.
+    async fn wait_to_retry(&self, deadline: Instant) -> bool {
         let next_leader = timeout(RETRY_PAUSE, self.handle.leader_changed());
         timeout_at(deadline, next_leader).await.is_ok()
     }

@@ -1,21 +1,21 @@
-//! What a listener does when it cannot accept: the process has no file or no memory left for one more connection, and
-//! that stays so until others have ended.
+//! Handles accept errors, which usually mean that the process is out of file descriptors or memory until other
+//! connections close.
 
 use parking_lot::Mutex;
 use std::io;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Pause before the next attempt, which at once would only burn the processor that is needed to give something back.
+/// Delay before the next accept. Retrying at once would only burn CPU.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Silence after the first line about it; it doubles with each further line.
+/// Minimum time between log lines; doubles with each line.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
 const SILENCE_MAX: Duration = Duration::from_secs(600);
 
-/// One for all listeners: what one of them lacks, the process lacks.
+/// Shared by all listeners, since the shortage affects the whole process.
 static FAILURES: Mutex<Failures> = Mutex::new(Failures::NONE);
 
-/// Speaks of a failed accept, the less often the longer they go on, and waits before the next attempt.
+/// Logs a failed accept, with decreasing frequency, and waits before the next attempt.
 pub async fn accept_failed(target: &str, error: &io::Error) {
     let count = FAILURES.lock().add(Instant::now());
     if let Some(count) = count {
@@ -27,7 +27,7 @@ pub async fn accept_failed(target: &str, error: &io::Error) {
 /// Accepts that failed.
 #[derive(Debug)]
 struct Failures {
-    /// Those since the last line.
+    /// Failures since the last line.
     count: u64,
     silence: Duration,
     silent_until: Option<Instant>,
@@ -40,13 +40,13 @@ impl Failures {
         silent_until: None,
     };
 
-    /// Adds one; how many there were since the last line, if it is time for another.
+    /// Counts a failure. If a line is due, returns the count since the last one.
     fn add(&mut self, now: Instant) -> Option<u64> {
         self.count += 1;
         self.silence = match self.silent_until {
             Some(until) if now < until => return None,
             Some(until) if now < until + self.silence => (2 * self.silence).min(SILENCE_MAX),
-            // It was well for a while: this is news.
+            // No failures for a while: start over.
             _ => SILENCE_MIN,
         };
         self.silent_until = Some(now + self.silence);
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_fails_for_an_hour_fills_no_log() {
+    fn persistent_failure_logs_few_lines() {
         let (mut failures, start) = (Failures::NONE, Instant::now());
         let attempts = 3600 * 20_u32;
         let lines: Vec<u64> = (0..attempts)
@@ -72,7 +72,7 @@ mod tests {
             "the first at once, then after a second"
         );
         let later = start + attempts * PAUSE + 3 * SILENCE_MAX;
-        assert!(failures.add(later).is_some(), "a new trouble is news");
+        assert!(failures.add(later).is_some(), "a new outage is logged");
         assert_eq!(failures.silence, SILENCE_MIN);
     }
 }

@@ -1,5 +1,4 @@
-//! A connection, plain or encrypted, as one type: the choice is made once when it is accepted, and costs a plain one a
-//! branch for each read and write.
+//! One type for plain and TLS connections. A plain connection pays one branch per read and write.
 
 use rustls::pki_types::CertificateDer;
 use std::io;
@@ -10,22 +9,22 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, tcp};
 use tokio_rustls::TlsStream;
 
-/// A connection. What is written to an encrypted one has left only after a flush.
+/// A connection. Data written to a TLS connection is sent only after a flush.
 #[derive(Debug)]
 pub enum Socket {
-    /// As the kernel has it.
+    /// Plain TCP.
     Plain(TcpStream),
-    /// Behind a handshake. Boxed: it is twenty times as large.
+    /// TLS. Boxed because it is twenty times as large.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
 impl Socket {
-    /// The other side's certificate, when it has shown one.
+    /// The peer's certificate, if it presented one.
     pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
         self.certificates()?.first()
     }
 
-    /// The same with those between it and its authority.
+    /// The peer's certificate chain.
     pub fn certificates(&self) -> Option<&[CertificateDer<'static>]> {
         match self {
             Socket::Plain(_) => None,
@@ -33,7 +32,7 @@ impl Socket {
         }
     }
 
-    /// Both directions, to be used at the same time by one task.
+    /// Splits into halves that one task can use concurrently.
     pub fn split(&mut self) -> (ReadHalf<'_>, WriteHalf<'_>) {
         match self {
             Socket::Plain(stream) => {
@@ -48,18 +47,18 @@ impl Socket {
     }
 }
 
-/// Makes small frames leave at once, and a peer be noticed that is gone without a word.
+/// Disables Nagle's algorithm and enables dead peer detection.
 ///
-/// Sent bytes that nobody acknowledges for `dead_after` end the connection, and so does a peer that takes none for as
-/// long, or does not answer while nothing is sent.
+/// The connection is closed after `dead_after` if sent data stays unacknowledged, the peer's window stays closed, or
+/// keep-alive probes go unanswered.
 ///
 /// # Errors
-/// When the connection has ended already.
+/// If the connection has already ended.
 pub fn prepare(stream: &TcpStream, dead_after: Duration) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = socket2::SockRef::from(stream);
     socket.set_tcp_user_timeout(Some(dead_after))?;
-    // It is asked after half of the time and then every second: above two seconds, one lost packet ends nothing.
+    // Probe after half the time, then every second. Above two seconds, one lost packet does not close the connection.
     let keepalive = socket2::TcpKeepalive::new()
         .with_time((dead_after / 2).max(Duration::from_secs(1)))
         .with_interval(Duration::from_secs(1));
@@ -69,24 +68,24 @@ pub fn prepare(stream: &TcpStream, dead_after: Duration) -> io::Result<()> {
 /// The incoming direction of a [`Socket`].
 #[derive(Debug)]
 pub enum ReadHalf<'a> {
-    /// Of a plain one.
+    /// Plain TCP.
     Plain(tcp::ReadHalf<'a>),
-    /// Of an encrypted one.
+    /// TLS.
     Tls(tokio::io::ReadHalf<&'a mut TlsStream<TcpStream>>),
 }
 
 /// The outgoing direction of a [`Socket`].
 #[derive(Debug)]
 pub enum WriteHalf<'a> {
-    /// Of a plain one.
+    /// Plain TCP.
     Plain(tcp::WriteHalf<'a>),
-    /// Of an encrypted one.
+    /// TLS.
     Tls(tokio::io::WriteHalf<&'a mut TlsStream<TcpStream>>),
 }
 
-/// A peer that is gone without a farewell is at its end like one with: everything that is spoken here says by itself
-/// how long it is, so that nothing cut short passes for whole.
-fn forgiving(read: Poll<io::Result<()>>) -> Poll<io::Result<()>> {
+/// Treats a TLS stream that ends without `close_notify` as a normal EOF. All protocols here carry their own lengths, so
+/// truncation is still detected.
+fn ignore_unclean_eof(read: Poll<io::Result<()>>) -> Poll<io::Result<()>> {
     match read {
         Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
             Poll::Ready(Ok(()))
@@ -103,7 +102,7 @@ impl AsyncRead for Socket {
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Socket::Plain(stream) => Pin::new(stream).poll_read(task, buffer),
-            Socket::Tls(stream) => forgiving(Pin::new(stream.as_mut()).poll_read(task, buffer)),
+            Socket::Tls(stream) => ignore_unclean_eof(Pin::new(stream.as_mut()).poll_read(task, buffer)),
         }
     }
 }
@@ -116,7 +115,7 @@ impl AsyncRead for ReadHalf<'_> {
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             ReadHalf::Plain(stream) => Pin::new(stream).poll_read(task, buffer),
-            ReadHalf::Tls(stream) => forgiving(Pin::new(stream).poll_read(task, buffer)),
+            ReadHalf::Tls(stream) => ignore_unclean_eof(Pin::new(stream).poll_read(task, buffer)),
         }
     }
 }

@@ -1,20 +1,20 @@
-//! The secret that members of one cluster share. Owns that it is never shown, not how it is proved.
+//! The secret shared by the members of a cluster, wrapped so that it is never printed.
 
 use std::fmt;
 
-/// Shortest and longest token in bytes. Whoever guesses the token may join, so a word is not enough.
+/// Token length limits. Guessing the token is enough to join, so it must be long.
 const TOKEN_BYTES_MIN: usize = 16;
 const TOKEN_BYTES_MAX: usize = 1024;
 
-/// The cluster's secret, or nothing. Prints as whether it is set, never as what it is.
+/// An optional cluster secret. `Debug` shows only whether it is set.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ClusterToken(String);
 
 impl ClusterToken {
-    /// Takes a secret; an empty text is no secret.
+    /// Validates a secret. An empty string means no secret.
     ///
     /// # Errors
-    /// What a token must look like, when this one does not.
+    /// A description of the expected format.
     pub fn new(secret: &str) -> Result<ClusterToken, String> {
         let length_valid = (TOKEN_BYTES_MIN..=TOKEN_BYTES_MAX).contains(&secret.len());
         let printable = secret.bytes().all(|byte| byte.is_ascii_graphic());
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_long_enough_and_printable() {
+    fn token_must_be_long_and_printable() {
         for good in ["", "0123456789abcdef", &"x".repeat(1024)] {
             let token = ClusterToken::new(good).expect(good);
             assert_eq!((token.expose(), token.is_set()), (good, !good.is_empty()));
@@ -64,13 +64,13 @@ mod tests {
             "0123456789abcde\u{e9}",
             &"x".repeat(1025),
         ] {
-            let told = ClusterToken::new(bad).expect_err(bad);
-            assert!(!told.contains(bad), "{told}");
+            let error = ClusterToken::new(bad).expect_err(bad);
+            assert!(!error.contains(bad), "{error}");
         }
     }
 
     #[test]
-    fn a_token_is_never_shown() {
+    fn token_is_never_printed() {
         let token = ClusterToken::new("0123456789abcdef").expect("a token");
         assert_eq!(format!("{token:?}"), "ClusterToken(set)");
     }

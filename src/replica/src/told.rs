@@ -1,17 +1,17 @@
-//! A state machine that says how far it is: what is applied here is news for those who follow the state.
+//! A state machine wrapper that publishes the applied index.
 
 use bytes::Bytes;
 use consensus::{ApplyContext, MachineError, Membership, StateMachine};
 use storage::{Applied, ApplyBatch, StateStore};
 use tokio::sync::watch;
 
-/// Passes everything on, and tells of every batch once readers can see it.
-pub(crate) struct Told<S> {
+/// Delegates to `machine`, and publishes each batch's index once readers can see it.
+pub(crate) struct Notifying<S> {
     pub(crate) machine: S,
     pub(crate) applied_tx: watch::Sender<u64>,
 }
 
-impl<S: StateMachine> StateMachine for Told<S> {
+impl<S: StateMachine> StateMachine for Notifying<S> {
     type Reply = S::Reply;
 
     fn apply(

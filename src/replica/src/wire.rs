@@ -1,5 +1,5 @@
-//! Between a group and its connections. The group starts first, because the connections must say whose data directory
-//! it runs on; what it sends until then is lost, as on any network.
+//! Connects a group to its transport. The group starts first, because the handshake needs its data directory's
+//! identity. Messages sent until then are dropped, as on any network.
 
 use crate::peer::{Host, Sender, Settings, Transport};
 use consensus::{Links, Message, PeerHandle, Peers, peer_channel};
@@ -7,13 +7,13 @@ use std::net::TcpListener;
 use std::sync::{Arc, OnceLock};
 use storage::{Snapshot, StateStore};
 
-/// The far end of the links that a group was started with.
+/// The transport's end of a group's links.
 pub struct Wire {
     sender: Arc<OnceLock<Sender>>,
     inbox: PeerHandle,
 }
 
-/// Links for a group, and what will carry them.
+/// Creates a group's links and the [`Wire`] that will carry them.
 pub fn wire() -> (Links, Wire) {
     let (inbox, peer_inbox) = peer_channel();
     let sender = Arc::new(OnceLock::new());
@@ -45,7 +45,7 @@ impl Wire {
     }
 }
 
-/// The driver's way out.
+/// Forwards the driver's messages once the transport has started.
 struct LateSender(Arc<OnceLock<Sender>>);
 
 impl Peers for LateSender {

@@ -1,23 +1,23 @@
-//! The instance with the least to do. Pure.
+//! Least-outstanding-requests selection. Pure.
 
 use super::Load;
 
-/// The one with the fewest requests for its weight, this one included. The search begins at `start`, and the first
-/// among equals wins.
+/// Picks the instance with the fewest requests per unit of weight, counting the new request. The search begins at
+/// `start`; the first of equals wins.
 pub(super) fn pick(instances: usize, start: u64, load: impl Fn(usize) -> Load) -> Option<usize> {
     let length = u64::try_from(instances).ok().filter(|length| *length > 0)?;
     let start = usize::try_from(start % length).ok()?;
     let mut best: Option<(usize, Load)> = None;
-    for place in (start..instances).chain(0..start) {
-        let load = load(place);
+    for index in (start..instances).chain(0..start) {
+        let load = load(index);
         if best.is_none_or(|(_, least)| is_less(load, least)) {
-            best = Some((place, load));
+            best = Some((index, load));
         }
     }
-    best.map(|(place, _)| place)
+    best.map(|(index, _)| index)
 }
 
-/// Whether one more request weighs less on `a` than on `b`. Whole numbers: no rounding makes equals unequal.
+/// Whether `a` is less loaded than `b` after one more request. Uses integers so that ties are exact.
 fn is_less(a: Load, b: Load) -> bool {
     (a.outstanding + 1) * u64::from(b.weight) < (b.outstanding + 1) * u64::from(a.weight)
 }
@@ -27,11 +27,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_loaded_for_its_weight_wins() {
+    fn picks_least_loaded_by_weight() {
         let picked = |loads: &[(u64, u32)], start| {
-            let load = |place: usize| Load {
-                outstanding: loads[place].0,
-                weight: loads[place].1,
+            let load = |index: usize| Load {
+                outstanding: loads[index].0,
+                weight: loads[index].1,
             };
             pick(loads.len(), start, load)
         };

@@ -1,4 +1,4 @@
-//! Which of several instances a request goes to. Decided locally, without a round trip and without I/O.
+//! Client-side load balancing. Picks an instance locally, without I/O.
 //!
 //! ```
 //! use placement_client::balance::{Balancer, Policy, Target};
@@ -8,17 +8,17 @@
 //!     Target::new("a", 100, "10.0.0.1:80"),
 //!     Target::new("b", 50, "10.0.0.2:80"),
 //! ]);
-//! let picked = balancer.pick(b"").expect("there are two");
+//! let picked = balancer.pick(b"").expect("two targets");
 //! println!("send it to {}", picked.value);
-//! drop(picked); // The answer is there.
+//! drop(picked); // The response has arrived.
 //! ```
 
 mod least;
 mod ring;
 mod sticky;
-mod turns;
+mod round_robin;
 
-use crate::chance;
+use crate::random;
 use ring::Ring;
 use std::collections::HashMap;
 use std::fmt;
@@ -28,24 +28,24 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use sticky::Sticky;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Greatest weight. More would say nothing: one part in a hundred is as fine as anybody measures a machine.
+/// Maximum weight. Capacity is rarely known more precisely than to one percent.
 pub const WEIGHT_MAX: u32 = 100;
 
 /// How an instance is chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Policy {
-    /// Each in its turn, as often as its weight says.
+    /// Round-robin, in proportion to the weights.
     WeightedRoundRobin,
-    /// The one with the fewest requests under way, for its weight. Among equals the search begins anywhere, so that
-    /// many clients do not all choose the same one. Avoids instances that are slow.
+    /// The instance with the fewest outstanding requests per unit of weight, which avoids slow instances. Ties are
+    /// broken at random so that clients do not all pick the same one.
     LeastOutstanding,
-    /// The same source goes to the same instance as long as that exists. New instances get new sources.
+    /// A source stays on its instance as long as that instance exists. New instances get only new sources.
     SourceHash,
-    /// The same source goes to the same instance as long as that is not loaded more than `excess_percent` above its
-    /// fair share; then to the next one, always in the same order. When instances come or go, few sources move. For
-    /// instances that keep something for each source, such as a cache. 25 is a good excess.
+    /// Consistent hashing with bounded loads. A source stays on its instance until that is more than `excess_percent`
+    /// above its fair share, then spills to the next on the ring. Few sources move when instances change. Suits
+    /// instances with per-source state, such as caches. 25 is a good `excess_percent`.
     ConsistentHash {
-        /// How far above its share of all requests under way an instance may be loaded.
+        /// How far an instance may exceed its share of all outstanding requests.
         excess_percent: u32,
     },
 }
@@ -53,16 +53,16 @@ pub enum Policy {
 /// An instance that requests can go to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target<T> {
-    /// Tells it from the others, and stays the same over all updates.
+    /// Unique id, stable across updates.
     pub id: String,
-    /// Its share of the load against that of the others, 1 to [`WEIGHT_MAX`].
+    /// Relative share of the load, 1 to [`WEIGHT_MAX`].
     pub weight: u32,
-    /// Whatever is needed to reach it.
+    /// Caller-defined data, such as an address.
     pub value: T,
 }
 
 impl<T> Target<T> {
-    /// An instance. A weight outside of its bounds counts as the nearest one inside.
+    /// Creates a target. The weight is clamped to its valid range.
     pub fn new(id: impl Into<String>, weight: u32, value: T) -> Target<T> {
         Target {
             id: id.into(),
@@ -72,16 +72,16 @@ impl<T> Target<T> {
     }
 }
 
-/// Chooses instances. Shared by all who send requests: a choice takes a fraction of a microsecond.
+/// Picks instances. Share one among all senders: a pick takes a fraction of a microsecond.
 #[derive(Debug)]
 pub struct Balancer<T> {
     policy: Policy,
-    /// Where this client begins, unlike the others.
+    /// Per-client starting offset.
     seed: u64,
     picks: AtomicU64,
     table: RwLock<Arc<Table<T>>>,
     sticky: Mutex<Sticky>,
-    /// Requests under way at all instances.
+    /// Outstanding requests across all instances.
     outstanding: Arc<AtomicU64>,
 }
 
@@ -93,7 +93,7 @@ struct Table<T> {
 
 #[derive(Debug)]
 enum Order {
-    /// Whose turn it is, for every turn of a round.
+    /// The instance index for each slot of a round.
     Turns(Vec<u32>),
     Ring(Ring),
     None,
@@ -115,14 +115,14 @@ impl<T> Instance<T> {
     }
 }
 
-/// How busy an instance is, and how busy it may be.
+/// An instance's outstanding requests and weight.
 #[derive(Clone, Copy, Debug)]
 struct Load {
     outstanding: u64,
     weight: u32,
 }
 
-/// An instance that was chosen. It counts as busy with one more request until this is dropped.
+/// A picked instance. Counts as one outstanding request until dropped.
 pub struct Picked<T> {
     instance: Arc<Instance<T>>,
     all: Arc<AtomicU64>,
@@ -152,13 +152,13 @@ impl<T: fmt::Debug> fmt::Debug for Picked<T> {
 }
 
 impl<T> Balancer<T> {
-    /// Without instances yet.
+    /// Creates a balancer without instances.
     pub fn new(policy: Policy) -> Balancer<T> {
-        // Without chance, this client begins where others may begin too, which is no error.
-        Balancer::with_seed(policy, chance::number().unwrap_or(0))
+        // A fixed seed only makes clients start at the same instance, which is harmless.
+        Balancer::with_seed(policy, random::number().unwrap_or(0))
     }
 
-    /// One that makes the same choices each time, for tests.
+    /// Creates a deterministic balancer, for tests.
     pub fn with_seed(policy: Policy, seed: u64) -> Balancer<T> {
         Balancer {
             policy,
@@ -173,8 +173,7 @@ impl<T> Balancer<T> {
         }
     }
 
-    /// Replaces the instances. What is under way at those that stay still counts. Of several with the same id the last
-    /// one counts.
+    /// Replaces the instances. Those that remain keep their outstanding counts. For duplicate ids the last one wins.
     pub fn update(&self, targets: impl IntoIterator<Item = Target<T>>) {
         let before = self.table();
         let busy: HashMap<&str, &Arc<AtomicU64>> = before
@@ -191,13 +190,13 @@ impl<T> Balancer<T> {
             };
             (instance.hash, Arc::new(instance))
         };
-        // In the same order for every client that knows the same instances.
+        // Sorted by hash, so all clients with the same instances use the same order.
         let instances: std::collections::BTreeMap<_, _> =
             targets.into_iter().map(instance).collect();
         let instances: Vec<Arc<Instance<T>>> = instances.into_values().collect();
         let weights = instances.iter().map(|instance| instance.target.weight);
         let order = match self.policy {
-            Policy::WeightedRoundRobin => Order::Turns(turns::round(&weights.collect::<Vec<_>>())),
+            Policy::WeightedRoundRobin => Order::Turns(round_robin::round(&weights.collect::<Vec<_>>())),
             Policy::ConsistentHash { .. } => {
                 let hashes = instances.iter().map(|instance| instance.hash);
                 Order::Ring(Ring::new(hashes.zip(weights)))
@@ -208,12 +207,11 @@ impl<T> Balancer<T> {
         *self.table.write().unwrap_or_else(PoisonError::into_inner) = table;
     }
 
-    /// Chooses an instance; `None` if there is none. `source` is who asks, or what it is about, for the policies that
-    /// go by it.
+    /// Picks an instance, or `None` if there are none. `source` is the key for the hash-based policies.
     pub fn pick(&self, source: &[u8]) -> Option<Picked<T>> {
         let table = self.table();
-        let place = self.choose(&table, source)?;
-        let instance = Arc::clone(table.instances.get(place)?);
+        let index = self.choose(&table, source)?;
+        let instance = Arc::clone(table.instances.get(index)?);
         instance.outstanding.fetch_add(1, Relaxed);
         self.outstanding.fetch_add(1, Relaxed);
         Some(Picked {
@@ -222,12 +220,12 @@ impl<T> Balancer<T> {
         })
     }
 
-    /// How many instances there are.
+    /// The number of instances.
     pub fn len(&self) -> usize {
         self.table().instances.len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no instances.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -239,15 +237,15 @@ impl<T> Balancer<T> {
 
     fn choose(&self, table: &Table<T>, source: &[u8]) -> Option<usize> {
         let instances = &table.instances;
-        let load = |place: usize| instances[place].load();
+        let load = |index: usize| instances[index].load();
         match (self.policy, &table.order) {
             (Policy::WeightedRoundRobin, Order::Turns(round)) => {
-                let turn = self.seed.wrapping_add(self.picks.fetch_add(1, Relaxed));
+                let cursor = self.seed.wrapping_add(self.picks.fetch_add(1, Relaxed));
                 let length = u64::try_from(round.len())
                     .ok()
                     .filter(|length| *length > 0)?;
-                let place = round.get(usize::try_from(turn % length).ok()?)?;
-                usize::try_from(*place).ok()
+                let index = round.get(usize::try_from(cursor % length).ok()?)?;
+                usize::try_from(*index).ok()
             }
             (Policy::ConsistentHash { excess_percent }, Order::Ring(ring)) => {
                 let all = self.outstanding.load(Relaxed);
@@ -269,7 +267,7 @@ impl<T> Balancer<T> {
     }
 }
 
-/// A number that looks like chance, the same for the same input.
+/// Hashes a number to a deterministic pseudo-random one.
 fn mixed(number: u64) -> u64 {
     xxh3_64(&number.to_le_bytes())
 }

@@ -1,34 +1,34 @@
-//! Consistent hashing with a bound on the load: every instance stands at many places of a ring, and a source goes to
-//! the first one behind its own place that has room. Pure.
+//! Consistent hashing with bounded loads. Each instance has many points on a ring; a source goes to the next point
+//! whose instance has spare capacity. Pure.
 
 use super::{Load, mixed};
 
-/// Places of an instance on the ring for each part of its weight. More make the shares more even, and the ring longer.
-const PLACES: u32 = 2;
+/// Ring points per unit of weight. More points give more even shares and a larger ring.
+const POINTS_PER_WEIGHT: u32 = 2;
 
 #[derive(Debug)]
 pub(super) struct Ring {
-    /// Where on the ring, and which instance, in the order of the ring.
-    places: Vec<(u64, u32)>,
+    /// Ring position and instance index, sorted by position.
+    points: Vec<(u64, u32)>,
     weights: u64,
 }
 
 impl Ring {
-    /// Of the hash and the weight of each instance. Where one stands depends on nothing but itself, so that others do
-    /// not move when it comes or goes.
+    /// Builds the ring from each instance's hash and weight. An instance's points do not depend on the others, so
+    /// adding or removing one moves no other points.
     pub(super) fn new(instances: impl Iterator<Item = (u64, u32)>) -> Ring {
-        let mut places = Vec::new();
+        let mut points = Vec::new();
         let mut weights = 0;
         for (instance, (hash, weight)) in (0..).zip(instances) {
             weights += u64::from(weight);
-            let copies = (0..u64::from(weight * PLACES)).map(|copy| mixed(hash ^ mixed(copy)));
-            places.extend(copies.map(|place| (place, instance)));
+            let copies = (0..u64::from(weight * POINTS_PER_WEIGHT)).map(|copy| mixed(hash ^ mixed(copy)));
+            points.extend(copies.map(|point| (point, instance)));
         }
-        places.sort_unstable();
-        Ring { places, weights }
+        points.sort_unstable();
+        Ring { points, weights }
     }
 
-    /// The instance for a source, when `all` requests are under way.
+    /// The instance for `source`, given `all` outstanding requests in total.
     pub(super) fn pick(
         &self,
         source: u64,
@@ -36,16 +36,16 @@ impl Ring {
         excess_percent: u32,
         load: impl Fn(usize) -> Load,
     ) -> Option<usize> {
-        let start = self.places.partition_point(|(place, _)| *place < source);
-        let mut behind = self.places[start..].iter().chain(&self.places[..start]);
-        // Together they have room for one request more than there are, so one of them has room. Counts that change
-        // meanwhile may hide that: then the first one it is.
-        let found = behind.find_map(|(_, instance)| {
+        let start = self.points.partition_point(|(point, _)| *point < source);
+        let mut clockwise = self.points[start..].iter().chain(&self.points[..start]);
+        // Total capacity exceeds the outstanding requests, so some instance has room. Concurrent updates to the counts
+        // can hide it; then fall back to the first instance.
+        let found = clockwise.find_map(|(_, instance)| {
             let instance = usize::try_from(*instance).ok()?;
             self.has_room(load(instance), all, excess_percent)
                 .then_some(instance)
         });
-        let first = || usize::try_from(self.places.get(start).or(self.places.first())?.1).ok();
+        let first = || usize::try_from(self.points.get(start).or(self.points.first())?.1).ok();
         found.or_else(first)
     }
 

@@ -1,36 +1,36 @@
-//! Sources that stay where they are, also when new instances come. Pure.
+//! Sticky source-to-instance assignment that survives new instances. Pure.
 
 use std::collections::{HashMap, VecDeque};
 
-/// Sources that are remembered, some 60 bytes each. One that was forgotten goes where its hash says, which is where
-/// it was unless instances have come since.
+/// Maximum remembered sources, about 60 bytes each. An evicted source is hashed again, and lands on the same instance
+/// unless instances were added.
 const SOURCES_MAX: usize = 100_000;
 
-/// Which instance each source was sent to, both by their hashes.
+/// Maps source hashes to instance hashes.
 #[derive(Debug, Default)]
 pub(super) struct Sticky {
     instances: HashMap<u64, u64>,
-    /// The sources in the order in which they came.
+    /// Sources in insertion order.
     sources: VecDeque<u64>,
 }
 
 impl Sticky {
-    /// The place of the instance for `source` among `instances`, given by hash and weight.
+    /// The index of the instance for `source`. `instances` yields hash and weight.
     pub(super) fn pick(
         &mut self,
         source: u64,
         mut instances: impl Iterator<Item = (u64, u32)> + Clone,
     ) -> Option<usize> {
         if let Some(known) = self.instances.get(&source) {
-            let place = instances
+            let index = instances
                 .clone()
                 .position(|(instance, _)| instance == *known);
-            if place.is_some() {
-                return place;
+            if index.is_some() {
+                return index;
             }
         }
-        let place = highest(source, instances.clone())?;
-        let (instance, _) = instances.nth(place)?;
+        let index = highest(source, instances.clone())?;
+        let (instance, _) = instances.nth(index)?;
         if self.instances.insert(source, instance).is_none() {
             self.sources.push_back(source);
         }
@@ -39,15 +39,14 @@ impl Sticky {
         {
             self.instances.remove(&oldest);
         }
-        Some(place)
+        Some(index)
     }
 }
 
-/// Highest random weight: each instance draws a number for the source, and the highest wins. When one goes, only its
-/// own sources move.
+/// Rendezvous (highest random weight) hashing. Removing an instance moves only its own sources.
 fn highest(source: u64, instances: impl Iterator<Item = (u64, u32)>) -> Option<usize> {
     let drawn = instances.map(|(instance, weight)| {
-        // Above 0 and below 1, so the logarithm is below 0: the greater the weight, the nearer it comes.
+        // The fraction is in (0, 1), so its logarithm is negative and the score grows with the weight.
         let number = super::mixed(source ^ instance) >> 11;
         let fraction = (number as f64 + 0.5) / (1_u64 << 53) as f64;
         -f64::from(weight) / fraction.ln()
@@ -55,7 +54,7 @@ fn highest(source: u64, instances: impl Iterator<Item = (u64, u32)>) -> Option<u
     let best = drawn
         .enumerate()
         .max_by(|(_, one), (_, other)| one.total_cmp(other));
-    best.map(|(place, _)| place)
+    best.map(|(index, _)| index)
 }
 
 #[cfg(test)]
@@ -63,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_source_makes_room() {
+    fn evicts_oldest_source() {
         let mut sticky = Sticky::default();
         let instances = [(1, 100), (2, 100)];
         for source in 0..=SOURCES_MAX as u64 {

@@ -1,11 +1,11 @@
-//! How each policy spreads requests, with the figures that it is held to.
+//! Load distribution of each policy, with its required bounds.
 
 use super::*;
 use std::collections::BTreeMap;
 
 fn targets(weights: &[u32]) -> Vec<Target<usize>> {
     let target =
-        |(place, weight): (usize, &u32)| Target::new(format!("node-{place}"), *weight, place);
+        |(index, weight): (usize, &u32)| Target::new(format!("node-{index}"), *weight, index);
     weights.iter().enumerate().map(target).collect()
 }
 
@@ -19,7 +19,7 @@ fn source(number: u32) -> [u8; 4] {
     number.to_le_bytes()
 }
 
-/// Which instance each source goes to, with all of its requests under way.
+/// Picks an instance for each source and keeps all requests outstanding.
 fn assigned(balancer: &Balancer<usize>, sources: u32) -> Vec<Picked<usize>> {
     let pick = |number| balancer.pick(&source(number)).expect("there are some");
     (0..sources).map(pick).collect()
@@ -33,7 +33,7 @@ fn counts(picked: &[Picked<usize>]) -> Vec<f64> {
     counts.into_values().collect()
 }
 
-/// Greatest difference between a share and what the weight says, in parts of the latter.
+/// Largest relative deviation of an instance's share from its weight.
 fn deviation(picked: &[Picked<usize>], weights: &[u32]) -> f64 {
     let sum: u32 = weights.iter().sum();
     let fair = |weight: &u32| picked.len() as f64 * f64::from(*weight) / f64::from(sum);
@@ -44,7 +44,7 @@ fn deviation(picked: &[Picked<usize>], weights: &[u32]) -> f64 {
 }
 
 #[test]
-fn weights_are_kept_within_two_percent() {
+fn shares_match_weights_within_two_percent() {
     let weights = [100, 50, 25, 10, 1];
     for policy in [Policy::WeightedRoundRobin, Policy::LeastOutstanding] {
         let picked = assigned(&balancer(policy, &weights), 100_000);
@@ -55,7 +55,7 @@ fn weights_are_kept_within_two_percent() {
 }
 
 #[test]
-fn hashes_follow_the_weights_as_well_as_hashes_can() {
+fn hash_policies_approximate_weights() {
     let weights = [100, 50, 50];
     let picked = assigned(&balancer(Policy::SourceHash, &weights), 90_000);
     assert!(deviation(&picked, &weights) < 0.02, "{:?}", counts(&picked));
@@ -74,25 +74,25 @@ fn hashes_follow_the_weights_as_well_as_hashes_can() {
     }
 }
 
-/// Longest and mean time of requests in the queue of instances that each serve one at a time, the first ten times
-/// slower than the others. Requests come at a steady pace that they could serve together.
+/// Mean and maximum latency with five instances that serve one request at a time, the first ten times slower than the
+/// rest. Requests arrive at a steady rate below the total capacity.
 fn latencies(policy: Policy) -> (f64, f64) {
     let balancer = balancer(policy, &[100; 5]);
-    let service = |place: usize| if place == 0 { 10.0 } else { 1.0 };
+    let service = |index: usize| if index == 0 { 10.0 } else { 1.0 };
     let mut free_at = [0.0_f64; 5];
-    let mut under_way: Vec<(f64, Picked<usize>)> = Vec::new();
+    let mut in_flight: Vec<(f64, Picked<usize>)> = Vec::new();
     let (mut sum, mut longest) = (0.0, 0.0_f64);
     let requests = 20_000;
     for request in 0..requests {
         let now = f64::from(request) * 0.4;
-        under_way.retain(|(end, _)| *end > now);
+        in_flight.retain(|(end, _)| *end > now);
         let picked = balancer.pick(b"").expect("there are five");
-        let place = picked.value;
-        free_at[place] = free_at[place].max(now) + service(place);
-        let latency = free_at[place] - now;
+        let index = picked.value;
+        free_at[index] = free_at[index].max(now) + service(index);
+        let latency = free_at[index] - now;
         sum += latency;
         longest = longest.max(latency);
-        under_way.push((free_at[place], picked));
+        in_flight.push((free_at[index], picked));
     }
     (sum / f64::from(requests), longest)
 }
@@ -106,7 +106,7 @@ fn least_outstanding_beats_round_robin_when_one_instance_is_slow() {
     assert!(least * 10.0 < round_robin && longest_least * 10.0 < longest_round_robin);
 }
 
-/// Part of the sources that are elsewhere after a change of the instances.
+/// Fraction of sources that move when the instances change.
 fn moved(policy: Policy, before: &[u32], after: &[u32]) -> f64 {
     let sources = 50_000;
     let balancer = balancer(policy, before);
@@ -119,7 +119,7 @@ fn moved(policy: Policy, before: &[u32], after: &[u32]) -> f64 {
 }
 
 #[test]
-fn few_sources_move_when_an_instance_comes_or_goes() {
+fn few_sources_move_when_instances_change() {
     let policy = Policy::ConsistentHash { excess_percent: 25 };
     for instances in [3, 5, 10, 20] {
         let (fewer, more) = (vec![100; instances], vec![100; instances + 1]);
@@ -138,7 +138,7 @@ fn few_sources_move_when_an_instance_comes_or_goes() {
 }
 
 #[test]
-fn one_source_alone_does_not_overload_its_instance() {
+fn hot_source_does_not_overload_its_instance() {
     let balancer = balancer(Policy::ConsistentHash { excess_percent: 25 }, &[100; 4]);
     let picked: Vec<_> = (0..100).filter_map(|_| balancer.pick(b"hot")).collect();
     assert!(
@@ -149,14 +149,14 @@ fn one_source_alone_does_not_overload_its_instance() {
 }
 
 #[test]
-fn a_source_stays_as_long_as_its_instance_does() {
+fn source_stays_while_its_instance_exists() {
     assert_eq!(moved(Policy::SourceHash, &[100; 4], &[100; 5]), 0.0);
     let moved = moved(Policy::SourceHash, &[100; 5], &[100; 4]);
     assert!((0.18..0.22).contains(&moved), "only the fifth's: {moved}");
 }
 
 #[test]
-fn clients_do_not_all_begin_with_the_same_instance() {
+fn clients_start_at_different_instances() {
     for policy in [Policy::WeightedRoundRobin, Policy::LeastOutstanding] {
         let first = |seed| {
             let balancer = Balancer::with_seed(policy, seed);
@@ -170,7 +170,7 @@ fn clients_do_not_all_begin_with_the_same_instance() {
 }
 
 #[test]
-fn what_is_under_way_still_counts_after_an_update() {
+fn outstanding_counts_survive_update() {
     let balancer = balancer(Policy::LeastOutstanding, &[100, 100]);
     let busy: Vec<_> = (0..10).map(|_| balancer.pick(b"")).collect();
     balancer.update(targets(&[100, 100, 100]));

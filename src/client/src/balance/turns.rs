@@ -1,6 +1,6 @@
-//! The order of turns by weight. Pure.
+//! Weighted round-robin schedule. Pure.
 
-/// A round in which each instance has as many turns as its weight says, as evenly apart as that goes.
+/// One round in which each instance appears in proportion to its weight, spaced as evenly as possible.
 pub(super) fn round(weights: &[u32]) -> Vec<u32> {
     let divisor = weights
         .iter()
@@ -8,13 +8,13 @@ pub(super) fn round(weights: &[u32]) -> Vec<u32> {
         .fold(0, greatest_common_divisor)
         .max(1);
     let mut turns = Vec::new();
-    for (place, weight) in (0..).zip(weights) {
+    for (index, weight) in (0..).zip(weights) {
         let count = u64::from(weight / divisor);
-        // The middle of the part of the round that each turn stands for, in units that have no fractions.
-        turns.extend((0..count).map(|turn| (((2 * turn + 1) << 32) / count, place)));
+        // The midpoint of each slot's part of the round, in fixed point.
+        turns.extend((0..count).map(|cursor| (((2 * cursor + 1) << 32) / count, index)));
     }
     turns.sort_unstable();
-    turns.into_iter().map(|(_, place)| place).collect()
+    turns.into_iter().map(|(_, index)| index).collect()
 }
 
 fn greatest_common_divisor(a: u32, b: u32) -> u32 {
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_round_is_as_short_and_as_even_as_it_can_be() {
+    fn round_is_minimal_and_evenly_spaced() {
         assert_eq!(round(&[100, 100, 100]), [0, 1, 2]);
         assert_eq!(round(&[50, 100]), [1, 0, 1]);
         assert_eq!(round(&[5, 1, 1]), [0, 0, 0, 1, 2, 0, 0]);

@@ -1,6 +1,6 @@
 //! The identity file in a broker's data directory, which ties the data to one cluster and one broker.
 
-use crate::{Error, chance};
+use crate::{Error, random};
 use protocol::placement::v1 as wire;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -55,7 +55,7 @@ impl DataDirectory {
             Err(error) => return Err(failed(error)),
         };
         let mut random = [0; 16];
-        chance::fill(&mut random)?;
+        random::fill(&mut random)?;
         let directory = DataDirectory(Arc::new(Opened {
             path: path.to_owned(),
             handle,
@@ -83,7 +83,8 @@ impl DataDirectory {
         self.update(|stored| stored.last_epoch = 0)
     }
 
-    /// `flags` with what the file says. An adoption by another cluster vouches for no record.
+    /// `flags` combined with the stored identity. Adoption by another cluster resets the last epoch, so no record
+    /// counts as complete.
     pub(super) fn present(&self, flags: wire::DataDirectory) -> wire::DataDirectory {
         let stored = self.stored().clone();
         let is_foreign = flags.adopt && flags.cluster_uuid != stored.cluster_uuid;

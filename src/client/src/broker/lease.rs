@@ -1,24 +1,23 @@
-//! How long a broker may lead. Nothing has to happen when the time is over: whoever is about to act as a leader asks
-//! first, so that no timer can be late.
+//! A broker's leadership lease. Expiry needs no timer, which could fire late: the broker checks the lease before acting
+//! as a leader.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Clocks that the center and a broker measure the same lease with may run apart by one part in so many. Crystals are a
-/// hundred times better.
+/// Tolerated clock drift between center and broker: one part in `DRIFT`. Quartz clocks are a hundred times better.
 const DRIFT: u32 = 100;
 
-/// The right of a broker to lead, renewed by each heartbeat that was answered. Clones are the same lease.
+/// A broker's right to lead, renewed by each acknowledged heartbeat. Clones share the lease.
 ///
-/// Ask right before every answer to a client: the process may have been paused since anything else was heard. The clock
-/// does not count the time in which the whole machine sleeps; one that may sleep must not lead.
+/// Check it right before every response to a client, because the process may have been paused. The clock stops while
+/// the machine is suspended, so a machine that can suspend must not lead.
 #[derive(Clone, Debug, Default)]
 pub struct LeadershipLease(Arc<Mutex<Option<Instant>>>);
 
 impl LeadershipLease {
     /// Whether this broker may lead at this moment.
     ///
-    /// A broker that nobody can reach any more stops by itself before the center lets another one lead:
+    /// A partitioned broker stops leading before the center elects another leader:
     ///
     /// ```
     /// use placement_client::broker::LeadershipLease;
@@ -40,16 +39,16 @@ impl LeadershipLease {
         until.is_some_and(|until| now < until)
     }
 
-    /// A heartbeat that was sent then has been answered. The time counts from the sending: the center counts from the
-    /// arrival, which is later. For brokers that send their heartbeats themselves.
+    /// Extends the lease after the heartbeat sent at `sent` was acknowledged. It counts from the send time because the
+    /// center counts from the later arrival time. For brokers that send their own heartbeats.
     pub fn renew(&self, sent: Instant, length: Duration) {
         let end = sent + (length - length / DRIFT);
         let mut until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // Answers may come out of order.
+        // Responses may arrive out of order.
         *until = (*until).max(Some(end));
     }
 
-    /// The center says that it is over.
+    /// Ends the lease immediately.
     pub fn end(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
@@ -60,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_ends_before_the_center_counts_it_as_ended() {
+    fn expires_before_the_center_expires_it() {
         let lease = LeadershipLease::default();
         let sent = tokio::time::Instant::now().into_std();
         assert!(!lease.holds(), "none was given");

@@ -1,5 +1,4 @@
-//! The broker's side of cluster control: it registers, stays known by heartbeats, stops leading by itself when nobody
-//! hears it any more, and reports what it does.
+//! The broker's side of placement: registration, heartbeats, the leadership lease and shard reports.
 //!
 //! `docs/placement.md` of the placement center explains the rules that keep records from being lost.
 //!
@@ -16,11 +15,11 @@
 //! let mut view = broker.follow();
 //! loop {
 //!     tokio::select! {
-//!         // Another run has taken over: end the process.
+//!         // Another incarnation has taken over: exit.
 //!         reason = broker.ended() => return Err(reason),
 //!         layout = view.changed() => {
 //!             let layout = layout?;
-//!             // Lead and follow as the shards in it say, as long as `broker.lease()` holds. Then:
+//!             // Lead and follow the shards in the layout while `broker.lease()` holds. Then:
 //!             broker.acted_on(layout.revision, layout.config_version());
 //!         }
 //!     }
@@ -30,7 +29,7 @@
 
 mod directory;
 mod lease;
-mod pulse;
+mod heartbeat;
 mod registration;
 mod reports;
 mod shutdown;
@@ -40,20 +39,20 @@ pub use lease::LeadershipLease;
 pub use registration::Registration;
 pub use shutdown::{Shutdown, ShutdownEnd};
 
-use crate::client::{Ask, Client};
+use crate::client::{CallOptions, Client};
 use crate::cluster::{ClusterName, ClusterView, IsrMember, Load, NodeState, placement};
-use crate::patience::Patience;
+use crate::backoff::Backoff;
 use crate::{Code, Error};
 use protocol::placement::v1::{RegisterNodeResponse, Session};
-use pulse::{Pulse, Said};
+use heartbeat::{Heartbeater, Report};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
 
-/// The first and the longest pause before a broker asks again for the UUID of its cluster.
+/// Initial and maximum backoff between requests for the cluster's UUID.
 const UUID_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
-/// A registered broker, whose heartbeats go on in the background until this is dropped.
+/// A registered broker. Sends heartbeats in the background until dropped.
 #[derive(Debug)]
 pub struct Broker {
     client: Client,
@@ -61,7 +60,7 @@ pub struct Broker {
     /// Empty if the cluster had none at the registration.
     cluster_uuid: String,
     lease: LeadershipLease,
-    said: watch::Sender<Said>,
+    report: watch::Sender<Report>,
     state: watch::Receiver<NodeState>,
     end: watch::Receiver<Option<Error>>,
     _held: oneshot::Sender<()>,
@@ -70,8 +69,8 @@ pub struct Broker {
 }
 
 impl Client {
-    /// Registers a run of a broker. Waits for as long as an earlier run of it may be alive, or the center cannot be
-    /// asked; `waiting` is told each new reason.
+    /// Registers a broker incarnation. Retries while an earlier incarnation may be alive or the center is unavailable,
+    /// and calls `waiting` with each new reason.
     ///
     /// # Errors
     /// [`Error::Refused`], when waiting does not help, as when the broker's [`DataDirectory`] belongs elsewhere.
@@ -85,7 +84,7 @@ impl Client {
             let message = "`durable` and `adopt` need the broker's `directory`";
             return Err(Error::Invalid(message.to_owned()));
         }
-        let mut patience = Patience::new(1);
+        let mut backoff = Backoff::new(1);
         let mut last = None;
         loop {
             let error = match self.register_once(registration).await {
@@ -103,7 +102,7 @@ impl Client {
                 waiting(&error);
                 last = Some(error);
             }
-            sleep(patience.pause()).await;
+            sleep(backoff.next_delay()).await;
         }
     }
 
@@ -111,10 +110,10 @@ impl Client {
     async fn register_once(&self, run: &Registration) -> Result<RegisterNodeResponse, Error> {
         let request = run.request();
         let presented = request.directory.clone().unwrap_or_default().cluster_uuid;
-        let asked = self.ask(Ask::READ, request, |channel, request| async move {
+        let pending = self.call(CallOptions::IDEMPOTENT, request, |channel, request| async move {
             placement(channel).register_node(request).await
         });
-        let response = asked.await?;
+        let response = pending.await?;
         if !presented.is_empty() && presented != response.cluster_uuid {
             return Err(Error::Refused {
                 code: Code::InvalidArgument,
@@ -158,22 +157,22 @@ impl Client {
             .clone()
             .await_uuid(run.clone(), !cluster_uuid.is_empty());
         let lease = LeadershipLease::default();
-        let (said, heard) = watch::channel(Said::default());
-        let (told, state) = watch::channel(state);
+        let (report, report_receiver) = watch::channel(Report::default());
+        let (state_sender, state) = watch::channel(state);
         let (ended, end) = watch::channel(None);
         let (held, dropped) = oneshot::channel();
-        let pulse = Pulse {
+        let heartbeat = Heartbeater {
             client: self.clone(),
             session: session.clone(),
             lease: lease.clone(),
             interval,
-            said: heard,
-            state: told,
+            report: report_receiver,
+            state: state_sender,
         };
-        self.keep(async move {
-            let lease = pulse.lease.clone();
+        self.spawn(async move {
+            let lease = heartbeat.lease.clone();
             tokio::select! {
-                error = pulse.beat() => drop(ended.send_replace(Some(error))),
+                error = heartbeat.run() => drop(ended.send_replace(Some(error))),
                 _ = dropped => lease.end(),
                 () = uuid => {}
             }
@@ -183,7 +182,7 @@ impl Client {
             session,
             cluster_uuid,
             lease,
-            said,
+            report,
             state,
             end,
             _held: held,
@@ -193,7 +192,7 @@ impl Client {
 }
 
 impl Broker {
-    /// The number of the broker, and the epoch of this registration.
+    /// The broker's id and the epoch of this registration.
     pub fn member(&self) -> IsrMember {
         IsrMember {
             node: self.session.node,
@@ -201,52 +200,52 @@ impl Broker {
         }
     }
 
-    /// The cluster that it belongs to.
+    /// The broker's cluster.
     pub fn cluster(&self) -> ClusterName {
         self.session.cluster.clone().unwrap_or_default()
     }
 
-    /// Whether it may lead: to be asked right before every answer to a client.
+    /// The leadership lease. Check it right before every response to a client.
     pub fn lease(&self) -> LeadershipLease {
         self.lease.clone()
     }
 
-    /// How the center sees it.
+    /// The broker's state according to the center.
     pub fn state(&self) -> NodeState {
         *self.state.borrow()
     }
 
-    /// The shards with a copy on this broker, and everything else of the cluster.
+    /// A view of the cluster, limited to shards with a replica on this broker.
     pub fn follow(&self) -> ClusterView {
         self.client.follow_node(self.cluster(), self.session.node)
     }
 
-    /// Says that everything up to this revision of the cluster was acted on, and which version of the configuration
-    /// is in force. The center hears of it soon: from then on the broker serves, once it has caught up, and others lead
-    /// what was taken from it.
+    /// Reports that the broker has applied the cluster's changes up to `revision`, and configuration `config_version`.
+    /// Triggers an early heartbeat. The center waits for this before it lets a caught-up broker serve, and before
+    /// others take over its former leaderships.
     pub fn acted_on(&self, revision: u64, config_version: u64) {
-        self.said.send_if_modified(|said| {
-            let before = (said.revision, said.config_version);
-            (said.revision, said.config_version) = (revision, config_version);
+        self.report.send_if_modified(|report| {
+            let before = (report.revision, report.config_version);
+            (report.revision, report.config_version) = (revision, config_version);
             before != (revision, config_version)
         });
     }
 
-    /// Tells how busy it is, with the next heartbeat.
+    /// Reports the broker's load with the next heartbeat.
     pub fn busy(&self, load: Load) {
-        self.said.send_if_modified(|said| {
-            said.load = Some(load);
-            // No reason for a heartbeat before its time.
+        self.report.send_if_modified(|report| {
+            report.load = Some(load);
+            // Does not trigger an early heartbeat.
             false
         });
     }
 
-    /// Returns once the center does not know this registration any more: another run has the number, or the broker was
-    /// removed. The process has to end then.
+    /// Returns when the center no longer knows this registration: another incarnation has the id, or the broker was
+    /// removed. The process must then exit.
     pub async fn ended(&self) -> Error {
         let mut end = self.end.clone();
         let ended = end.wait_for(Option::is_some).await;
         let error = ended.ok().and_then(|error| error.clone());
-        error.unwrap_or_else(|| Error::Lost("the heartbeats have ended".to_owned()))
+        error.unwrap_or_else(|| Error::Lost("the heartbeat task has stopped".to_owned()))
     }
 }

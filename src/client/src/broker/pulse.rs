@@ -1,10 +1,10 @@
-//! The heartbeats of a broker: one stream, opened again at another member when it ends or falls silent.
+//! A broker's heartbeat stream, reopened on another member when it ends or times out.
 
 use super::LeadershipLease;
-use crate::client::{Ask, Client, refused};
+use crate::client::{CallOptions, Client, refused};
 use crate::cluster::{Load, NodeState, placement};
-use crate::patience::Patience;
-use crate::verdict::{Verdict, judge};
+use crate::backoff::Backoff;
+use crate::retry::{RetryDecision, classify};
 use crate::{Code, Error};
 use protocol::placement::v1::{HeartbeatRequest, HeartbeatResponse, Session};
 use std::time::Duration;
@@ -13,61 +13,61 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming};
 
-/// Heartbeats of a serving broker in one interval, at most: whoever is told of many changes acts on many.
-const BEATS_MAX: u32 = 10;
+/// Maximum heartbeats of a serving broker per interval. Bounds the early heartbeats caused by a burst of changes.
+const HEARTBEATS_MAX: u32 = 10;
 
-/// What the broker has to say with its next heartbeat.
+/// What the next heartbeat reports.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Said {
+pub(super) struct Report {
     pub(super) revision: u64,
     pub(super) config_version: u64,
     pub(super) load: Option<Load>,
 }
 
-pub(super) struct Pulse {
+pub(super) struct Heartbeater {
     pub(super) client: Client,
     pub(super) session: Session,
-    /// Renewed by each answer.
+    /// Renewed by each response.
     pub(super) lease: LeadershipLease,
     pub(super) interval: Duration,
-    pub(super) said: watch::Receiver<Said>,
+    pub(super) report: watch::Receiver<Report>,
     pub(super) state: watch::Sender<NodeState>,
 }
 
-/// A stream that was opened with its first heartbeat.
+/// A stream whose first heartbeat has been sent.
 struct Opened {
     requests: mpsc::Sender<HeartbeatRequest>,
-    answers: Streaming<HeartbeatResponse>,
+    responses: Streaming<HeartbeatResponse>,
     sent: Instant,
 }
 
-impl Pulse {
-    /// Goes on until the center does not know this registration any more, and returns what it says instead.
-    pub(super) async fn beat(mut self) -> Error {
-        let mut patience = Patience::new(self.client.members());
+impl Heartbeater {
+    /// Sends heartbeats until the center no longer knows this registration, and returns that error.
+    pub(super) async fn run(mut self) -> Error {
+        let mut backoff = Backoff::new(self.client.members());
         loop {
-            // Half of this for each member: one that hangs must not cost the lease.
-            let ask = Ask::STREAM.within(2 * self.interval);
+            // Each attempt gets half of this, so one hung member does not cost the lease.
+            let options = CallOptions::STREAM.within(2 * self.interval);
             let opened = self
                 .client
-                .ask_member(ask, (), |channel, request| self.open(channel, request));
+                .call_member(options, (), |channel, request| self.open(channel, request));
             let refusal = match opened.await {
-                Ok((turn, opened)) => {
-                    let status = self.go_on(opened, &mut patience).await;
-                    self.client.pass(turn);
-                    (judge(&status) == Verdict::Refused).then(|| refused(&status))
+                Ok((cursor, opened)) => {
+                    let status = self.run_stream(opened, &mut backoff).await;
+                    self.client.advance(cursor);
+                    (classify(&status) == RetryDecision::Refused).then(|| refused(&status))
                 }
                 Err(error) => Some(error),
             };
-            // Whatever else is refused may be allowed again, once a role or a password is put right. Meanwhile the
-            // lease ends by itself.
+            // Other rejections can clear once a role or password is fixed, so keep retrying. Meanwhile the lease
+            // expires.
             let is_over =
                 |error: &Error| matches!(error.code(), Some(Code::Aborted | Code::NotFound));
             if let Some(error) = refusal.filter(is_over) {
                 self.lease.end();
                 return error;
             }
-            sleep(patience.pause()).await;
+            sleep(backoff.next_delay()).await;
         }
     }
 
@@ -79,76 +79,76 @@ impl Pulse {
         let (requests, outgoing) = mpsc::channel(1);
         let sent = self.send(&requests, 1);
         let request = request.map(|()| ReceiverStream::new(outgoing));
-        let answers = placement(channel).heartbeat(request).await?;
-        Ok(answers.map(|answers| Opened {
+        let responses = placement(channel).heartbeat(request).await?;
+        Ok(responses.map(|responses| Opened {
             requests,
-            answers,
+            responses,
             sent,
         }))
     }
 
-    /// Sends a heartbeat after each answer, when it is time. Returns why the stream has ended.
-    async fn go_on(&mut self, opened: Opened, patience: &mut Patience) -> Status {
+    /// Alternates heartbeats and responses. Returns the reason the stream ended.
+    async fn run_stream(&mut self, opened: Opened, backoff: &mut Backoff) -> Status {
         let Opened {
             requests,
-            mut answers,
+            mut responses,
             mut sent,
         } = opened;
         for sequence in 2.. {
-            match timeout(self.interval, answers.message()).await {
-                Ok(Ok(Some(answer))) => self.take(&answer, sent),
+            match timeout(self.interval, responses.message()).await {
+                Ok(Ok(Some(response))) => self.handle_response(&response, sent),
                 Ok(Ok(None)) => return Status::unavailable("the stream has ended"),
                 Ok(Err(status)) => return status,
-                Err(_) => return Status::unavailable("no answer"),
+                Err(_) => return Status::unavailable("no response"),
             }
-            patience.renew();
-            self.due(sent).await;
+            backoff.reset();
+            self.wait_until_due(sent).await;
             sent = self.send(&requests, sequence);
         }
-        Status::unavailable("the numbers of heartbeats are used up")
+        Status::unavailable("heartbeat sequence numbers exhausted")
     }
 
-    /// Returns when it is time for the next heartbeat: after an interval, or once the broker has acted on something
-    /// new. The center waits to hear that before it lets the broker serve, or another one lead in its place.
-    async fn due(&mut self, sent: Instant) {
+    /// Waits one interval, or until the broker has applied something new. The center needs that report before it lets
+    /// the broker serve or moves its leaderships.
+    async fn wait_until_due(&mut self, sent: Instant) {
         let serves = *self.state.borrow() == NodeState::Serving;
         let soonest = match serves {
-            true => sent + self.interval / BEATS_MAX,
+            true => sent + self.interval / HEARTBEATS_MAX,
             false => sent,
         };
         let news = async {
-            // An error means that the broker was dropped, which ends this, too.
-            let _ = self.said.changed().await;
+            // An error means the broker was dropped, which also ends this task.
+            let _ = self.report.changed().await;
             sleep_until(soonest).await;
         };
         let _ = timeout(self.interval, news).await;
-        self.said.mark_unchanged();
+        self.report.mark_unchanged();
     }
 
-    /// Sends a heartbeat, and returns when: read before, since the center counts from when it arrives.
+    /// Sends a heartbeat and returns the time just before sending, since the center counts the lease from its arrival.
     fn send(&self, requests: &mpsc::Sender<HeartbeatRequest>, sequence: u64) -> Instant {
         let sent = Instant::now();
-        let said = self.said.borrow().clone();
-        // Fails only if the stream has ended, which the next look at the answers tells.
+        let report = self.report.borrow().clone();
+        // Fails only if the stream has ended, which the next read detects.
         let _ = requests.try_send(HeartbeatRequest {
             session: (sequence == 1).then(|| self.session.clone()),
             sequence,
-            applied_revision: said.revision,
-            config_version: said.config_version,
-            load: said.load,
+            applied_revision: report.revision,
+            config_version: report.config_version,
+            load: report.load,
         });
         sent
     }
 
-    fn take(&self, answer: &HeartbeatResponse, sent: Instant) {
-        match answer.lease_ms {
+    fn handle_response(&self, response: &HeartbeatResponse, sent: Instant) {
+        match response.lease_ms {
             0 => self.lease.end(),
             length => {
-                let length = Duration::from_millis(length.saturating_sub(answer.drift_ms).into());
+                let length = Duration::from_millis(length.saturating_sub(response.drift_ms).into());
                 self.lease.renew(sent.into_std(), length);
             }
         }
-        let state = answer.state();
+        let state = response.state();
         self.state
             .send_if_modified(|known| std::mem::replace(known, state) != state);
     }

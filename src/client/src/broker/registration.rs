@@ -1,12 +1,12 @@
-//! What a broker says of itself when it starts.
+//! A broker's registration parameters.
 
 use super::DataDirectory;
 use crate::cluster::{Caps, ClusterName, Labels};
 use crate::identity::identity;
-use crate::{Error, chance};
+use crate::{Error, random};
 use protocol::placement::v1::{RegisterNodeRequest, Session};
 
-/// One run of a broker. Make one when the process starts, and keep it: it tells this run from all others.
+/// One incarnation of a broker. Create it once at process start and keep it: it identifies this incarnation.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Registration {
@@ -15,16 +15,16 @@ pub struct Registration {
 }
 
 impl Registration {
-    /// The broker with this number, which is chosen by an administrator and stays with the data.
+    /// A registration for broker id `node`. An administrator assigns the id, and it stays with the data.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for the number 0, and when the system gives no random numbers.
+    /// [`Error::Invalid`] for id 0, or if the system's random number generator fails.
     pub fn new(cluster: ClusterName, node: u32) -> Result<Registration, Error> {
         if node == 0 {
             return Err(Error::Invalid("brokers are numbered from 1".to_owned()));
         }
         let mut incarnation = [0; 16];
-        chance::fill(&mut incarnation)?;
+        random::fill(&mut incarnation)?;
         let process = identity();
         let request = RegisterNodeRequest {
             cluster: Some(cluster),
@@ -61,50 +61,50 @@ impl Registration {
         self
     }
 
-    /// Where clients and other brokers reach it, `host:port`. At most 8 of them.
+    /// Adds an address, `host:port`, at which clients and other brokers reach this one. At most 8.
     pub fn address(mut self, address: impl Into<String>) -> Registration {
         self.request.addresses.push(address.into());
         self
     }
 
-    /// A name for people.
+    /// A human-readable name.
     pub fn alias(mut self, alias: impl Into<String>) -> Registration {
         self.request.alias = alias.into();
         self
     }
 
-    /// What it fails together with.
+    /// The broker's rack (failure domain).
     pub fn rack(mut self, rack: impl Into<String>) -> Registration {
         self.request.labels.get_or_insert_default().rack = rack.into();
         self
     }
 
-    /// Where it stands, in full.
+    /// All topology labels.
     pub fn labels(mut self, labels: Labels) -> Registration {
         self.request.labels = Some(labels);
         self
     }
 
-    /// Its share of the load against that of the others, 100 by default. Counts at its first registration.
+    /// Relative share of the load, 100 by default. Applies only to the first registration.
     pub fn weight(mut self, weight: u32) -> Registration {
         self.request.weight = weight;
         self
     }
 
-    /// What it carries at most.
+    /// Capacity limits.
     pub fn caps(mut self, caps: Caps) -> Registration {
         self.request.caps = Some(caps);
         self
     }
 
-    /// It looks and watches, and nothing else: it gets no shards, never serves, and can own nothing in the registry.
+    /// Registers as an observer: it gets no shards, never serves, and cannot own registry entries.
     pub fn hidden(mut self) -> Registration {
         self.request.hidden = true;
         self
     }
 
-    /// The epoch of the run that closed its logs in order, as the broker wrote it down when it stopped. Without it, the
-    /// copies on this broker count as perhaps incomplete.
+    /// The epoch that the broker recorded at its last clean shutdown. Without it, its replicas count as possibly
+    /// incomplete.
     pub fn clean_shutdown_of(mut self, epoch: u64) -> Registration {
         self.request.clean_shutdown_of = epoch;
         self
@@ -137,7 +137,7 @@ mod tests {
     use crate::cluster::cluster;
 
     #[test]
-    fn every_run_is_another_incarnation() {
+    fn each_registration_has_a_new_incarnation() {
         let new = || {
             Registration::new(cluster("mqtt", "eu"), 7)
                 .expect("valid")

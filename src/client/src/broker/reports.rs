@@ -1,8 +1,8 @@
-//! What a broker reports of its shards.
+//! A broker's reports about its shards.
 
 use super::Broker;
 use crate::Error;
-use crate::client::Ask;
+use crate::client::CallOptions;
 use crate::cluster::{IsrMember, ShardId, ShardLogEnd, placement};
 use bytes::Bytes;
 use protocol::placement::v1::kv_service_client::KvServiceClient;
@@ -12,20 +12,20 @@ use protocol::placement::v1::{
 };
 use tonic::metadata::{Ascii, MetadataValue};
 
-/// Most logs that one request tells of.
+/// Maximum logs per request.
 const LOGS_PER_REQUEST_MAX: usize = 1_000;
 
 impl Broker {
-    /// Proposes another in-sync set for a shard that this broker leads, the leader included, and returns the new shard
-    /// epoch.
+    /// Proposes a new ISR, including the leader, for a shard that this broker leads. Returns the new shard epoch.
     ///
-    /// From the moment this is called, and until it is known which of the two sets holds, a record counts as committed
-    /// only when the members of **both** have it.
+    /// From this call until the outcome is known, a record is committed only when the members of **both** the old and
+    /// the new ISR have it.
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`]: the set may hold. Propose it again, until there is an answer or the view shows a newer
-    /// shard epoch. [`Error::Refused`] with [`Code::Aborted`](crate::Code::Aborted): the shard has changed, perhaps by
-    /// an earlier attempt at this very proposal. So both sets count until the view shows the newer shard epoch.
+    /// [`Error::OutcomeUnknown`]: the new ISR may be in effect. Retry until there is a response or the view shows a
+    /// newer shard epoch. [`Error::Refused`] with [`Code::Aborted`](crate::Code::Aborted): the shard has changed,
+    /// possibly through an earlier attempt at this proposal, so both sets apply until the view shows the newer shard
+    /// epoch.
     pub async fn report_isr(
         &self,
         shard: ShardId,
@@ -33,83 +33,83 @@ impl Broker {
         shard_epoch: u64,
         isr: Vec<IsrMember>,
     ) -> Result<u64, Error> {
-        let question = ReportIsrRequest {
+        let message = ReportIsrRequest {
             leader: Some(self.session.clone()),
             shard: Some(shard),
             leader_epoch,
             shard_epoch,
             isr,
         };
-        let asked = self
+        let pending = self
             .client
-            .ask(Ask::WRITE, question, |channel, request| async move {
+            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
                 placement(channel).report_isr(request).await
             });
-        Ok(asked.await?.shard_epoch)
+        Ok(pending.await?.shard_epoch)
     }
 
-    /// Says that a copy that was being made has caught up, in a shard that this broker leads.
+    /// Reports that a new replica has caught up, in a shard that this broker leads.
     ///
     /// # Errors
-    /// As for any request. May be repeated.
+    /// As for any request. Idempotent.
     pub async fn report_replica(
         &self,
         shard: ShardId,
         leader_epoch: u64,
         replica: IsrMember,
     ) -> Result<(), Error> {
-        let question = ReportReplicaRequest {
+        let message = ReportReplicaRequest {
             leader: Some(self.session.clone()),
             shard: Some(shard),
             leader_epoch,
             replica: Some(replica),
         };
-        let asked = self
+        let pending = self
             .client
-            .ask(Ask::WRITE, question, |channel, request| async move {
+            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
                 placement(channel).report_replica(request).await
             });
-        asked.await.map(drop)
+        pending.await.map(drop)
     }
 
-    /// Says how far this broker's copies go of shards that have no leader. To be repeated every few seconds while that
-    /// is so: whoever leads such a shard next, although records may be missing, is chosen by what the copies say. Such
-    /// a log must stay as it is until the view shows another leader epoch.
+    /// Reports this broker's log ends for leaderless shards. Repeat every few seconds while they have no leader: an
+    /// unclean election picks the leader from these reports. A reported log must not change until the view shows a new
+    /// leader epoch.
     ///
     /// # Errors
-    /// As for any request. May be repeated.
+    /// As for any request. Idempotent.
     pub async fn report_log_ends(&self, logs: &[ShardLogEnd]) -> Result<(), Error> {
         for logs in logs.chunks(LOGS_PER_REQUEST_MAX) {
-            let question = ReportLogEndsRequest {
+            let message = ReportLogEndsRequest {
                 node: Some(self.session.clone()),
                 logs: logs.to_vec(),
             };
-            let asked = self
+            let pending = self
                 .client
-                .ask(Ask::READ, question, |channel, request| async move {
+                .call(CallOptions::IDEMPOTENT, message, |channel, request| async move {
                     placement(channel).report_log_ends(request).await
                 });
-            asked.await?;
+            pending.await?;
         }
         Ok(())
     }
 
-    /// Says that this broker, chosen to lead although records may be missing, has cut its log to what it has.
+    /// Reports that this broker, elected in an unclean election, has finished truncating its log.
     ///
     /// # Errors
-    /// As for any request. May be repeated.
+    /// As for any request. Idempotent.
     pub async fn report_recovered(&self, shard: ShardId, leader_epoch: u64) -> Result<(), Error> {
-        let question = ReportRecoveredRequest {
+        let message = ReportRecoveredRequest {
             leader: Some(self.session.clone()),
             shard: Some(shard),
             leader_epoch,
         };
-        let asked = self
+        let pending = self
             .client
-            .ask(Ask::WRITE, question, |channel, request| async move {
+            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
                 placement(channel).report_recovered(request).await
             });
-        asked.await.map(drop)
+        pending.await.map(drop)
     }
 
     /// Reports replicas that this broker stores and that its view does not list, and returns those that the center has
@@ -120,7 +120,7 @@ impl Broker {
     /// the view does not list the shard again.
     ///
     /// # Errors
-    /// As for any request; a center of version 0.1.0 refuses it. May be repeated.
+    /// As for any request; a center of version 0.1.0 refuses it. Idempotent.
     pub async fn removed_replicas(&self, strays: &[ShardLogEnd]) -> Result<Vec<ShardId>, Error> {
         let mut removed = Vec::new();
         for logs in strays.chunks(LOGS_PER_REQUEST_MAX) {
@@ -129,38 +129,38 @@ impl Broker {
                 cluster_uuid: self.cluster_uuid.clone(),
                 logs: logs.to_vec(),
             };
-            let asked = self
+            let pending = self
                 .client
-                .ask(Ask::READ, request, |channel, request| async move {
+                .call(CallOptions::IDEMPOTENT, request, |channel, request| async move {
                     placement(channel).report_stray_replicas(request).await
                 });
-            removed.extend(asked.await?.removed);
+            removed.extend(pending.await?.removed);
         }
         Ok(removed)
     }
 
-    /// Writes a key of the center's store, unless this registration was given up: a broker that was fenced, and does
-    /// not know it, spoils nothing that its successor has written. Returns the revision.
+    /// Writes a key only while this registration is valid, so a broker that was fenced without knowing it cannot
+    /// overwrite its successor's data. Returns the revision.
     ///
     /// # Errors
     /// [`Error::Refused`] with [`Code::FailedPrecondition`](crate::Code::FailedPrecondition) after it was fenced,
     /// else as [`Client::put`](crate::Client::put).
     pub async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<i64, Error> {
-        let question = SetRequest {
+        let message = SetRequest {
             key: key.into(),
             value: value.into(),
             expected_mod_revision: None,
         };
         let fence = self.fence()?;
-        let asked = self
+        let pending = self
             .client
-            .ask(Ask::WRITE, question, |channel, mut request| {
+            .call(CallOptions::AT_MOST_ONCE, message, |channel, mut request| {
                 request
                     .metadata_mut()
                     .insert("placement-session", fence.clone());
                 async move { KvServiceClient::new(channel).set(request).await }
             });
-        let revision = asked.await?.revision;
+        let revision = pending.await?.revision;
         self.client.saw(revision);
         Ok(revision)
     }
@@ -172,6 +172,6 @@ impl Broker {
             cluster.kind, cluster.name, session.node, session.epoch
         );
         text.parse()
-            .map_err(|_| Error::Invalid(format!("{text:?} cannot be sent")))
+            .map_err(|_| Error::Invalid(format!("{text:?} is not a valid metadata value")))
     }
 }

@@ -2,20 +2,20 @@
 
 use super::Broker;
 use crate::Error;
-use crate::client::Ask;
+use crate::client::CallOptions;
 use crate::cluster::placement;
-use crate::patience::Patience;
+use crate::backoff::Backoff;
 use protocol::placement::v1::RequestShutdownRequest;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// How far a broker is with moving away what it has.
+/// Progress of a controlled shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Shutdown {
     /// Shards that it still leads.
     pub leaders_left: u32,
-    /// Shards in which others still count on its copy.
+    /// Shards whose ISR still needs its replica.
     pub in_sync_left: u32,
 }
 
@@ -34,15 +34,15 @@ pub enum ShutdownEnd {
 }
 
 impl Broker {
-    /// Has everything that this broker leads moved away, and returns once nobody counts on it: then it may close its
-    /// logs and end. Until then it goes on as before. `progress` is told what is left whenever that changes.
+    /// Moves this broker's leaderships away and returns once no shard depends on it; it may then close its logs and
+    /// exit. Until then it must keep serving. `progress` is called whenever the remaining work changes.
     ///
     /// This waits without limit; [`Broker::shut_down_within`] has a deadline.
     ///
     /// # Errors
     /// [`Error::Refused`].
     pub async fn shut_down(&self, progress: impl FnMut(Shutdown)) -> Result<(), Error> {
-        self.hand_over(|| false, progress).await.map(drop)
+        self.request_shutdown(|| false, progress).await.map(drop)
     }
 
     /// [`Broker::shut_down`] that takes at most `limit`, and says how it ended.
@@ -54,28 +54,28 @@ impl Broker {
         limit: Duration,
         progress: impl FnMut(Shutdown),
     ) -> Result<ShutdownEnd, Error> {
-        let ended = timeout(limit, self.hand_over(|| !self.lease.holds(), progress)).await;
+        let ended = timeout(limit, self.request_shutdown(|| !self.lease.holds(), progress)).await;
         ended.unwrap_or(Ok(ShutdownEnd::TimedOut))
     }
 
     /// `gives_up` decides whether to go on after the center could not be reached.
-    async fn hand_over(
+    async fn request_shutdown(
         &self,
         gives_up: impl Fn() -> bool,
         mut progress: impl FnMut(Shutdown),
     ) -> Result<ShutdownEnd, Error> {
-        let mut patience = Patience::new(1);
+        let mut backoff = Backoff::new(1);
         let mut last = None;
         loop {
             let request = RequestShutdownRequest {
                 session: Some(self.session.clone()),
             };
-            let asked = self
+            let pending = self
                 .client
-                .ask(Ask::READ, request, |channel, request| async move {
+                .call(CallOptions::IDEMPOTENT, request, |channel, request| async move {
                     placement(channel).request_shutdown(request).await
                 });
-            match asked.await {
+            match pending.await {
                 Ok(response) if response.may_stop => {
                     return Ok(match response.offline_shards {
                         0 => ShutdownEnd::HandedOver,
@@ -88,7 +88,7 @@ impl Broker {
                         in_sync_left: response.in_sync_left,
                     };
                     if last.replace(left) != Some(left) {
-                        patience.renew();
+                        backoff.reset();
                         progress(left);
                     }
                 }
@@ -96,7 +96,7 @@ impl Broker {
                 Err(error) if gives_up() => return Ok(ShutdownEnd::CenterUnreachable(error)),
                 Err(_) => {}
             }
-            sleep(patience.pause()).await;
+            sleep(backoff.next_delay()).await;
         }
     }
 }

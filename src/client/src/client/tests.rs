@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 
-/// A client of two members. Nobody listens there, and nothing is sent: the tests answer themselves.
+/// A client for two members that do not exist. The tests supply the responses.
 fn client() -> Client {
     let options = Options::new(["127.0.0.1:1", "127.0.0.1:2"]);
     options
@@ -14,68 +14,68 @@ fn client() -> Client {
         .expect("valid")
 }
 
-fn said(code: Code, message: &str, outcome: &'static str) -> Status {
+fn status_with_outcome(code: Code, message: &str, outcome: &'static str) -> Status {
     let mut status = Status::new(code, message);
     let outcome = MetadataValue::from_static(outcome);
     status.metadata_mut().insert("placement-outcome", outcome);
     status
 }
 
-/// Asks, answered by a script from its end, and then with a success. Returns also how many attempts were made.
-async fn asked(how: Ask, mut script: Vec<Status>) -> (Result<u8, Error>, usize) {
+/// Makes a call that fails with each status of `script` and then succeeds. Also returns the number of attempts.
+async fn run_script(how: CallOptions, mut script: Vec<Status>) -> (Result<u8, Error>, usize) {
     script.reverse();
     let script = RefCell::new(script);
     let attempts = RefCell::new(0);
     let client = client();
-    let answer = client.ask(how, (), |_, _| {
+    let response = client.call(how, (), |_, _| {
         *attempts.borrow_mut() += 1;
         let next = script.borrow_mut().pop();
         async { next.map_or(Ok(Response::new(7)), Err) }
     });
-    let answer = answer.await;
+    let response = response.await;
     let attempts = *attempts.borrow();
-    (answer, attempts)
+    (response, attempts)
 }
 
 #[tokio::test]
-async fn what_was_not_applied_is_asked_again() {
-    let no_leader = || said(Code::Unavailable, "no leader", "not-applied");
-    for how in [Ask::READ, Ask::WRITE] {
-        let (answer, attempts) = asked(how, vec![no_leader(), no_leader()]).await;
-        assert_eq!((answer, attempts), (Ok(7), 3));
+async fn retries_when_not_applied() {
+    let no_leader = || status_with_outcome(Code::Unavailable, "no leader", "not-applied");
+    for how in [CallOptions::IDEMPOTENT, CallOptions::AT_MOST_ONCE] {
+        let (response, attempts) = run_script(how, vec![no_leader(), no_leader()]).await;
+        assert_eq!((response, attempts), (Ok(7), 3));
     }
 }
 
 #[tokio::test]
-async fn a_write_that_may_have_happened_is_never_sent_twice() {
+async fn write_with_unknown_outcome_is_not_retried() {
     let lost = [
-        said(Code::Unavailable, "leader lost", "unknown"),
+        status_with_outcome(Code::Unavailable, "leader lost", "unknown"),
         Status::unavailable("the connection broke"),
         Status::deadline_exceeded("no answer"),
     ];
     for status in lost {
-        let (answer, attempts) = asked(Ask::WRITE, vec![status.clone()]).await;
-        let error = answer.expect_err("nobody knows");
+        let (response, attempts) = run_script(CallOptions::AT_MOST_ONCE, vec![status.clone()]).await;
+        let error = response.expect_err("unknown outcome");
         assert_eq!((error.outcome(), attempts), (Outcome::Unknown, 1));
         assert!(!error.may_retry() && error.to_string().contains(status.message()));
-        assert_eq!(asked(Ask::READ, vec![status]).await, (Ok(7), 2));
+        assert_eq!(run_script(CallOptions::IDEMPOTENT, vec![status]).await, (Ok(7), 2));
     }
 }
 
 #[tokio::test]
-async fn a_refusal_is_final() {
-    let refusal = said(Code::InvalidArgument, "key is not provided", "not-applied");
-    let (answer, attempts) = asked(Ask::READ, vec![refusal]).await;
-    let error = answer.expect_err("refused");
+async fn rejection_is_not_retried() {
+    let refusal = status_with_outcome(Code::InvalidArgument, "key is not provided", "not-applied");
+    let (response, attempts) = run_script(CallOptions::IDEMPOTENT, vec![refusal]).await;
+    let error = response.expect_err("refused");
     assert_eq!((error.code(), attempts), (Some(Code::InvalidArgument), 1));
 }
 
 #[tokio::test]
-async fn the_deadline_ends_it_and_everybody_who_was_asked_is_named() {
+async fn deadline_error_names_every_member_tried() {
     let begin = Instant::now();
-    let script = vec![said(Code::Unavailable, "no leader", "not-applied"); 1000];
-    let (answer, attempts) = asked(Ask::WRITE, script).await;
-    let error = answer.expect_err("nobody leads");
+    let script = vec![status_with_outcome(Code::Unavailable, "no leader", "not-applied"); 1000];
+    let (response, attempts) = run_script(CallOptions::AT_MOST_ONCE, script).await;
+    let error = response.expect_err("no leader");
     assert!(error.may_retry() && attempts > 4, "{attempts}");
     let text = error.to_string();
     for member in [
@@ -88,11 +88,11 @@ async fn the_deadline_ends_it_and_everybody_who_was_asked_is_named() {
 }
 
 #[tokio::test]
-async fn members_that_are_not_there_are_named_with_the_reason() {
-    let error = client().get("a").await.expect_err("nobody is there");
+async fn unreachable_members_are_reported_with_cause() {
+    let error = client().get("a").await.expect_err("no server");
     assert!(error.may_retry(), "{error:?}");
     assert!(error.to_string().contains("refused"), "{error}");
-    let error = client().put("a", "b").await.expect_err("nobody is there");
+    let error = client().put("a", "b").await.expect_err("no server");
     assert_eq!(
         error.outcome(),
         Outcome::NotApplied,
@@ -101,10 +101,10 @@ async fn members_that_are_not_there_are_named_with_the_reason() {
 }
 
 #[tokio::test]
-async fn a_member_that_hangs_leaves_time_for_the_next() {
+async fn hung_member_leaves_time_for_the_next() {
     let client = client();
     let attempts = RefCell::new(0);
-    let answer = client.ask(Ask::READ, (), |_, _| {
+    let response = client.call(CallOptions::IDEMPOTENT, (), |_, _| {
         *attempts.borrow_mut() += 1;
         let hangs = *attempts.borrow() == 1;
         async move {
@@ -114,11 +114,11 @@ async fn a_member_that_hangs_leaves_time_for_the_next() {
             Ok(Response::new(7))
         }
     });
-    assert_eq!(answer.await, Ok(7));
+    assert_eq!(response.await, Ok(7));
 }
 
 #[tokio::test]
-async fn a_request_that_nobody_polls_does_not_keep_others_from_logging_in() {
+async fn unpolled_request_does_not_block_login() {
     let options = Options::new(["127.0.0.1:1"]).user("ann", "secret");
     let deadline = Duration::from_millis(400);
     let client = options.deadline(deadline).client().expect("valid");
@@ -127,11 +127,11 @@ async fn a_request_that_nobody_polls_does_not_keep_others_from_logging_in() {
     assert!(begun.await, "it logs in");
     let second = timeout(25 * deadline, client.get("b")).await;
     let error = second.expect("it waits for the first");
-    assert!(error.expect_err("nobody is there").may_retry());
+    assert!(error.expect_err("no server").may_retry());
 }
 
 #[test]
-fn a_session_never_goes_back() {
+fn seen_revision_is_monotonic() {
     let client = client();
     client.saw(7);
     client.clone().saw(5);

@@ -1,36 +1,34 @@
-//! Making clusters and groups of shards, and removing them: what a broker does when its own clients ask for a topic
-//! or a queue.
+//! Creating and deleting clusters and shard groups, as a broker does when its clients create a topic or queue.
 
 use super::{ClusterName, Group, Policy, placement};
-use crate::client::{Ask, Client};
+use crate::client::{CallOptions, Client};
 use crate::{Code, Error};
 use protocol::placement::v1::{CreateClusterRequest, CreateGroupRequest, DeleteGroupRequest};
 
 impl Client {
-    /// Makes a cluster, unless there is one. The first broker that registers does it, too.
+    /// Creates a cluster if it does not exist. The first broker registration also creates it.
     ///
     /// # Errors
-    /// [`Error::Refused`] for a name that cannot be, and [`Error::Unavailable`].
+    /// [`Error::Refused`] for an invalid name, and [`Error::Unavailable`].
     pub async fn create_cluster(&self, cluster: &ClusterName) -> Result<(), Error> {
-        let question = CreateClusterRequest {
+        let message = CreateClusterRequest {
             cluster: Some(cluster.clone()),
         };
-        let asked = self.ask(Ask::READ, question, |channel, request| async move {
+        let pending = self.call(CallOptions::IDEMPOTENT, message, |channel, request| async move {
             placement(channel).create_cluster(request).await
         });
-        match asked.await {
+        match pending.await {
             Err(error) if error.code() == Some(Code::AlreadyExists) => Ok(()),
-            answer => answer.map(drop),
+            response => response.map(drop),
         }
     }
 
-    /// Makes a group, and has its shards placed on the brokers that serve. The parts of the policy that are 0 have
-    /// defaults: three copies, of which a majority must have a record.
+    /// Creates a group and places its shards on serving brokers. Policy fields that are 0 use the defaults: three
+    /// replicas, and a majority as the minimum ISR.
     ///
     /// # Errors
-    /// [`Error::Refused`] with [`Code::AlreadyExists`] if there is one, or with
-    /// [`Code::FailedPrecondition`] if the brokers cannot take it. After
-    /// [`Error::OutcomeUnknown`], ask again.
+    /// [`Error::Refused`] with [`Code::AlreadyExists`] if the group exists, or with [`Code::FailedPrecondition`] if the
+    /// brokers cannot host it. Retry after [`Error::OutcomeUnknown`].
     pub async fn create_group(
         &self,
         cluster: &ClusterName,
@@ -38,32 +36,31 @@ impl Client {
         policy: Policy,
         shards: u32,
     ) -> Result<Group, Error> {
-        let question = CreateGroupRequest {
+        let message = CreateGroupRequest {
             cluster: Some(cluster.clone()),
             name: name.to_owned(),
             policy: Some(policy),
             shards,
             assignment: Vec::new(),
         };
-        let asked = self.ask(Ask::WRITE, question, |channel, request| async move {
+        let pending = self.call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
             placement(channel).create_group(request).await
         });
-        asked.await?.group.ok_or_else(|| Error::strange("group"))
+        pending.await?.group.ok_or_else(|| Error::missing_field("group"))
     }
 
     /// Removes a group and its shards.
     ///
     /// # Errors
-    /// [`Error::Refused`] with [`Code::NotFound`] if there is none. After
-    /// [`Error::OutcomeUnknown`], ask again.
+    /// [`Error::Refused`] with [`Code::NotFound`] if the group does not exist. Retry after [`Error::OutcomeUnknown`].
     pub async fn delete_group(&self, cluster: &ClusterName, name: &str) -> Result<(), Error> {
-        let question = DeleteGroupRequest {
+        let message = DeleteGroupRequest {
             cluster: Some(cluster.clone()),
             name: name.to_owned(),
         };
-        let asked = self.ask(Ask::WRITE, question, |channel, request| async move {
+        let pending = self.call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
             placement(channel).delete_group(request).await
         });
-        asked.await.map(drop)
+        pending.await.map(drop)
     }
 }

@@ -1,33 +1,33 @@
-//! What is known of a cluster, and where a key belongs. Pure.
+//! The client's copy of a cluster's state, and key-to-shard mapping. Pure.
 
 use protocol::placement::v1::change::Change;
 use protocol::placement::v1::{Config, Group, Node, Shard, ShardId, WatchClusterResponse};
 use std::collections::HashMap;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A cluster: its nodes, groups and shards.
+/// A cluster's brokers, groups and shards.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Layout {
-    /// All changes up to here are in it. 0: nothing is known yet.
+    /// Includes all changes up to this revision. 0 until the first state arrives.
     pub revision: u64,
-    /// By their numbers.
+    /// Brokers by id.
     pub nodes: HashMap<u32, Node>,
-    /// By their numbers.
+    /// Groups by id.
     pub groups: HashMap<u32, Group>,
-    /// By their ids.
+    /// Shards by id.
     pub shards: HashMap<ShardId, Shard>,
-    /// What brokers are told, by the node that it is for; 0 is for all.
+    /// Configuration by broker id; 0 applies to all brokers.
     pub configs: HashMap<u32, Config>,
 }
 
 impl Layout {
-    /// A group by its name.
+    /// Finds a group by name.
     pub fn group(&self, name: &str) -> Option<&Group> {
         self.groups.values().find(|group| group.name == name)
     }
 
-    /// The shard of a group that a key belongs to. Its leader may be 0: none.
+    /// The shard of `group` that owns `key`. Its leader is 0 if it has none.
     pub fn locate(&self, group: &str, key: &[u8]) -> Option<&Shard> {
         let group = self.group(group)?;
         let id = ShardId {
@@ -37,7 +37,7 @@ impl Layout {
         self.shards.get(&id)
     }
 
-    /// Newest version of any configuration in it, to be confirmed once it is in force.
+    /// The highest configuration version, which a broker confirms once it has applied it.
     pub fn config_version(&self) -> u64 {
         let versions = self.configs.values().map(|config| config.version);
         versions.max().unwrap_or(0)
@@ -66,8 +66,8 @@ impl Layout {
     }
 }
 
-/// The shard of a key, below `shards`; `None` in a group without shards. The same that the center answers to
-/// `LocateKey`: jump consistent hashing over the XXH3 of the key, with whole numbers for its fractions.
+/// The shard of a key, below `shards`; `None` if `shards` is 0. Matches the center's `LocateKey`: jump consistent
+/// hashing of the key's XXH3, in integer arithmetic.
 pub fn shard_of(key: &[u8], shards: u32) -> Option<u32> {
     let mut state = xxh3_64(key);
     let mut shard = None;
@@ -82,34 +82,34 @@ pub fn shard_of(key: &[u8], shards: u32) -> Option<u32> {
     shard
 }
 
-/// What one stream has told and is not complete yet. It is shown only when it is: half of a state would look as if the
-/// other half were gone, and half of a change as if somebody had made that half alone.
+/// Buffers a multi-message update until it is complete. A partial snapshot would look like deletions, and a partial
+/// change would expose a state that never existed.
 #[derive(Debug, Default)]
-pub(super) struct Assembly {
-    /// A state that begins anew.
-    whole: Option<Layout>,
-    /// Changes of what is known.
+pub(super) struct PendingUpdate {
+    /// A full snapshot in progress.
+    snapshot: Option<Layout>,
+    /// Incremental changes in progress.
     changes: Vec<Change>,
 }
 
-impl Assembly {
-    /// Takes in a message. Returns whether `layout` has changed.
+impl PendingUpdate {
+    /// Adds a message. Returns whether `layout` changed.
     pub(super) fn take(&mut self, layout: &mut Layout, message: WatchClusterResponse) -> bool {
         if message.reset {
-            self.whole = Some(Layout::default());
+            self.snapshot = Some(Layout::default());
             self.changes.clear();
         }
         let changes = message.changes.into_iter();
         let changes = changes.filter_map(|change| change.change);
-        match &mut self.whole {
-            Some(whole) => changes.for_each(|change| whole.apply(change)),
+        match &mut self.snapshot {
+            Some(snapshot) => changes.for_each(|change| snapshot.apply(change)),
             None => self.changes.extend(changes),
         }
         if !message.complete {
             return false;
         }
-        if let Some(whole) = self.whole.take() {
-            *layout = whole;
+        if let Some(snapshot) = self.snapshot.take() {
+            *layout = snapshot;
             layout.revision = message.revision;
             return true;
         }
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
     use protocol::placement::v1 as wire;
 
-    fn told(revision: u64, changes: Vec<Change>) -> WatchClusterResponse {
+    fn message(revision: u64, changes: Vec<Change>) -> WatchClusterResponse {
         let change = |change| wire::Change {
             change: Some(change),
         };
@@ -155,49 +155,49 @@ mod tests {
     }
 
     #[test]
-    fn a_key_belongs_where_the_center_says() {
-        // The same answers as in the scheduler, which is who decides.
+    fn shard_of_matches_the_center() {
+        // The same values as in the scheduler, which is authoritative.
         let answers = ["", "a", "orders/42"].map(|key| shard_of(key.as_bytes(), 1000));
         assert_eq!(answers, [Some(241), Some(350), Some(354)]);
         assert_eq!(shard_of(b"a", 0), None);
     }
 
     #[test]
-    fn a_change_that_comes_in_parts_is_shown_when_it_is_whole() {
-        let (mut layout, mut assembly) = (Layout::default(), Assembly::default());
-        assembly.take(&mut layout, told(5, vec![group(), shard(0, 7)]));
+    fn partial_change_is_hidden_until_complete() {
+        let (mut layout, mut assembly) = (Layout::default(), PendingUpdate::default());
+        assembly.push(&mut layout, message(5, vec![group(), shard(0, 7)]));
         let before = layout.clone();
         let part = WatchClusterResponse {
             complete: false,
-            ..told(0, vec![shard(0, 8)])
+            ..message(0, vec![shard(0, 8)])
         };
-        assert!(!assembly.take(&mut layout, part));
-        // Whoever begins another stream goes on from here.
+        assert!(!assembly.push(&mut layout, part));
+        // A new stream would resume from this state.
         assert_eq!(layout, before);
-        assert!(assembly.take(&mut layout, told(6, vec![shard(1, 8)])));
+        assert!(assembly.push(&mut layout, message(6, vec![shard(1, 8)])));
         assert_eq!(layout.revision, 6);
         assert!(layout.shards.len() == 2 && layout.shards.values().all(|shard| shard.leader == 8));
     }
 
     #[test]
-    fn a_state_that_begins_anew_is_shown_when_it_is_whole() {
-        let (mut layout, mut assembly) = (Layout::default(), Assembly::default());
-        assert!(assembly.take(
+    fn partial_snapshot_is_hidden_until_complete() {
+        let (mut layout, mut assembly) = (Layout::default(), PendingUpdate::default());
+        assert!(assembly.push(
             &mut layout,
-            told(5, vec![group(), shard(0, 7), shard(1, 8)])
+            message(5, vec![group(), shard(0, 7), shard(1, 8)])
         ));
         let first = WatchClusterResponse {
             reset: true,
             complete: false,
-            ..told(0, vec![group(), shard(0, 9)])
+            ..message(0, vec![group(), shard(0, 9)])
         };
-        assert!(!assembly.take(&mut layout, first));
+        assert!(!assembly.push(&mut layout, first));
         assert_eq!((layout.revision, layout.shards.len()), (5, 2));
-        assert!(assembly.take(&mut layout, told(9, vec![shard(1, 9)])));
+        assert!(assembly.push(&mut layout, message(9, vec![shard(1, 9)])));
         assert_eq!(layout.revision, 9);
         assert!(layout.shards.values().all(|shard| shard.leader == 9));
         assert!(layout.locate("orders", b"a").is_some());
-        assert!(assembly.take(&mut layout, told(10, vec![Change::RemovedGroup(1)])));
+        assert!(assembly.push(&mut layout, message(10, vec![Change::RemovedGroup(1)])));
         assert!(layout.shards.is_empty() && layout.locate("orders", b"a").is_none());
     }
 }

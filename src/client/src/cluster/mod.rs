@@ -1,5 +1,5 @@
-//! A cluster of brokers as the center describes it: who is there, who leads which shard. Kept up to date in the
-//! background, so that looking something up takes no round trip.
+//! A local view of a broker cluster: its brokers and shard leaders. Updated in the background, so lookups need no round
+//! trip.
 
 mod groups;
 mod layout;
@@ -11,9 +11,9 @@ pub use protocol::placement::v1::{
 };
 
 use crate::Error;
-use crate::client::{ANSWER_BYTES_MAX, Ask, Client};
-use crate::patience::Patience;
-use layout::Assembly;
+use crate::client::{RESPONSE_BYTES_MAX, CallOptions, Client};
+use crate::backoff::Backoff;
+use layout::PendingUpdate;
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use protocol::placement::v1::{WatchClusterRequest, WatchClusterResponse};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use tokio::time::sleep;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-/// The name of a cluster: what its brokers are, such as `mqtt`, and its own name among those.
+/// A cluster name: the kind of broker, such as `mqtt`, and a name that is unique within that kind.
 pub fn cluster(kind: impl Into<String>, name: impl Into<String>) -> ClusterName {
     ClusterName {
         kind: kind.into(),
@@ -30,7 +30,7 @@ pub fn cluster(kind: impl Into<String>, name: impl Into<String>) -> ClusterName 
     }
 }
 
-/// A cluster, followed in the background for as long as a clone of this is held.
+/// A view of a cluster, updated in the background while any clone exists.
 ///
 /// ```no_run
 /// # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {
@@ -52,28 +52,28 @@ pub struct ClusterView {
 }
 
 pub(crate) fn placement(channel: Channel) -> PlacementServiceClient<Channel> {
-    PlacementServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+    PlacementServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
 impl Client {
-    /// Follows a cluster. One that does not exist yet is waited for.
+    /// Follows a cluster, waiting for it to be created if necessary.
     pub fn follow(&self, cluster: ClusterName) -> ClusterView {
         self.follow_node(cluster, 0)
     }
 
-    /// Follows a cluster, but of its shards only those with a copy on one node: what a broker has to know.
+    /// Follows a cluster, limited to shards with a replica on broker `node`.
     pub fn follow_node(&self, cluster: ClusterName, node: u32) -> ClusterView {
-        let (told, layout) = watch::channel(Layout::default());
-        let (troubled, trouble) = watch::channel(None);
+        let (layout_sender, layout) = watch::channel(Layout::default());
+        let (error_sender, trouble) = watch::channel(None);
         let (held, dropped) = oneshot::channel();
         let follower = Follower {
             client: self.clone(),
             cluster,
             node,
-            layout: told,
-            trouble: troubled,
+            layout: layout_sender,
+            trouble: error_sender,
         };
-        self.keep(async move {
+        self.spawn(async move {
             tokio::select! {
                 () = follower.run() => {}
                 _ = dropped => {}
@@ -88,12 +88,12 @@ impl Client {
 }
 
 impl ClusterView {
-    /// What is known. Not to be held while anything is awaited: news wait for it.
+    /// The current layout. Do not hold it across an `await`: it blocks updates.
     pub fn layout(&self) -> watch::Ref<'_, Layout> {
         self.layout.borrow()
     }
 
-    /// Returns once there are news since the last call, with all that is known.
+    /// Waits for a change since the last call and returns the current layout.
     ///
     /// # Errors
     /// [`Error::Lost`], when the client was shut down.
@@ -103,7 +103,7 @@ impl ClusterView {
         Ok(self.layout.borrow_and_update())
     }
 
-    /// Returns once `holds` is true of what is known.
+    /// Waits until `holds` is true of the layout.
     ///
     /// # Errors
     /// As [`ClusterView::changed`].
@@ -114,14 +114,14 @@ impl ClusterView {
         self.layout.wait_for(holds).await.map_err(|_| ended())
     }
 
-    /// Why the cluster cannot be followed at the moment, if it cannot. What is known stays, and grows old.
+    /// The error that currently prevents updates, if any. The layout remains available but becomes stale.
     pub fn trouble(&self) -> Option<Error> {
         self.trouble.borrow().clone()
     }
 }
 
 fn ended() -> Error {
-    Error::Lost("the client that followed the cluster has ended".to_owned())
+    Error::Lost("the cluster watch task has stopped".to_owned())
 }
 
 struct Follower {
@@ -133,40 +133,40 @@ struct Follower {
 }
 
 impl Follower {
-    /// For ever: a cluster may be made later, and a user may be allowed to see it later.
+    /// Retries forever: the cluster may be created, or the user granted access, later.
     async fn run(self) {
-        let mut patience = Patience::new(1);
+        let mut backoff = Backoff::new(1);
         loop {
-            let question = WatchClusterRequest {
+            let message = WatchClusterRequest {
                 cluster: Some(self.cluster.clone()),
                 after_revision: self.layout.borrow().revision,
                 only_node: self.node,
             };
             let call =
                 |channel, request| async move { placement(channel).watch_cluster(request).await };
-            match self.client.ask_member(Ask::STREAM, question, call).await {
-                Ok((turn, stream)) => {
+            match self.client.call_member(CallOptions::STREAM, message, call).await {
+                Ok((cursor, stream)) => {
                     self.trouble.send_replace(None);
                     if self.read(stream).await {
-                        patience.renew();
+                        backoff.reset();
                     }
-                    self.client.pass(turn);
+                    self.client.advance(cursor);
                 }
                 Err(error) => drop(self.trouble.send_replace(Some(error))),
             }
-            sleep(patience.pause()).await;
+            sleep(backoff.next_delay()).await;
         }
     }
 
-    /// Takes in what a stream tells until it ends. Returns whether it told anything.
+    /// Applies the stream's messages until it ends. Returns whether there were any.
     async fn read(&self, mut stream: Streaming<WatchClusterResponse>) -> bool {
-        let mut assembly = Assembly::default();
-        let mut told = false;
+        let mut assembly = PendingUpdate::default();
+        let mut received = false;
         while let Ok(Some(message)) = stream.message().await {
-            told = true;
+            received = true;
             self.layout
-                .send_if_modified(|layout| assembly.take(layout, message));
+                .send_if_modified(|layout| assembly.push(layout, message));
         }
-        told
+        received
     }
 }

@@ -1,14 +1,14 @@
-//! Lists of keys, a page at a time, all of one revision.
+//! Paginated key listing at a single revision.
 
 use super::{Item, Read};
 use crate::Error;
-use crate::client::{ANSWER_BYTES_MAX, Client};
+use crate::client::{RESPONSE_BYTES_MAX, Client};
 use bytes::Bytes;
 use protocol::placement::v1::kv_service_client::KvServiceClient;
 use protocol::placement::v1::{Consistency, ListPrefixRequest};
 
-/// Keys that start with a prefix, in key order, a page at a time. All pages are of the same moment, however long the
-/// reader takes, until that revision is compacted.
+/// Pages of the keys with a prefix, in key order. All pages are read at the same revision, which works until that
+/// revision is compacted.
 ///
 /// ```no_run
 /// # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {
@@ -46,7 +46,7 @@ impl Client {
 }
 
 impl Pages {
-    /// How to read, if not as the session sees it.
+    /// Sets the read consistency. The default is session consistency.
     pub fn read(self, read: Read) -> Pages {
         let request = ListPrefixRequest {
             revision: read.revision,
@@ -59,24 +59,24 @@ impl Pages {
         }
     }
 
-    /// Leaves the values out.
+    /// Omits the values.
     pub fn keys_only(mut self) -> Pages {
         self.request.keys_only = true;
         self
     }
 
-    /// How many keys a page has at most: 1 to 10,000, and 1,000 by default. A page of large values ends earlier.
+    /// Maximum keys per page: 1 to 10,000, default 1,000. A page of large values has fewer.
     pub fn page(mut self, keys: u32) -> Pages {
         self.request.limit = keys;
         self
     }
 
-    /// The revision that the pages are of; 0 before the first one.
+    /// The revision being read; 0 before the first page.
     pub fn revision(&self) -> i64 {
         self.request.revision
     }
 
-    /// The next page, `None` behind the last one. After an error, the same page is asked for again.
+    /// The next page, or `None` after the last. After an error, the next call retries the same page.
     ///
     /// # Errors
     /// [`Error::Refused`] also when the revision was compacted meanwhile.
@@ -85,31 +85,31 @@ impl Pages {
             return Ok(None);
         }
         let read = self.read.at(self.request.revision);
-        let (ask, is_local) = read.ask(self.client.seen());
-        let mut question = self.request.clone();
-        question.set_consistency(match is_local {
+        let (options, is_local) = read.call_options(self.client.seen());
+        let mut message = self.request.clone();
+        message.set_consistency(match is_local {
             true => Consistency::Serializable,
             false => Consistency::Linearizable,
         });
         let call = |channel, request| async move {
             let client = KvServiceClient::new(channel);
-            let mut client = client.max_decoding_message_size(ANSWER_BYTES_MAX);
+            let mut client = client.max_decoding_message_size(RESPONSE_BYTES_MAX);
             client.list_prefix(request).await
         };
-        let answer = self.client.ask(ask, question, call).await?;
-        self.client.saw(answer.revision);
-        self.request.revision = answer.revision;
-        match answer.items.last() {
-            Some(last) if answer.more => self.request.after_key = last.key.clone(),
+        let response = self.client.call(options, message, call).await?;
+        self.client.saw(response.revision);
+        self.request.revision = response.revision;
+        match response.items.last() {
+            Some(last) if response.more => self.request.after_key = last.key.clone(),
             _ => self.is_over = true,
         }
-        if answer.items.is_empty() {
+        if response.items.is_empty() {
             return Ok(None);
         }
-        Ok(Some(answer.items.into_iter().map(Item::from).collect()))
+        Ok(Some(response.items.into_iter().map(Item::from).collect()))
     }
 
-    /// All pages at once. Only for lists that are known to be short.
+    /// Collects all pages. Only for lists known to be short.
     ///
     /// # Errors
     /// As [`Pages::next`].

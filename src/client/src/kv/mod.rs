@@ -1,4 +1,4 @@
-//! Keys and values: single requests. Lists, transactions and the pipeline have files of their own.
+//! Single-key reads and writes. Lists, transactions and the pipeline are in submodules.
 
 mod list;
 mod pipeline;
@@ -6,12 +6,12 @@ mod range;
 mod txn;
 
 pub use list::Pages;
-pub use pipeline::{Answered, Pipeline};
-pub use txn::{Answer, Condition, Operation, Txn, TxnAnswer};
+pub use pipeline::{ResponseFuture, Pipeline};
+pub use txn::{OperationResult, Condition, Operation, Txn, TxnResult};
 
 pub(crate) use range::prefix_end;
 
-use crate::client::{ANSWER_BYTES_MAX, Ask, Client};
+use crate::client::{RESPONSE_BYTES_MAX, CallOptions, Client};
 use crate::{Error, Lease};
 use bytes::Bytes;
 use protocol::etcdserverpb::kv_client::KvClient;
@@ -20,19 +20,19 @@ use protocol::mvccpb::KeyValue;
 use protocol::placement::v1 as native;
 use tonic::transport::Channel;
 
-/// A key with its value and its place in history.
+/// A key with its value and revisions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Item {
     /// The key.
     pub key: Bytes,
-    /// Its value; empty when only keys were asked for.
+    /// The value; empty for a keys-only read.
     pub value: Bytes,
-    /// The revision that made the key.
+    /// The revision that created the key.
     pub create_revision: i64,
-    /// The revision that changed it last: the thing to make a write conditional on.
+    /// The revision that last modified the key. Use it for conditional writes.
     pub mod_revision: i64,
-    /// How often it was written since it was made.
+    /// The number of writes since the key was created.
     pub version: i64,
 }
 
@@ -63,17 +63,17 @@ impl From<native::Item> for Item {
 /// How fresh a read must be.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Consistency {
-    /// Holds everything that this client has written, and nothing older than what it has read: what one client expects
-    /// of one server, at the cost of a local read on any member. It may miss what another client wrote a moment ago.
+    /// Monotonic reads that see this client's own writes, at the cost of a local read on any member. May miss another
+    /// client's most recent writes.
     #[default]
     Session,
-    /// Holds everything that was acknowledged to anybody before the read began. Costs a round among the members.
+    /// Sees every write acknowledged before the read began. Costs a quorum round trip.
     Linearizable,
-    /// As the member that is asked has it, perhaps old. Answered also while there is no leader.
+    /// The member's local state, possibly stale. Works without a leader.
     Local,
 }
 
-/// How to read.
+/// Read options.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct Read {
@@ -82,7 +82,7 @@ pub struct Read {
 }
 
 impl Read {
-    /// With a consistency other than [`Consistency::Session`].
+    /// Selects a consistency level. The default is [`Consistency::Session`].
     pub fn with(consistency: Consistency) -> Read {
         Read {
             consistency,
@@ -90,36 +90,36 @@ impl Read {
         }
     }
 
-    /// The store as it was at `revision`, as long as that is not compacted.
+    /// Reads at `revision`, which must not be compacted.
     pub fn at(self, revision: i64) -> Read {
         Read { revision, ..self }
     }
 
-    /// How to ask for it, and whether the member may answer by itself.
-    pub(crate) fn ask(self, seen: i64) -> (Ask, bool) {
+    /// The call options, and whether the read may be served from local state.
+    pub(crate) fn call_options(self, seen: i64) -> (CallOptions, bool) {
         match self.consistency {
-            // The first answer of a session has to come from somebody who knows what is new, and so has one about a
-            // revision that was heard of elsewhere.
-            Consistency::Session if seen >= self.revision.max(1) => (Ask::READ.since(seen), true),
-            Consistency::Session | Consistency::Linearizable => (Ask::READ, false),
-            Consistency::Local => (Ask::READ.since(self.revision), true),
+            // A session's first read must be linearizable, and so must a read at a revision that the session has not
+            // seen.
+            Consistency::Session if seen >= self.revision.max(1) => (CallOptions::IDEMPOTENT.since(seen), true),
+            Consistency::Session | Consistency::Linearizable => (CallOptions::IDEMPOTENT, false),
+            Consistency::Local => (CallOptions::IDEMPOTENT.since(self.revision), true),
         }
     }
 }
 
 pub(crate) fn kv(channel: Channel) -> KvClient<Channel> {
-    KvClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+    KvClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
 impl Client {
-    /// Takes note of what an answer shows, and returns its revision.
-    pub(crate) fn note(&self, header: Option<ResponseHeader>) -> Result<i64, Error> {
-        let revision = header.ok_or_else(|| Error::strange("header"))?.revision;
+    /// Records the revision of a response and returns it.
+    pub(crate) fn observe_header(&self, header: Option<ResponseHeader>) -> Result<i64, Error> {
+        let revision = header.ok_or_else(|| Error::missing_field("header"))?.revision;
         self.saw(revision);
         Ok(revision)
     }
 
-    /// Reads a key, as this client's session sees it: [`Consistency::Session`].
+    /// Reads a key with [`Consistency::Session`].
     ///
     /// ```no_run
     /// # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {
@@ -136,28 +136,28 @@ impl Client {
         self.read(key, Read::default()).await
     }
 
-    /// Reads a key as `read` says.
+    /// Reads a key with the given options.
     ///
     /// # Errors
     /// As [`Client::get`].
     pub async fn read(&self, key: impl Into<Bytes>, read: Read) -> Result<Option<Item>, Error> {
-        let (ask, serializable) = read.ask(self.seen());
-        let question = RangeRequest {
+        let (options, serializable) = read.call_options(self.seen());
+        let message = RangeRequest {
             key: key.into(),
             revision: read.revision,
             serializable,
             ..RangeRequest::default()
         };
         let call = |channel, request| async move { kv(channel).range(request).await };
-        let answer = self.ask(ask, question, call).await?;
-        self.note(answer.header)?;
-        Ok(answer.kvs.into_iter().next().map(Item::from))
+        let response = self.call(options, message, call).await?;
+        self.observe_header(response.header)?;
+        Ok(response.kvs.into_iter().next().map(Item::from))
     }
 
-    /// Writes a key, and returns the revision of the store that holds it.
+    /// Writes a key and returns the revision of the write.
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`] when nobody said whether it was written.
+    /// [`Error::OutcomeUnknown`] if the write may or may not have been applied.
     pub async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<i64, Error> {
         self.write(key.into(), value.into(), 0).await
     }
@@ -176,32 +176,32 @@ impl Client {
     }
 
     async fn write(&self, key: Bytes, value: Bytes, lease: i64) -> Result<i64, Error> {
-        let question = PutRequest {
+        let message = PutRequest {
             key,
             value,
             lease,
             ..PutRequest::default()
         };
         let call = |channel, request| async move { kv(channel).put(request).await };
-        let answer = self.ask(Ask::WRITE, question, call).await?;
-        self.note(answer.header)
+        let response = self.call(CallOptions::AT_MOST_ONCE, message, call).await?;
+        self.observe_header(response.header)
     }
 
-    /// Writes a key if `mod_revision` is still what changed it last; 0 means that it must not exist. Returns the new
-    /// revision, or `None` if somebody else was faster.
+    /// Writes a key if its modification revision is still `mod_revision`; 0 requires that it does not exist. Returns
+    /// the new revision, or `None` if the condition failed.
     ///
     /// ```no_run
     /// # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {
     /// let first = client.put_if("owner", "me", 0).await?;
-    /// assert!(first.is_some(), "there was none");
+    /// assert!(first.is_some(), "the key was absent");
     /// assert_eq!(client.put_if("owner", "you", 0).await?, None);
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// As [`Client::put`]. After an unknown outcome it does no harm to ask again; if the key was changed then, read
-    /// it to see whether the first attempt did that.
+    /// As [`Client::put`]. Safe to retry after an unknown outcome; if the condition then fails, read the key to see
+    /// whether the first attempt succeeded.
     pub async fn put_if(
         &self,
         key: impl Into<Bytes>,
@@ -212,11 +212,11 @@ impl Client {
         let txn = Txn::new()
             .when(Condition::unchanged_since(key.clone(), mod_revision))
             .then(Operation::put(key, value));
-        let answer = self.txn(txn).await?;
-        Ok(answer.succeeded.then_some(answer.revision))
+        let response = self.txn(txn).await?;
+        Ok(response.succeeded.then_some(response.revision))
     }
 
-    /// Deletes a key. Returns whether there was one.
+    /// Deletes a key. Returns whether it existed.
     ///
     /// # Errors
     /// As [`Client::put`].
@@ -235,15 +235,15 @@ impl Client {
     }
 
     async fn delete_range(&self, key: Bytes, range_end: Bytes) -> Result<u64, Error> {
-        let question = DeleteRangeRequest {
+        let message = DeleteRangeRequest {
             key,
             range_end,
             prev_kv: false,
         };
         let call = |channel, request| async move { kv(channel).delete_range(request).await };
-        let answer = self.ask(Ask::WRITE, question, call).await?;
-        self.note(answer.header)?;
-        Ok(u64::try_from(answer.deleted).unwrap_or(0))
+        let response = self.call(CallOptions::AT_MOST_ONCE, message, call).await?;
+        self.observe_header(response.header)?;
+        Ok(u64::try_from(response.deleted).unwrap_or(0))
     }
 }
 
@@ -252,21 +252,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_begins_with_what_is_new_and_never_goes_back() {
-        let asked = |read: Read, seen| {
-            let (ask, serializable) = read.ask(seen);
-            (format!("{ask:?}").contains("min_revision: 7"), serializable)
+    fn session_starts_linearizable_then_reads_locally() {
+        let options_for = |read: Read, seen| {
+            let (options, serializable) = read.call_options(seen);
+            (format!("{options:?}").contains("min_revision: 7"), serializable)
         };
-        assert_eq!(asked(Read::default(), 0), (false, false));
-        assert_eq!(asked(Read::default(), 7), (true, true));
+        assert_eq!(options_for(Read::default(), 0), (false, false));
+        assert_eq!(options_for(Read::default(), 7), (true, true));
         assert_eq!(
-            asked(Read::with(Consistency::Linearizable), 7),
+            options_for(Read::with(Consistency::Linearizable), 7),
             (false, false)
         );
-        assert_eq!(asked(Read::with(Consistency::Local), 7), (false, true));
-        // A member that lags waits for a revision that is asked for by name.
-        assert_eq!(asked(Read::with(Consistency::Local).at(7), 9), (true, true));
-        // One that was heard of elsewhere is there, or never was: whoever knows what is new can tell.
-        assert_eq!(asked(Read::default().at(7), 5), (false, false));
+        assert_eq!(options_for(Read::with(Consistency::Local), 7), (false, true));
+        // A lagging member waits for an explicitly requested revision.
+        assert_eq!(options_for(Read::with(Consistency::Local).at(7), 9), (true, true));
+        // Only a linearizable read can tell whether an unseen revision exists.
+        assert_eq!(options_for(Read::default().at(7), 5), (false, false));
     }
 }

@@ -2,9 +2,9 @@
 
 use super::Item;
 use crate::Error;
-use crate::client::{ANSWER_BYTES_MAX, Ask, Client, refused};
-use crate::members::Turn;
-use crate::verdict::{self, Verdict};
+use crate::client::{RESPONSE_BYTES_MAX, CallOptions, Client, refused};
+use crate::members::MemberCursor;
+use crate::retry::{self, RetryDecision};
 use bytes::Bytes;
 use protocol::placement::v1::kv_service_client::KvServiceClient;
 use protocol::placement::v1::operation::Operation as Kind;
@@ -20,18 +20,18 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status, Streaming};
 
-/// Operations that wait to be sent. Whoever adds more waits for room.
+/// Capacity of the send queue. Callers wait when it is full.
 const QUEUE: usize = 1024;
-/// Operations sent and not answered: what the center reads ahead by default, and as many under way.
+/// Maximum operations awaiting a response: the center's default read-ahead, plus as many in transit.
 const IN_FLIGHT_MAX: usize = 2048;
-/// Operations of one message.
+/// Maximum operations per message.
 const BATCH_MAX: usize = 256;
 
 /// Many operations in flight on one stream.
 ///
-/// Writes take effect in the order in which they were added. When a connection breaks, what was sent on it and not
-/// answered fails (writes with [`Error::OutcomeUnknown`]), and what follows goes over another one. It does so, too, once
-/// an operation has failed because the member has no leader, or does not know any more who asks.
+/// Writes take effect in the order they were added. When a connection breaks, its unanswered operations fail (writes
+/// with [`Error::OutcomeUnknown`]) and later ones use a new connection. The pipeline also reconnects after an operation
+/// fails because the member has no leader or the token has expired.
 ///
 /// ```no_run
 /// # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {
@@ -54,50 +54,51 @@ pub struct Pipeline {
 #[derive(Debug)]
 struct Job {
     operation: Kind,
-    answer: Answer,
+    response: ResultSender,
 }
 
-type Answer = oneshot::Sender<Result<Reply, Error>>;
+type ResultSender = oneshot::Sender<Result<Reply, Error>>;
 
-/// The answer to one operation of a [`Pipeline`], which was sent or will be, whether or not anybody awaits this.
+/// The future result of a [`Pipeline`] operation. The operation is sent whether or not this is awaited.
 #[derive(Debug)]
-#[must_use = "only the answer tells whether it was done"]
-pub struct Answered<T> {
-    answer: oneshot::Receiver<Result<Reply, Error>>,
+#[must_use = "await it to learn whether the operation succeeded"]
+pub struct ResponseFuture<T> {
+    response: oneshot::Receiver<Result<Reply, Error>>,
     read: fn(Reply) -> Option<T>,
 }
 
-impl<T> Future for Answered<T> {
+impl<T> Future for ResponseFuture<T> {
     type Output = Result<T, Error>;
 
     fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Result<T, Error>> {
-        let answer = ready!(Pin::new(&mut self.answer).poll(task));
-        let answer = answer.unwrap_or_else(|_| Err(unknown("the pipeline has ended")));
+        let response = ready!(Pin::new(&mut self.answer).poll(task));
+        let response = response.unwrap_or_else(|_| Err(unknown("the pipeline has ended")));
         let read = self.read;
-        Poll::Ready(answer.and_then(|reply| read(reply).ok_or_else(|| Error::strange("result"))))
+        Poll::Ready(response.and_then(|reply| read(reply).ok_or_else(|| Error::missing_field("result"))))
     }
 }
 
 impl Client {
-    /// Opens a pipeline. It connects with its first operation, and ends when it is dropped and all is answered.
+    /// Opens a pipeline. It connects on the first operation, and closes once it is dropped and all responses have
+    /// arrived.
     pub fn pipeline(&self) -> Pipeline {
         let (jobs, waiting) = mpsc::channel(QUEUE);
         let client = self.clone();
-        self.keep(async move { run(&client, waiting).await });
+        self.spawn(async move { run(&client, waiting).await });
         Pipeline { jobs }
     }
 }
 
 impl Pipeline {
-    /// Writes a key. Returns as soon as there is room for the operation; its answer is the revision of the write.
+    /// Writes a key. Returns once the operation is queued; the returned future yields the revision of the write.
     ///
     /// # Errors
-    /// None of the operation itself: those come with the answer.
+    /// [`Error::Lost`] if the pipeline has ended. Errors of the operation come from the returned future.
     pub async fn put(
         &self,
         key: impl Into<Bytes>,
         value: impl Into<Bytes>,
-    ) -> Result<Answered<i64>, Error> {
+    ) -> Result<ResponseFuture<i64>, Error> {
         let set = set(key.into(), value.into(), None);
         self.add(set, |reply| match reply {
             Reply::Set(set) => Some(set.revision),
@@ -106,7 +107,7 @@ impl Pipeline {
         .await
     }
 
-    /// Writes a key if `mod_revision` is still what changed it last, as [`Client::put_if`] does.
+    /// Writes a key if its modification revision is still `mod_revision`, like [`Client::put_if`].
     ///
     /// # Errors
     /// As [`Pipeline::put`].
@@ -115,7 +116,7 @@ impl Pipeline {
         key: impl Into<Bytes>,
         value: impl Into<Bytes>,
         mod_revision: i64,
-    ) -> Result<Answered<Option<i64>>, Error> {
+    ) -> Result<ResponseFuture<Option<i64>>, Error> {
         let set = set(key.into(), value.into(), Some(mod_revision));
         self.add(set, |reply| match reply {
             Reply::Set(set) => Some(set.written.then_some(set.revision)),
@@ -124,11 +125,11 @@ impl Pipeline {
         .await
     }
 
-    /// Deletes a key. The answer tells whether there was one.
+    /// Deletes a key. The result is whether it existed.
     ///
     /// # Errors
     /// As [`Pipeline::put`].
-    pub async fn delete(&self, key: impl Into<Bytes>) -> Result<Answered<bool>, Error> {
+    pub async fn delete(&self, key: impl Into<Bytes>) -> Result<ResponseFuture<bool>, Error> {
         let delete = Kind::Delete(DeleteRequest {
             key: key.into(),
             expected_mod_revision: None,
@@ -140,11 +141,11 @@ impl Pipeline {
         .await
     }
 
-    /// Reads a key, with every write in it that was added to this pipeline before.
+    /// Reads a key. Sees all writes added to this pipeline earlier.
     ///
     /// # Errors
     /// As [`Pipeline::put`].
-    pub async fn get(&self, key: impl Into<Bytes>) -> Result<Answered<Option<Item>>, Error> {
+    pub async fn get(&self, key: impl Into<Bytes>) -> Result<ResponseFuture<Option<Item>>, Error> {
         let get = Kind::Get(GetRequest {
             key: key.into(),
             ..GetRequest::default()
@@ -160,13 +161,13 @@ impl Pipeline {
         &self,
         operation: Kind,
         read: fn(Reply) -> Option<T>,
-    ) -> Result<Answered<T>, Error> {
-        let (answer, answered) = oneshot::channel();
-        let job = Job { operation, answer };
+    ) -> Result<ResponseFuture<T>, Error> {
+        let (response, receiver) = oneshot::channel();
+        let job = Job { operation, response };
         let added = self.jobs.send(job).await;
         added.map_err(|_| Error::Lost("the pipeline has ended".to_owned()))?;
-        Ok(Answered {
-            answer: answered,
+        Ok(ResponseFuture {
+            response: receiver,
             read,
         })
     }
@@ -180,25 +181,25 @@ fn set(key: Bytes, value: Bytes, expected_mod_revision: Option<i64>) -> Kind {
     })
 }
 
-/// Opens a stream whenever there is something to send, for as long as anybody may add to it.
+/// Opens a stream whenever there is work, until the pipeline is dropped.
 async fn run(client: &Client, mut jobs: mpsc::Receiver<Job>) {
     while let Some(first) = jobs.recv().await {
         match open(client).await {
-            Ok((turn, (messages, answers))) => {
-                let mut flight = Flight {
+            Ok((cursor, (messages, responses))) => {
+                let mut flight = InFlight {
                     client,
                     next: None,
                     waiting: VecDeque::new(),
-                    is_spent: false,
+                    must_reconnect: false,
                 };
-                flight.load(first, &mut jobs);
-                let end = flight.go(&messages, answers, &mut jobs).await;
+                flight.fill_batch(first, &mut jobs);
+                let end = flight.drive(&messages, responses, &mut jobs).await;
                 flight.fail(&end);
                 if end.code() != Code::Ok {
-                    client.pass(turn);
+                    client.advance(cursor);
                 }
             }
-            // Nothing was sent, so all that waits can be told the same.
+            // Nothing was sent, so all queued operations fail with the same error.
             Err(error) => {
                 let _ = first.answer.send(Err(error.clone()));
                 while let Ok(job) = jobs.try_recv() {
@@ -211,50 +212,50 @@ async fn run(client: &Client, mut jobs: mpsc::Receiver<Job>) {
 
 type Opened = (mpsc::Sender<PipelineRequest>, Streaming<PipelineResponse>);
 
-/// Opens a stream. Its first message follows once it is open, so that a failure means that nothing was sent.
-async fn open(client: &Client) -> Result<(Turn, Opened), Error> {
+/// Opens a stream without sending an operation, so a failure means that nothing was applied.
+async fn open(client: &Client) -> Result<(MemberCursor, Opened), Error> {
     let call = |channel, request: Request<()>| async move {
         let (messages, outgoing) = mpsc::channel(1);
         let request = request.map(|()| ReceiverStream::new(outgoing));
         let client = KvServiceClient::new(channel);
-        let mut client = client.max_decoding_message_size(ANSWER_BYTES_MAX);
-        let answers = client.pipeline(request).await?;
-        Ok(answers.map(|answers| (messages, answers)))
+        let mut client = client.max_decoding_message_size(RESPONSE_BYTES_MAX);
+        let responses = client.pipeline(request).await?;
+        Ok(responses.map(|responses| (messages, responses)))
     };
-    client.ask_member(Ask::STREAM, (), call).await
+    client.call_member(CallOptions::STREAM, (), call).await
 }
 
-/// What is under way on one stream.
-struct Flight<'a> {
+/// The operations in flight on one stream.
+struct InFlight<'a> {
     client: &'a Client,
-    /// Put together, and not sent yet.
+    /// The next batch to send.
     next: Option<PipelineRequest>,
-    /// Those who wait for an answer, in the order of their operations.
+    /// Operations awaiting a response, in order.
     waiting: VecDeque<Waiting>,
-    /// An operation has failed for a reason that those behind it would fail for, too.
-    is_spent: bool,
+    /// An operation failed for a reason that would fail later ones too.
+    must_reconnect: bool,
 }
 
 struct Waiting {
     writes: bool,
-    answer: Answer,
+    response: ResultSender,
 }
 
-/// What happens next on a stream.
+/// The next event on a stream.
 enum Event {
-    Answers(Result<Option<PipelineResponse>, Status>),
+    Response(Result<Option<PipelineResponse>, Status>),
     Job(Option<Job>),
     Sent,
 }
 
-impl Flight<'_> {
-    /// Puts together a message of all that waits.
-    fn load(&mut self, first: Job, jobs: &mut mpsc::Receiver<Job>) {
+impl InFlight<'_> {
+    /// Builds a batch from the queued operations.
+    fn fill_batch(&mut self, first: Job, jobs: &mut mpsc::Receiver<Job>) {
         let mut operations = Vec::new();
         let mut job = Some(first);
-        while let Some(Job { operation, answer }) = job {
+        while let Some(Job { operation, response }) = job {
             let writes = matches!(operation, Kind::Set(_) | Kind::Delete(_));
-            self.waiting.push_back(Waiting { writes, answer });
+            self.waiting.push_back(Waiting { writes, response });
             operations.push(Operation {
                 operation: Some(operation),
             });
@@ -264,21 +265,22 @@ impl Flight<'_> {
         self.next = Some(PipelineRequest { operations });
     }
 
-    /// Sends and receives until the stream ends, or until all is answered and nobody can add anything, or should.
-    async fn go(
+    /// Sends and receives until the stream ends, or until nothing is in flight and the pipeline is closed or the stream
+    /// must be replaced.
+    async fn drive(
         &mut self,
         messages: &mpsc::Sender<PipelineRequest>,
-        mut answers: Streaming<PipelineResponse>,
+        mut responses: Streaming<PipelineResponse>,
         jobs: &mut mpsc::Receiver<Job>,
     ) -> Status {
         let mut is_closed = false;
         loop {
             let has_room = self.next.is_none() && self.waiting.len() < IN_FLIGHT_MAX;
-            let takes = !is_closed && !self.is_spent && has_room;
-            // Every arm can be dropped and waited for again.
+            let takes = !is_closed && !self.must_reconnect && has_room;
+            // Every branch is cancel safe.
             let event = tokio::select! {
                 biased;
-                message = answers.message() => Event::Answers(message),
+                message = responses.message() => Event::Response(message),
                 permit = messages.reserve(), if self.next.is_some() => {
                     if let (Ok(permit), Some(next)) = (permit, self.next.take()) {
                         permit.send(next);
@@ -288,14 +290,14 @@ impl Flight<'_> {
                 job = jobs.recv(), if takes => Event::Job(job),
             };
             match event {
-                Event::Answers(Ok(Some(message))) => self.answered(message.results),
-                Event::Answers(Ok(None)) => return Status::unavailable("the stream has ended"),
-                Event::Answers(Err(status)) => return status,
-                Event::Job(Some(job)) => self.load(job, jobs),
+                Event::Response(Ok(Some(message))) => self.handle_results(message.results),
+                Event::Response(Ok(None)) => return Status::unavailable("the stream has ended"),
+                Event::Response(Err(status)) => return status,
+                Event::Job(Some(job)) => self.fill_batch(job, jobs),
                 Event::Job(None) => is_closed = true,
                 Event::Sent => {}
             }
-            if self.waiting.is_empty() && self.is_spent {
+            if self.waiting.is_empty() && self.must_reconnect {
                 return Status::unavailable("the member cannot serve");
             }
             if self.waiting.is_empty() && is_closed {
@@ -304,9 +306,9 @@ impl Flight<'_> {
         }
     }
 
-    fn answered(&mut self, results: Vec<OperationResult>) {
+    fn handle_results(&mut self, results: Vec<OperationResult>) {
         for result in results {
-            let Some(Waiting { answer, .. }) = self.waiting.pop_front() else {
+            let Some(Waiting { response, .. }) = self.waiting.pop_front() else {
                 return;
             };
             let result = match result.result {
@@ -315,24 +317,24 @@ impl Flight<'_> {
                     self.client.saw(revision(&reply));
                     Ok(reply)
                 }
-                None => Err(Error::strange("result")),
+                None => Err(Error::missing_field("result")),
             };
             let is_refused = matches!(result, Err(Error::Refused { .. }));
-            self.is_spent |= result.is_err() && !is_refused;
-            // Nobody has to wait for an answer.
-            let _ = answer.send(result);
+            self.must_reconnect |= result.is_err() && !is_refused;
+            // The caller may have dropped the future.
+            let _ = response.send(result);
         }
     }
 
-    /// Tells everybody who still waits that no answer will come.
+    /// Fails all operations that still await a response.
     fn fail(&mut self, end: &Status) {
-        let message = verdict::text(end);
-        for Waiting { writes, answer } in self.waiting.drain(..) {
+        let message = retry::text(end);
+        for Waiting { writes, response } in self.waiting.drain(..) {
             let error = match writes {
                 true => unknown(&message),
                 false => unavailable(&message),
             };
-            let _ = answer.send(Err(error));
+            let _ = response.send(Err(error));
         }
     }
 }
@@ -347,15 +349,15 @@ fn revision(reply: &Reply) -> i64 {
     }
 }
 
-/// An operation that was answered with an error.
+/// Converts an operation's error.
 fn failed(error: OperationError) -> Error {
     if error.outcome() == wire::Outcome::Unknown {
         return unknown(&error.message);
     }
     let status = Status::new(Code::from(error.code), error.message);
-    match verdict::not_applied(&status) {
-        Verdict::Refused => refused(&status),
-        // The next stream begins with a login, if that is what is missing.
+    match retry::not_applied(&status) {
+        RetryDecision::Refused => refused(&status),
+        // The next stream logs in again if necessary.
         _ => unavailable(status.message()),
     }
 }
@@ -380,7 +382,7 @@ mod tests {
     use crate::Outcome;
 
     #[test]
-    fn the_error_of_an_operation_says_what_became_of_it() {
+    fn operation_error_maps_to_outcome() {
         let error = |code: Code, message: &str, outcome: wire::Outcome| {
             failed(OperationError {
                 code: code.into(),

@@ -1,8 +1,8 @@
-//! Ranges of keys as the store has them. Pure.
+//! Key ranges in etcd's representation. Pure.
 
 use bytes::Bytes;
 
-/// Stands for no end, and for the first of all keys.
+/// As a range end, unbounded; as a start, the first key.
 const ZERO: Bytes = Bytes::from_static(b"\0");
 
 /// First key and exclusive end of all keys that start with `prefix`; every key for an empty one.
@@ -14,7 +14,7 @@ pub(crate) fn of_prefix(prefix: Bytes) -> (Bytes, Bytes) {
     }
 }
 
-/// The first key behind all keys that start with `prefix`, or what stands for no end.
+/// The first key after all keys with `prefix`, or [`ZERO`] if there is none.
 pub(crate) fn prefix_end(prefix: &[u8]) -> Bytes {
     let Some(last) = prefix.iter().rposition(|byte| *byte != u8::MAX) else {
         return ZERO;
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prefix_ends_where_the_next_one_begins() {
+    fn prefix_maps_to_range() {
         let cases: [(&'static [u8], &[u8], &[u8]); 5] = [
             (b"a/", b"a/", b"a0"),
             (b"a\xff", b"a\xff", b"b"),

@@ -1,7 +1,7 @@
-//! Transactions: conditions, and what is done if they hold, or if they do not, in one revision.
+//! Transactions: conditions with a success and a failure branch, applied atomically.
 
 use super::{Item, kv, range};
-use crate::client::{Ask, Client};
+use crate::client::{CallOptions, Client};
 use crate::{Error, Lease};
 use bytes::Bytes;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -11,7 +11,7 @@ use protocol::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseOp, TxnRequest,
 };
 
-/// A transaction to be made.
+/// A transaction builder.
 ///
 /// ```no_run
 /// # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {
@@ -32,30 +32,30 @@ use protocol::etcdserverpb::{
 pub struct Txn(TxnRequest);
 
 impl Txn {
-    /// Without conditions, which always holds.
+    /// An empty transaction. Without conditions it always succeeds.
     pub fn new() -> Txn {
         Txn::default()
     }
 
-    /// One more condition. All of them must hold.
+    /// Adds a condition. All conditions must hold.
     pub fn when(mut self, condition: Condition) -> Txn {
         self.0.compare.push(condition.0);
         self
     }
 
-    /// One more thing to do if the conditions hold.
+    /// Adds an operation to run if the conditions hold.
     pub fn then(mut self, operation: Operation) -> Txn {
         self.0.success.push(operation.0);
         self
     }
 
-    /// One more thing to do if they do not.
+    /// Adds an operation to run if they do not.
     pub fn otherwise(mut self, operation: Operation) -> Txn {
         self.0.failure.push(operation.0);
         self
     }
 
-    /// Whether nothing in it writes, so that it can be asked twice.
+    /// Whether the transaction is read-only, and so safe to retry.
     fn only_reads(&self) -> bool {
         let reads =
             |operation: &RequestOp| matches!(operation.request, Some(Request::RequestRange(_)));
@@ -63,7 +63,7 @@ impl Txn {
     }
 }
 
-/// Something about a key that must hold.
+/// A condition on a key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Condition(Compare);
 
@@ -90,7 +90,7 @@ impl Condition {
         Condition::new(key, CompareTarget::Create, TargetUnion::CreateRevision(0))
     }
 
-    /// The key was changed last at this revision; 0 means that it does not exist.
+    /// The key was last modified at this revision; 0 means that it does not exist.
     pub fn unchanged_since(key: impl Into<Bytes>, mod_revision: i64) -> Condition {
         Condition::new(
             key,
@@ -99,7 +99,7 @@ impl Condition {
         )
     }
 
-    /// The key is still the one that this revision made.
+    /// The key was created at this revision.
     pub fn created_at(key: impl Into<Bytes>, create_revision: i64) -> Condition {
         let value = TargetUnion::CreateRevision(create_revision);
         Condition::new(key, CompareTarget::Create, value)
@@ -111,7 +111,7 @@ impl Condition {
     }
 }
 
-/// Something to do in a transaction.
+/// An operation in a transaction.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Operation(RequestOp);
 
@@ -178,22 +178,22 @@ impl Operation {
     }
 }
 
-/// What a transaction has done.
+/// The result of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct TxnAnswer {
-    /// Revision of the store: of the transaction itself if it has changed anything.
+pub struct TxnResult {
+    /// The store's revision, which is the transaction's own if it changed anything.
     pub revision: i64,
     /// Whether the conditions held.
     pub succeeded: bool,
-    /// One for each operation that was run, in their order.
-    pub answers: Vec<Answer>,
+    /// One result per executed operation, in order.
+    pub answers: Vec<OperationResult>,
 }
 
-/// What one operation of a transaction answers.
+/// The result of one operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Answer {
+pub enum OperationResult {
     /// A key was written.
     Put,
     /// The keys that were read.
@@ -203,36 +203,36 @@ pub enum Answer {
 }
 
 impl Client {
-    /// Makes a transaction.
+    /// Executes a transaction.
     ///
     /// # Errors
     /// As [`Client::put`].
-    pub async fn txn(&self, txn: Txn) -> Result<TxnAnswer, Error> {
-        let ask = match txn.only_reads() {
-            true => Ask::READ,
-            false => Ask::WRITE,
+    pub async fn txn(&self, txn: Txn) -> Result<TxnResult, Error> {
+        let options = match txn.only_reads() {
+            true => CallOptions::IDEMPOTENT,
+            false => CallOptions::AT_MOST_ONCE,
         };
         let call = |channel, request| async move { kv(channel).txn(request).await };
-        let answer = self.ask(ask, txn.0, call).await?;
-        let answers = answer.responses.into_iter().map(read);
-        Ok(TxnAnswer {
-            revision: self.note(answer.header)?,
-            succeeded: answer.succeeded,
+        let response = self.call(options, txn.0, call).await?;
+        let answers = response.responses.into_iter().map(read);
+        Ok(TxnResult {
+            revision: self.observe_header(response.header)?,
+            succeeded: response.succeeded,
             answers: answers.collect::<Result<_, Error>>()?,
         })
     }
 }
 
-fn read(operation: ResponseOp) -> Result<Answer, Error> {
+fn read(operation: ResponseOp) -> Result<OperationResult, Error> {
     match operation.response {
-        Some(Response::ResponsePut(_)) => Ok(Answer::Put),
+        Some(Response::ResponsePut(_)) => Ok(OperationResult::Put),
         Some(Response::ResponseRange(range)) => {
-            Ok(Answer::Got(range.kvs.into_iter().map(Item::from).collect()))
+            Ok(OperationResult::Got(range.kvs.into_iter().map(Item::from).collect()))
         }
         Some(Response::ResponseDeleteRange(delete)) => {
-            Ok(Answer::Deleted(u64::try_from(delete.deleted).unwrap_or(0)))
+            Ok(OperationResult::Deleted(u64::try_from(delete.deleted).unwrap_or(0)))
         }
-        Some(Response::ResponseTxn(_)) | None => Err(Error::strange("answer to an operation")),
+        Some(Response::ResponseTxn(_)) | None => Err(Error::missing_field("operation result")),
     }
 }
 
@@ -241,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_transaction_that_reads_is_asked_twice() {
+    fn only_read_only_txn_is_idempotent() {
         let reads = Txn::new()
             .when(Condition::exists("a"))
             .then(Operation::get("a"))
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_say_what_they_are_called() {
+    fn conditions_map_to_compares() {
         let Condition(exists) = Condition::exists("a");
         assert_eq!(exists.result(), CompareResult::NotEqual);
         assert_eq!(exists.target_union, Some(TargetUnion::CreateRevision(0)));

@@ -1,19 +1,19 @@
-//! Names, locks and elections: what one owner has at a time.
+//! Claims: names, locks and elections, each held by one owner at a time.
 
 use super::{Claim, Entry, Filter, Holder, Owner, Registry, coordination, entry};
 use crate::Error;
-use crate::client::Ask;
+use crate::client::CallOptions;
 use protocol::placement::v1::{self as wire, AcquireRequest, ReleaseRequest};
 use std::time::Duration;
 
-/// What kind of claim. The three differ in nothing but what they are for.
+/// The kind of a claim. All three behave the same and differ only in purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Who is found under a name.
+    /// A unique name.
     Name,
-    /// Who may use something.
+    /// Exclusive use of a resource.
     Lock,
-    /// Who leads.
+    /// A leadership.
     Election,
 }
 
@@ -27,20 +27,20 @@ impl From<Kind> for wire::Kind {
     }
 }
 
-/// The answer to a claim: who has it now.
+/// The result of a claim: its current holder.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Claimed {
-    /// Whether it is the one who asked.
+    /// Whether the caller holds it.
     pub is_ours: bool,
-    /// Who has it, and what others should know of him.
+    /// The holder and its published value.
     pub holder: Holder,
-    /// Fencing token of whoever has it: greater each time the claim changes hands.
+    /// The holder's fencing token. Increases whenever the holder changes.
     pub token: u64,
 }
 
 impl Registry {
-    /// Registers a unique name. A no is an answer, too: it tells who has the name.
+    /// Registers a unique name. If it is taken, the result identifies the holder.
     ///
     /// # Errors
     /// [`Error::Refused`], also when the owner is not alive, and [`Error::Unavailable`].
@@ -54,7 +54,7 @@ impl Registry {
         self.acquire(Kind::Name, name, holder, Duration::ZERO).await
     }
 
-    /// Who is found under a name.
+    /// Looks up the holder of a name.
     ///
     /// # Errors
     /// [`Error::Refused`] and [`Error::Unavailable`].
@@ -62,7 +62,7 @@ impl Registry {
         self.claim(Kind::Name, name).await
     }
 
-    /// Gives up a name. Returns whether the owner had it.
+    /// Releases a name. Returns whether the owner held it.
     ///
     /// # Errors
     /// [`Error::Refused`] and [`Error::Unavailable`].
@@ -75,7 +75,7 @@ impl Registry {
         self.release(Kind::Name, name, holder).await
     }
 
-    /// Who has a claim.
+    /// Looks up the holder of a claim.
     ///
     /// # Errors
     /// [`Error::Refused`] and [`Error::Unavailable`].
@@ -91,67 +91,67 @@ impl Registry {
                 entry: Some(entry::Entry::Claim(claim)),
             }) => Ok(Some(claim)),
             None => Ok(None),
-            Some(_) => Err(Error::strange("claim")),
+            Some(_) => Err(Error::missing_field("claim")),
         }
     }
 
-    /// Takes a claim, and waits in the queue for `patience` if somebody else has it. Asked again by its holder, nothing
-    /// changes but the value.
+    /// Acquires a claim, queueing for up to `wait` if it is taken. If the caller already holds it, only the value is
+    /// updated.
     ///
-    /// Dropping the future gives nothing back: the place in the queue is kept, and has the claim when its turn comes,
-    /// although nobody hears of it. [`Registry::release`] it then.
+    /// Dropping the future does not leave the queue: the claim is still granted when its turn comes, without notice.
+    /// Call [`Registry::release`] in that case.
     ///
     /// # Errors
-    /// [`Error::Refused`] and [`Error::Unavailable`]. After the latter the place in the queue may be kept, too: ask
-    /// again, or [`Registry::release`] it.
+    /// [`Error::Refused`] and [`Error::Unavailable`]. After the latter the caller may still be queued: retry, or call
+    /// [`Registry::release`].
     pub async fn acquire(
         &self,
         kind: Kind,
         name: &str,
         holder: Holder,
-        patience: Duration,
+        wait: Duration,
     ) -> Result<Claimed, Error> {
-        let question = AcquireRequest {
+        let message = AcquireRequest {
             cluster: self.name(),
             kind: wire::Kind::from(kind).into(),
             name: name.to_owned(),
             holder: Some(holder),
-            wait_ms: u64::try_from(patience.as_millis()).unwrap_or(u64::MAX),
+            wait_ms: u64::try_from(wait.as_millis()).unwrap_or(u64::MAX),
             hold_ms: 0,
         };
-        // Beyond the wait, the answer may take as long as any other.
-        let time = patience.saturating_add(self.client.deadline());
-        let asked = self.client.ask(
-            Ask::TURN.within(time),
-            question,
+        // Allow the normal deadline on top of the wait.
+        let time = wait.saturating_add(self.client.deadline());
+        let pending = self.client.call(
+            CallOptions::BLOCKING.within(time),
+            message,
             |channel, request| async move { coordination(channel).acquire(request).await },
         );
-        let answer = asked.await?;
-        let claim = answer.claim.unwrap_or_default();
+        let response = pending.await?;
+        let claim = response.claim.unwrap_or_default();
         Ok(Claimed {
-            is_ours: answer.acquired,
+            is_ours: response.acquired,
             holder: claim.holder.unwrap_or_default(),
             token: claim.token,
         })
     }
 
-    /// Gives back a claim, or the place in its queue. Returns whether there was either.
+    /// Releases a claim or leaves its queue. Returns whether the holder held it or was queued.
     ///
     /// # Errors
     /// [`Error::Refused`] and [`Error::Unavailable`].
     pub async fn release(&self, kind: Kind, name: &str, holder: Holder) -> Result<bool, Error> {
-        let question = ReleaseRequest {
+        let message = ReleaseRequest {
             cluster: self.name(),
             kind: wire::Kind::from(kind).into(),
             name: name.to_owned(),
             holder: Some(holder),
             token: 0,
         };
-        let asked = self
+        let pending = self
             .client
-            .ask(Ask::WRITE, question, |channel, request| async move {
+            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
                 coordination(channel).release(request).await
             });
-        Ok(asked.await?.released)
+        Ok(pending.await?.released)
     }
 }

@@ -1,8 +1,8 @@
-//! What concerns all nodes of a cluster: counters, broadcasts, restarts.
+//! Cluster-wide operations: counters, broadcasts and rolling restarts.
 
-use super::{Broadcast, Entry, Event, Filter, Registry, Restart, Told, coordination, entry};
+use super::{Broadcast, Entry, Event, Filter, Registry, Restart, Update, coordination, entry};
 use crate::broker::Broker;
-use crate::client::Ask;
+use crate::client::CallOptions;
 use crate::{Error, cluster};
 use protocol::placement::v1::{
     AcknowledgeRequest, AddCounterRequest, Kind, PublishRequest, Session, StartRestartRequest,
@@ -11,78 +11,78 @@ use protocol::placement::v1::{
 use std::time::Duration;
 
 impl Registry {
-    /// Adds to a counter, and returns what it is then. One that nobody has added to is 0.
+    /// Adds to a counter and returns the new value. Counters start at 0.
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`]: it may have been counted.
+    /// [`Error::OutcomeUnknown`]: the addition may have been applied.
     pub async fn add(&self, counter: &str, add: i64) -> Result<i64, Error> {
         self.count(counter, add, None).await
     }
 
-    /// Adds to a counter that has the value `expected`.
+    /// Adds to a counter if its value is `expected`.
     ///
     /// # Errors
-    /// [`Error::Refused`] with [`Code::Aborted`](crate::Code::Aborted) if it has another one.
+    /// [`Error::Refused`] with [`Code::Aborted`](crate::Code::Aborted) if the value differs.
     pub async fn add_if(&self, counter: &str, add: i64, expected: i64) -> Result<i64, Error> {
         self.count(counter, add, Some(expected)).await
     }
 
     async fn count(&self, counter: &str, add: i64, expected: Option<i64>) -> Result<i64, Error> {
-        let question = AddCounterRequest {
+        let message = AddCounterRequest {
             cluster: self.name(),
             name: counter.to_owned(),
             add,
             expected,
         };
-        let asked = self
+        let pending = self
             .client
-            .ask(Ask::WRITE, question, |channel, request| async move {
+            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
                 coordination(channel).add_counter(request).await
             });
-        Ok(asked.await?.value)
+        Ok(pending.await?.value)
     }
 
-    /// Tells all nodes of the cluster something, and returns the number of the broadcast. They have `time` to
+    /// Broadcasts a message to all brokers of the cluster and returns the broadcast's id. They have `time` to
     /// acknowledge it.
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`]: it may have been told.
+    /// [`Error::OutcomeUnknown`]: it may have been published.
     pub async fn publish(
         &self,
         subject: &str,
         payload: &str,
         time: Duration,
     ) -> Result<u64, Error> {
-        let question = PublishRequest {
+        let message = PublishRequest {
             cluster: self.name(),
             subject: subject.to_owned(),
             payload: payload.to_owned(),
             timeout_ms: u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
         };
-        let asked = self
+        let pending = self
             .client
-            .ask(Ask::WRITE, question, |channel, request| async move {
+            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
                 coordination(channel).publish(request).await
             });
-        Ok(asked.await?.id)
+        Ok(pending.await?.id)
     }
 
-    /// A broadcast, with who has done what it says and who has not.
+    /// A broadcast with its acknowledgements.
     ///
     /// # Errors
     /// As [`Registry::list`].
     pub async fn broadcast(&self, id: u64) -> Result<Option<Broadcast>, Error> {
-        let found = self.numbered(Kind::Broadcast, id).await?;
+        let found = self.find_by_id(Kind::Broadcast, id).await?;
         Ok(found.and_then(|found| match found.entry {
             Some(entry::Entry::Broadcast(broadcast)) => Some(broadcast),
             _ => None,
         }))
     }
 
-    /// Says that a broker has done what a broadcast says, or why it could not.
+    /// Acknowledges a broadcast for a broker, with success or an error message.
     ///
     /// # Errors
-    /// [`Error::Refused`], also when the time of the broadcast is over, and [`Error::Unavailable`].
+    /// [`Error::Refused`], also after the broadcast has timed out, and [`Error::Unavailable`].
     pub async fn acknowledge(
         &self,
         broker: &Broker,
@@ -90,7 +90,7 @@ impl Registry {
         done: Result<(), String>,
     ) -> Result<(), Error> {
         let cluster::IsrMember { node, epoch } = broker.member();
-        let question = AcknowledgeRequest {
+        let message = AcknowledgeRequest {
             session: Some(Session {
                 cluster: self.name(),
                 node,
@@ -99,36 +99,36 @@ impl Registry {
             broadcast,
             error: done.err().unwrap_or_default(),
         };
-        // The first word counts, however often it is said.
-        let asked = self
+        // Idempotent: the first acknowledgement wins.
+        let pending = self
             .client
-            .ask(Ask::READ, question, |channel, request| async move {
+            .call(CallOptions::IDEMPOTENT, message, |channel, request| async move {
                 coordination(channel).acknowledge(request).await
             });
-        asked.await.map(drop)
+        pending.await.map(drop)
     }
 
-    /// Restarts the nodes of the cluster one after the other; without names, all that serve. Each may take `node_time`.
-    /// Returns the number of the restart.
+    /// Starts a rolling restart of `nodes`, or of all serving brokers if that is empty. Each may take `node_time`.
+    /// Returns the restart's id.
     ///
     /// # Errors
     /// [`Error::Refused`], also while another restart runs.
     pub async fn start_restart(&self, nodes: Vec<u32>, node_time: Duration) -> Result<u64, Error> {
-        let question = StartRestartRequest {
+        let message = StartRestartRequest {
             cluster: self.name(),
             nodes,
             node_timeout_ms: u64::try_from(node_time.as_millis()).unwrap_or(u64::MAX),
         };
-        let asked = self
+        let pending = self
             .client
-            .ask(Ask::WRITE, question, |channel, request| async move {
+            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
                 coordination(channel).start_restart(request).await
             });
-        Ok(asked.await?.id)
+        Ok(pending.await?.id)
     }
 
-    /// Returns once a restart has come to a broker. It should [`Broker::shut_down`] then, and its process end and be
-    /// started again.
+    /// Waits until a rolling restart reaches `broker`. The broker should then call [`Broker::shut_down`], exit and be
+    /// restarted.
     ///
     /// # Errors
     /// [`Error::Refused`].
@@ -145,12 +145,12 @@ impl Registry {
         };
         loop {
             let has_come = match watcher.next().await? {
-                Told::Everything { entries, .. } => entries.iter().any(is_turn),
-                Told::Changed {
+                Update::Everything { entries, .. } => entries.iter().any(is_turn),
+                Update::Changed {
                     event: Event::Set(found),
                     ..
                 } => is_turn(&found),
-                Told::Changed { .. } => false,
+                Update::Changed { .. } => false,
             };
             if has_come {
                 return Ok(());
@@ -158,37 +158,37 @@ impl Registry {
         }
     }
 
-    /// How a restart goes.
+    /// The status of a rolling restart.
     ///
     /// # Errors
     /// As [`Registry::list`].
     pub async fn restart(&self, id: u64) -> Result<Option<Restart>, Error> {
-        let found = self.numbered(Kind::Restart, id).await?;
+        let found = self.find_by_id(Kind::Restart, id).await?;
         Ok(found.and_then(|found| match found.entry {
             Some(entry::Entry::Restart(restart)) => Some(restart),
             _ => None,
         }))
     }
 
-    /// Ends a restart; the node that is at it finishes.
+    /// Stops a rolling restart. The broker that is currently restarting finishes.
     ///
     /// # Errors
     /// [`Error::Refused`] and [`Error::Unavailable`].
     pub async fn stop_restart(&self, id: u64, reason: &str) -> Result<(), Error> {
-        let question = StopRestartRequest {
+        let message = StopRestartRequest {
             cluster: self.name(),
             id,
             reason: reason.to_owned(),
         };
-        let asked = self
+        let pending = self
             .client
-            .ask(Ask::WRITE, question, |channel, request| async move {
+            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
                 coordination(channel).stop_restart(request).await
             });
-        asked.await.map(drop)
+        pending.await.map(drop)
     }
 
-    async fn numbered(&self, kind: Kind, id: u64) -> Result<Option<Entry>, Error> {
+    async fn find_by_id(&self, kind: Kind, id: u64) -> Result<Option<Entry>, Error> {
         let filter = Filter {
             kinds: vec![kind.into()],
             name: id.to_string(),

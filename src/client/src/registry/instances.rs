@@ -1,9 +1,8 @@
-//! Offering a service: its instances, and how their health is found out. A group of processes is a service whose
-//! instances need no address.
+//! Service registration: instances and health checks. A process group is a service whose instances need no address.
 
 use super::{Check, Entry, Filter, Identity, Instance, Owner, Registry, coordination, entry};
 use crate::Error;
-use crate::client::Ask;
+use crate::client::CallOptions;
 use crate::identity::identity;
 use protocol::placement::v1::{
     Kind, RegisterInstanceRequest, SetServiceRequest, UnregisterInstanceRequest,
@@ -18,7 +17,7 @@ pub struct Registration {
 }
 
 impl Registration {
-    /// With an id that is unique in its service.
+    /// `id` must be unique within the service.
     pub fn new(id: impl Into<String>) -> Registration {
         let Identity {
             process_id,
@@ -38,32 +37,32 @@ impl Registration {
         }
     }
 
-    /// Where it is reached, `host:port`.
+    /// The instance's address, `host:port`.
     pub fn address(mut self, address: impl Into<String>) -> Registration {
         self.instance.address = address.into();
         self
     }
 
-    /// What it ends with. Without one it stays until it is unregistered.
+    /// The owner whose end removes the instance. Without one it stays until unregistered.
     pub fn owner(mut self, owner: impl Into<Owner>) -> Registration {
         let Owner(owner) = owner.into();
         self.instance.owner = Some(owner);
         self
     }
 
-    /// Its share of the load against that of the others, 1 to 100; 100 by default.
+    /// Relative share of the load, 1 to 100; 100 by default.
     pub fn weight(mut self, weight: u32) -> Registration {
         self.instance.weight = weight;
         self
     }
 
-    /// Something that others should know of it.
+    /// Adds a metadata entry.
     pub fn metadata(mut self, name: impl Into<String>, value: impl Into<String>) -> Registration {
         self.instance.metadata.insert(name.into(), value.into());
         self
     }
 
-    /// Marks the service as gathered once so many instances are there: a barrier. See [`Service::gathered`].
+    /// Makes the service a barrier that opens once this many instances are registered. See [`Service::gathered`].
     ///
     /// [`Service::gathered`]: super::Service::gathered
     pub fn gather(mut self, instances: u32) -> Registration {
@@ -73,12 +72,12 @@ impl Registration {
 }
 
 impl Registry {
-    /// Adds an instance to a service, or changes what is known of it. Returns its epoch, which is never used twice.
+    /// Adds or updates an instance of a service. Returns its epoch, which is never reused.
     ///
     /// # Errors
     /// [`Error::Refused`], also when another owner has an instance of this id, and [`Error::Unavailable`].
     pub async fn register(&self, service: &str, registration: Registration) -> Result<u64, Error> {
-        let question = RegisterInstanceRequest {
+        let message = RegisterInstanceRequest {
             cluster: self.name(),
             instance: Some(Instance {
                 service: service.to_owned(),
@@ -86,32 +85,32 @@ impl Registry {
             }),
             gather: registration.gather,
         };
-        // The center takes a second registration for the first.
-        let asked = self
+        // Idempotent.
+        let pending = self
             .client
-            .ask(Ask::READ, question, |channel, request| async move {
+            .call(CallOptions::IDEMPOTENT, message, |channel, request| async move {
                 coordination(channel).register_instance(request).await
             });
-        Ok(asked.await?.epoch)
+        Ok(pending.await?.epoch)
     }
 
-    /// Takes an instance out of its service, if it is still this registration; an epoch of 0 means any.
+    /// Removes an instance if its epoch matches. Epoch 0 matches any.
     ///
     /// # Errors
     /// [`Error::Refused`] and [`Error::Unavailable`].
     pub async fn unregister(&self, service: &str, id: &str, epoch: u64) -> Result<(), Error> {
-        let question = UnregisterInstanceRequest {
+        let message = UnregisterInstanceRequest {
             cluster: self.name(),
             service: service.to_owned(),
             id: id.to_owned(),
             epoch,
         };
-        let asked = self
+        let pending = self
             .client
-            .ask(Ask::WRITE, question, |channel, request| async move {
+            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
                 coordination(channel).unregister_instance(request).await
             });
-        asked.await.map(drop)
+        pending.await.map(drop)
     }
 
     /// Joins a group. Returns the epoch of the membership.
@@ -150,29 +149,28 @@ impl Registry {
         Ok(found.into_iter().filter_map(instance).collect())
     }
 
-    /// Says how the center finds out whether the instances of a service are well; without a check, they are while their
-    /// owners live. When less than `protect_percent` of them are healthy, all count as usable, and the center raises an
-    /// alarm.
+    /// Configures a service's health check. Without one, instances are healthy while their owners are alive. When fewer
+    /// than `protect_percent` percent are healthy, all count as usable and the center raises an alarm.
     ///
     /// # Errors
-    /// [`Error::Refused`] and [`Error::Unavailable`]. After [`Error::OutcomeUnknown`], say it again.
+    /// [`Error::Refused`] and [`Error::Unavailable`]. Retry after [`Error::OutcomeUnknown`].
     pub async fn set_service(
         &self,
         name: &str,
         check: Option<Check>,
         protect_percent: u32,
     ) -> Result<(), Error> {
-        let question = SetServiceRequest {
+        let message = SetServiceRequest {
             cluster: self.name(),
             name: name.to_owned(),
             check,
             protect_percent,
         };
-        let asked = self
+        let pending = self
             .client
-            .ask(Ask::WRITE, question, |channel, request| async move {
+            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
                 coordination(channel).set_service(request).await
             });
-        asked.await.map(drop)
+        pending.await.map(drop)
     }
 }

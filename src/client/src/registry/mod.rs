@@ -1,8 +1,6 @@
-//! What the processes of a cluster coordinate by: unique names, locks and elections with an owner, services with their
-//! instances, groups, counters and broadcasts.
+//! Coordination within a cluster: unique names, locks, elections, services, groups, counters and broadcasts.
 //!
-//! Everything belongs to an owner that the center knows already, a broker or a lease, and goes when the center gives
-//! that owner up.
+//! Entries belong to an owner, a broker or a lease, and are removed when that owner ends.
 //!
 //! ```no_run
 //! # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {
@@ -45,10 +43,14 @@ pub use protocol::placement::v1::{
     restart,
 };
 pub use service::Service;
-pub use watch::{Event, RegistryWatcher, Told};
+pub use watch::{Event, RegistryWatcher, Update};
+
+// The name of version 0.1.0.
+#[doc(hidden)]
+pub use Update as Told;
 
 use crate::broker::Broker;
-use crate::client::{ANSWER_BYTES_MAX, Ask, Client};
+use crate::client::{RESPONSE_BYTES_MAX, CallOptions, Client};
 use crate::cluster::ClusterName;
 use crate::identity::identity;
 use crate::{Error, Lease};
@@ -63,7 +65,7 @@ pub struct Registry {
     cluster: ClusterName,
 }
 
-/// What something in a registry belongs to, and ends with.
+/// The owner of a registry entry. The entry is removed when its owner ends.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Owner(wire::Owner);
 
@@ -89,8 +91,8 @@ impl From<&Broker> for Owner {
 }
 
 impl Owner {
-    /// This owner as the holder of a claim. `value` is what others should know of it, such as an address. Threads that
-    /// share an owner tell themselves apart by [`Holder::id`].
+    /// This owner as the holder of a claim. `value` is published with the claim, for example an address. Threads that
+    /// share an owner are distinguished by [`Holder::id`].
     pub fn holder(self, value: impl Into<String>) -> Holder {
         let Owner(owner) = self;
         Holder {
@@ -103,7 +105,7 @@ impl Owner {
 }
 
 fn coordination(channel: Channel) -> CoordinationServiceClient<Channel> {
-    CoordinationServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+    CoordinationServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
 impl Client {
@@ -121,30 +123,30 @@ impl Registry {
         Some(self.cluster.clone())
     }
 
-    /// What is in the registry, as new as the newest write that was acknowledged to anybody. Reads all pages.
+    /// Lists matching entries with a linearizable read, fetching all pages.
     ///
     /// # Errors
     /// [`Error::Refused`] and [`Error::Unavailable`].
     pub async fn list(&self, filter: Filter) -> Result<Vec<Entry>, Error> {
-        let mut question = wire::ListRegistryRequest {
+        let mut message = wire::ListRegistryRequest {
             cluster: self.name(),
             filter: Some(filter),
             ..wire::ListRegistryRequest::default()
         };
         let mut entries = Vec::new();
         loop {
-            let asked =
+            let pending =
                 self.client
-                    .ask(Ask::READ, question.clone(), |channel, request| async move {
+                    .call(CallOptions::IDEMPOTENT, message.clone(), |channel, request| async move {
                         coordination(channel).list_registry(request).await
                     });
-            let answer = asked.await?;
-            let is_over = !answer.more || answer.entries.is_empty();
-            entries.extend(answer.entries);
+            let response = pending.await?;
+            let is_over = !response.more || response.entries.is_empty();
+            entries.extend(response.entries);
             if is_over {
                 return Ok(entries);
             }
-            question.after = answer.last;
+            message.after = response.last;
         }
     }
 }

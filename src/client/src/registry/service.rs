@@ -1,7 +1,7 @@
-//! A service as its clients see it: a copy of its instances kept by a watch, and the choice of one for each request.
+//! Service discovery: a watched local copy of a service's instances, with load balancing.
 
 use super::{
-    Event, Filter, Health, Instance, Registry, RegistryWatcher, ServiceRecord, Told, entry,
+    Event, Filter, Health, Instance, Registry, RegistryWatcher, ServiceRecord, Update, entry,
 };
 use crate::Error;
 use crate::balance::{Balancer, Picked, Policy, Target};
@@ -12,28 +12,28 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
 
-/// Pause after the center refused to tell of the service, which may not have a cluster yet.
+/// Delay after the center rejects the watch, for example because the cluster does not exist yet.
 const REFUSED_PAUSE: Duration = Duration::from_millis(500);
 
-/// A service, followed in the background for as long as a clone of this is held. Look-ups take no round trip.
+/// A view of a service, updated in the background while any clone exists. Lookups need no round trip.
 #[derive(Clone, Debug)]
 pub struct Service {
     balancer: Arc<Balancer<Instance>>,
-    known: watch::Receiver<Known>,
+    state: watch::Receiver<ServiceState>,
     _held: Arc<oneshot::Sender<()>>,
 }
 
-/// What the watch has told of it. Pure.
+/// The service's state as received from the watch. Pure.
 #[derive(Clone, Debug, Default)]
-struct Known {
+struct ServiceState {
     is_complete: bool,
     record: Option<ServiceRecord>,
     instances: BTreeMap<String, Instance>,
-    trouble: Option<Error>,
+    last_error: Option<Error>,
 }
 
 impl Registry {
-    /// Follows a service. One that does not exist yet is one without instances.
+    /// Follows a service. One that does not exist yet has no instances.
     pub fn service(&self, name: &str, policy: Policy) -> Service {
         let filter = Filter {
             kinds: vec![Kind::Service.into(), Kind::Instance.into()],
@@ -42,18 +42,18 @@ impl Registry {
         };
         let mut watcher = self.watch(filter);
         let balancer = Arc::new(Balancer::new(policy));
-        let (told, known) = watch::channel(Known::default());
+        let (sender, state) = watch::channel(ServiceState::default());
         let (held, dropped) = oneshot::channel();
         let kept = Arc::clone(&balancer);
-        self.client.keep(async move {
+        self.client.spawn(async move {
             tokio::select! {
-                () = follow(&mut watcher, &kept, &told) => {}
+                () = follow(&mut watcher, &kept, &sender) => {}
                 _ = dropped => {}
             }
         });
         Service {
             balancer,
-            known,
+            state,
             _held: Arc::new(held),
         }
     }
@@ -62,38 +62,38 @@ impl Registry {
 async fn follow(
     watcher: &mut RegistryWatcher,
     balancer: &Balancer<Instance>,
-    known: &watch::Sender<Known>,
+    state: &watch::Sender<ServiceState>,
 ) {
     loop {
         match watcher.next().await {
-            Ok(told) => known.send_modify(|known| {
-                known.take(told);
-                balancer.update(known.usable());
+            Ok(update) => state.send_modify(|state| {
+                state.apply(update);
+                balancer.update(state.usable());
             }),
             Err(error) => {
-                known.send_modify(|known| known.trouble = Some(error));
+                state.send_modify(|state| state.last_error = Some(error));
                 sleep(REFUSED_PAUSE).await;
             }
         }
     }
 }
 
-impl Known {
-    fn take(&mut self, told: Told) {
-        self.trouble = None;
-        match told {
-            Told::Everything { entries, .. } => {
-                *self = Known {
+impl ServiceState {
+    fn apply(&mut self, update: Update) {
+        self.last_error = None;
+        match update {
+            Update::Everything { entries, .. } => {
+                *self = ServiceState {
                     is_complete: true,
-                    ..Known::default()
+                    ..ServiceState::default()
                 };
                 entries.into_iter().for_each(|entry| self.set(entry.entry));
             }
-            Told::Changed {
+            Update::Changed {
                 event: Event::Set(entry),
                 ..
             } => self.set(entry.entry),
-            Told::Changed {
+            Update::Changed {
                 event: Event::Removed(id),
                 ..
             } => match id.kind() {
@@ -113,7 +113,7 @@ impl Known {
         }
     }
 
-    /// The healthy instances; all of them, when the center says that too few are healthy to be believed.
+    /// The healthy instances, or all of them while the center's protection threshold is in effect.
     fn usable(&self) -> Vec<Target<Instance>> {
         let protecting = self.record.as_ref().is_some_and(|record| record.protecting);
         let usable = |instance: &&Instance| protecting || instance.health() == Health::Healthy;
@@ -126,54 +126,54 @@ impl Known {
 }
 
 impl Service {
-    /// Chooses an instance for a request; `None` if there is none that can be used. `source` is who asks, or what it is
-    /// about, for policies that go by it. The instance counts as busy until what this returns is dropped.
+    /// Picks an instance for a request, or `None` if none is usable. `source` is the key for the hash-based policies.
+    /// The request counts as outstanding until the result is dropped.
     pub fn pick(&self, source: &[u8]) -> Option<Picked<Instance>> {
         self.balancer.pick(source)
     }
 
     /// All instances, whatever their health, by id.
     pub fn instances(&self) -> Vec<Instance> {
-        self.known.borrow().instances.values().cloned().collect()
+        self.state.borrow().instances.values().cloned().collect()
     }
 
-    /// Returns once the instances are known for the first time.
+    /// Waits until the instances have been loaded for the first time.
     ///
     /// # Errors
-    /// Why they cannot be known, if the center refuses to tell.
+    /// The center's error if it rejects the watch.
     pub async fn ready(&self) -> Result<(), Error> {
-        self.wait_for(|known| known.is_complete).await
+        self.wait_for(|state| state.is_complete).await
     }
 
-    /// Returns once as many instances have come as [`Registration::gather`](super::Registration::gather) of the last of
-    /// them asked for: a barrier that none of them can miss.
+    /// Waits until the service has reached the number of instances that the latest
+    /// [`Registration::gather`](super::Registration::gather) requires. No instance can miss this barrier.
     ///
     /// # Errors
     /// As [`Service::ready`].
     pub async fn gathered(&self) -> Result<(), Error> {
         let gathered = |record: &ServiceRecord| record.gathered > 0;
-        self.wait_for(|known| known.record.as_ref().is_some_and(gathered))
+        self.wait_for(|state| state.record.as_ref().is_some_and(gathered))
             .await
     }
 
-    /// Returns once there are news since the last call.
+    /// Waits for a change since the last call.
     ///
     /// # Errors
     /// [`Error::Lost`], when the client was shut down.
     pub async fn changed(&mut self) -> Result<(), Error> {
-        self.known.changed().await.map_err(|_| ended())
+        self.state.changed().await.map_err(|_| ended())
     }
 
-    async fn wait_for(&self, holds: impl Fn(&Known) -> bool) -> Result<(), Error> {
-        let mut known = self.known.clone();
-        let settled = known.wait_for(|known| known.trouble.is_some() || holds(known));
-        let trouble = settled.await.map_err(|_| ended())?.trouble.clone();
-        trouble.map_or(Ok(()), Err)
+    async fn wait_for(&self, holds: impl Fn(&ServiceState) -> bool) -> Result<(), Error> {
+        let mut state = self.state.clone();
+        let settled = state.wait_for(|state| state.last_error.is_some() || holds(state));
+        let last_error = settled.await.map_err(|_| ended())?.last_error.clone();
+        last_error.map_or(Ok(()), Err)
     }
 }
 
 fn ended() -> Error {
-    Error::Lost("the client that followed the service has ended".to_owned())
+    Error::Lost("the service watch task has stopped".to_owned())
 }
 
 #[cfg(test)]
@@ -201,37 +201,37 @@ mod tests {
         }
     }
 
-    fn changed(event: Event) -> Told {
-        Told::Changed { revision: 1, event }
+    fn changed(event: Event) -> Update {
+        Update::Changed { revision: 1, event }
     }
 
     #[test]
-    fn healthy_instances_are_used_unless_too_few_are() {
-        let usable = |known: &Known| -> Vec<String> {
-            known.usable().into_iter().map(|target| target.id).collect()
+    fn uses_healthy_instances_unless_protecting() {
+        let usable = |state: &ServiceState| -> Vec<String> {
+            state.usable().into_iter().map(|target| target.id).collect()
         };
-        let mut known = Known::default();
+        let mut state = ServiceState::default();
         let entries = vec![
             service(false),
             instance("a", Health::Healthy),
             instance("b", Health::Unhealthy),
             instance("c", Health::Initial),
         ];
-        known.take(Told::Everything {
+        state.apply(Update::Everything {
             revision: 1,
             entries,
         });
-        assert_eq!(usable(&known), ["a"]);
-        known.take(changed(Event::Set(service(true))));
-        assert_eq!(usable(&known), ["a", "b", "c"]);
-        known.take(changed(Event::Set(service(false))));
-        known.take(changed(Event::Set(instance("b", Health::Healthy))));
+        assert_eq!(usable(&state), ["a"]);
+        state.apply(changed(Event::Set(service(true))));
+        assert_eq!(usable(&state), ["a", "b", "c"]);
+        state.apply(changed(Event::Set(service(false))));
+        state.apply(changed(Event::Set(instance("b", Health::Healthy))));
         let gone = EntryId {
             kind: Kind::Instance.into(),
             name: "s".to_owned(),
             instance: "a".to_owned(),
         };
-        known.take(changed(Event::Removed(gone)));
-        assert_eq!(usable(&known), ["b"]);
+        state.apply(changed(Event::Removed(gone)));
+        assert_eq!(usable(&state), ["b"]);
     }
 }

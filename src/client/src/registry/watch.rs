@@ -1,37 +1,37 @@
-//! News of a registry, which go on over another member when one fails, and skip and repeat nothing.
+//! Registry watches. They fail over between members without skipping or repeating changes.
 
 use super::{Entry, EntryId, Filter, Registry, coordination};
 use crate::Error;
-use crate::client::Ask;
-use crate::members::Turn;
-use crate::patience::Patience;
+use crate::client::CallOptions;
+use crate::members::MemberCursor;
+use crate::backoff::Backoff;
 use protocol::placement::v1::registry_event::Event as Wire;
 use protocol::placement::v1::{WatchRegistryRequest, WatchRegistryResponse};
 use std::collections::VecDeque;
 use tokio::time::sleep;
 use tonic::Streaming;
 
-/// What a watch of a registry tells.
+/// An update from a registry watch.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 #[expect(
     clippy::large_enum_variant,
-    reason = "there is one at a time, taken apart at once"
+    reason = "values are consumed one at a time"
 )]
-pub enum Told {
-    /// Everything that there is. Forget what was known before. A watch begins with this, and again when it was
-    /// interrupted for so long that the changes since are forgotten.
+pub enum Update {
+    /// A full snapshot that replaces all earlier state. Sent first, and again if the watch was interrupted for longer
+    /// than the center keeps history.
     Everything {
-        /// As of this revision of the registry.
+        /// The registry revision of the snapshot.
         revision: u64,
-        /// All of it.
+        /// All matching entries.
         entries: Vec<Entry>,
     },
-    /// Something has changed.
+    /// One change.
     Changed {
         /// The revision of the change.
         revision: u64,
-        /// What.
+        /// The change.
         event: Event,
     },
 }
@@ -40,9 +40,9 @@ pub enum Told {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Event {
-    /// Is new, or has changed to this.
+    /// The entry was created or updated.
     Set(Entry),
-    /// Is gone. A claim that nobody holds is, too.
+    /// The entry was removed. This includes a claim that no longer has a holder.
     Removed(EntryId),
 }
 
@@ -51,13 +51,13 @@ pub enum Event {
 pub struct RegistryWatcher {
     registry: Registry,
     filter: Filter,
-    stream: Option<(Turn, Streaming<WatchRegistryResponse>)>,
-    assembly: Assembly,
-    patience: Patience,
+    stream: Option<(MemberCursor, Streaming<WatchRegistryResponse>)>,
+    assembler: Assembler,
+    backoff: Backoff,
 }
 
 impl Registry {
-    /// Tells what is in the registry, then every change, once and in order.
+    /// Watches the registry: a snapshot, then every change exactly once and in order.
     ///
     /// ```no_run
     /// # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {
@@ -66,7 +66,7 @@ impl Registry {
     /// let mut watcher = client.registry(cluster("mqtt", "eu")).watch(Filter::default());
     /// loop {
     ///     match watcher.next().await? {
-    ///         Told::Everything { entries, .. } => println!("there are {} things", entries.len()),
+    ///         Told::Everything { entries, .. } => println!("{} entries", entries.len()),
     ///         Told::Changed { revision, event } => println!("{revision}: {event:?}"),
     ///         _ => {}
     ///     }
@@ -78,54 +78,54 @@ impl Registry {
             registry: self.clone(),
             filter,
             stream: None,
-            assembly: Assembly::default(),
-            patience: Patience::new(self.client.members()),
+            assembler: Assembler::default(),
+            backoff: Backoff::new(self.client.members()),
         }
     }
 }
 
 impl RegistryWatcher {
-    /// Waits for what comes next. When members fail it goes on with others, for as long as it takes.
+    /// Waits for the next update, failing over between members without a time limit.
     ///
-    /// Can be dropped and called again without missing anything.
+    /// Cancel safe.
     ///
     /// # Errors
     /// [`Error::Refused`], also when there is no such cluster.
-    pub async fn next(&mut self) -> Result<Told, Error> {
+    pub async fn next(&mut self) -> Result<Update, Error> {
         loop {
-            if let Some(told) = self.assembly.ready.pop_front() {
-                return Ok(told);
+            if let Some(update) = self.assembler.ready.pop_front() {
+                return Ok(update);
             }
-            let Some((turn, stream)) = &mut self.stream else {
+            let Some((cursor, stream)) = &mut self.stream else {
                 self.stream = self.open().await?;
                 continue;
             };
             match stream.message().await {
                 Ok(Some(message)) => {
-                    self.patience.renew();
-                    self.assembly.take(message);
+                    self.backoff.reset();
+                    self.assembler.push(message);
                 }
                 Ok(None) | Err(_) => {
-                    self.registry.client.pass(*turn);
+                    self.registry.client.advance(*cursor);
                     self.stream = None;
-                    self.assembly.interrupted();
-                    sleep(self.patience.pause()).await;
+                    self.assembler.interrupted();
+                    sleep(self.backoff.next_delay()).await;
                 }
             }
         }
     }
 
-    async fn open(&self) -> Result<Option<(Turn, Streaming<WatchRegistryResponse>)>, Error> {
-        let question = WatchRegistryRequest {
+    async fn open(&self) -> Result<Option<(MemberCursor, Streaming<WatchRegistryResponse>)>, Error> {
+        let message = WatchRegistryRequest {
             cluster: self.registry.name(),
             filter: Some(self.filter.clone()),
-            after_revision: self.assembly.revision,
+            after_revision: self.assembler.revision,
         };
         let client = &self.registry.client;
-        let asked = client.ask_member(Ask::STREAM, question, |channel, request| async move {
+        let pending = client.call_member(CallOptions::STREAM, message, |channel, request| async move {
             coordination(channel).watch_registry(request).await
         });
-        match asked.await {
+        match pending.await {
             Ok(stream) => Ok(Some(stream)),
             Err(error) if error.may_retry() => Ok(None),
             Err(error) => Err(error),
@@ -133,23 +133,23 @@ impl RegistryWatcher {
     }
 }
 
-/// What the messages of one stream after the other come to. Pure.
+/// Assembles updates from the messages of successive streams. Pure.
 #[derive(Debug, Default)]
-struct Assembly {
-    /// Everything up to here was told, or is ready to be.
+struct Assembler {
+    /// Everything up to this revision is delivered or in `ready`.
     revision: u64,
-    /// A state that is on its way.
-    anew: Option<Vec<Entry>>,
-    /// Changes of which more follow. If the stream ends first, the next one begins with them again.
-    part: Vec<Told>,
-    ready: VecDeque<Told>,
+    /// An incomplete snapshot.
+    snapshot: Option<Vec<Entry>>,
+    /// An incomplete batch of changes. If the stream ends first, the next one resends it.
+    part: Vec<Update>,
+    ready: VecDeque<Update>,
 }
 
-impl Assembly {
-    fn take(&mut self, message: WatchRegistryResponse) {
+impl Assembler {
+    fn push(&mut self, message: WatchRegistryResponse) {
         if message.reset {
             self.part.clear();
-            self.anew = Some(Vec::new());
+            self.snapshot = Some(Vec::new());
         }
         for change in message.events {
             let event = match change.event {
@@ -157,11 +157,11 @@ impl Assembly {
                 Some(Wire::Removed(id)) => Event::Removed(id),
                 None => continue,
             };
-            match (&mut self.anew, event) {
+            match (&mut self.snapshot, event) {
                 (Some(entries), Event::Set(entry)) => entries.push(entry),
-                // Nothing is removed from a state that is told for the first time.
+                // A snapshot contains no removals.
                 (Some(_), Event::Removed(_)) => {}
-                (None, event) => self.part.push(Told::Changed {
+                (None, event) => self.part.push(Update::Changed {
                     revision: change.revision,
                     event,
                 }),
@@ -169,17 +169,17 @@ impl Assembly {
         }
         if message.complete {
             let revision = message.revision;
-            let anew = self.anew.take();
-            let everything = anew.map(|entries| Told::Everything { revision, entries });
+            let snapshot = self.snapshot.take();
+            let everything = snapshot.map(|entries| Update::Everything { revision, entries });
             self.ready.extend(everything);
             self.ready.extend(self.part.drain(..));
             self.revision = revision;
         }
     }
 
-    /// Half of a state, or of the changes, is worth nothing: the next stream tells all of it.
+    /// Discards incomplete data, which the next stream resends.
     fn interrupted(&mut self) {
-        self.anew = None;
+        self.snapshot = None;
         self.part.clear();
     }
 }
@@ -212,38 +212,38 @@ mod tests {
         }
     }
 
-    fn changed(revision: u64, value: i64) -> Told {
-        Told::Changed {
+    fn changed(revision: u64, value: i64) -> Update {
+        Update::Changed {
             revision,
             event: Event::Set(counter(value)),
         }
     }
 
     #[test]
-    fn a_state_is_told_whole_and_changes_one_by_one() {
-        let mut assembly = Assembly::default();
+    fn delivers_snapshot_whole_and_changes_singly() {
+        let mut assembler = Assembler::default();
         let first = WatchRegistryResponse {
             reset: true,
             complete: false,
             ..message(0, vec![set(0, 1)])
         };
-        assembly.take(first);
-        assert!(assembly.ready.is_empty());
-        assembly.take(message(7, vec![set(0, 2)]));
-        assembly.take(message(9, vec![set(8, 3), set(9, 4)]));
-        let everything = Told::Everything {
+        assembler.push(first);
+        assert!(assembler.ready.is_empty());
+        assembler.push(message(7, vec![set(0, 2)]));
+        assembler.push(message(9, vec![set(8, 3), set(9, 4)]));
+        let everything = Update::Everything {
             revision: 7,
             entries: vec![counter(1), counter(2)],
         };
-        assert_eq!(assembly.ready, [everything, changed(8, 3), changed(9, 4)]);
-        assert_eq!(assembly.revision, 9);
+        assert_eq!(assembler.ready, [everything, changed(8, 3), changed(9, 4)]);
+        assert_eq!(assembler.revision, 9);
     }
 
     #[test]
-    fn what_was_interrupted_is_told_once() {
-        let mut assembly = Assembly {
+    fn interrupted_batch_is_delivered_once() {
+        let mut assembler = Assembler {
             revision: 5,
-            ..Assembly::default()
+            ..Assembler::default()
         };
         let part = |reset| WatchRegistryResponse {
             reset,
@@ -251,12 +251,12 @@ mod tests {
             ..message(5, vec![set(6, 1)])
         };
         for reset in [true, false] {
-            assembly.take(part(reset));
-            assembly.interrupted();
-            assert_eq!((assembly.revision, assembly.ready.len()), (5, 0));
+            assembler.push(part(reset));
+            assembler.interrupted();
+            assert_eq!((assembler.revision, assembler.ready.len()), (5, 0));
         }
-        assembly.take(part(false));
-        assembly.take(message(6, vec![set(6, 2)]));
-        assert_eq!(assembly.ready, [changed(6, 1), changed(6, 2)]);
+        assembler.push(part(false));
+        assembler.push(message(6, vec![set(6, 2)]));
+        assert_eq!(assembler.ready, [changed(6, 1), changed(6, 2)]);
     }
 }

@@ -1,12 +1,12 @@
-//! Watches of keys, which go on over another member when one fails, and skip and repeat nothing.
+//! Key watches. They fail over between members without skipping or repeating changes.
 
 mod position;
 
-use crate::client::{ANSWER_BYTES_MAX, Ask, Client};
+use crate::client::{RESPONSE_BYTES_MAX, CallOptions, Client};
 use crate::kv::prefix_end;
-use crate::members::Turn;
-use crate::patience::Patience;
-use crate::verdict::{Verdict, judge};
+use crate::members::MemberCursor;
+use crate::backoff::Backoff;
+use crate::retry::{RetryDecision, classify};
 use crate::{Error, Item};
 use bytes::Bytes;
 use position::Position;
@@ -29,7 +29,7 @@ impl Watch {
     pub fn key(key: impl Into<Bytes>) -> Watch {
         Watch(WatchCreateRequest {
             key: key.into(),
-            // Tells how far a quiet watch has seen, so that it can be resumed from there.
+            // Progress notifications advance the resume point of an idle watch.
             progress_notify: true,
             ..WatchCreateRequest::default()
         })
@@ -50,35 +50,35 @@ impl Watch {
         })
     }
 
-    /// Begins with the changes of this revision. Without it, a watch tells what changes after it was opened.
+    /// Starts at this revision. By default a watch reports changes made after it was opened.
     pub fn from(mut self, revision: i64) -> Watch {
         self.0.start_revision = revision;
         self
     }
 
-    /// Tells also what a key was before each change, as far as that is not compacted.
+    /// Includes each key's previous value, unless that is compacted.
     pub fn with_previous(mut self) -> Watch {
         self.0.prev_kv = true;
         self
     }
 
-    /// Leaves deletions out.
+    /// Reports only puts.
     pub fn only_puts(mut self) -> Watch {
         self.0.filters = vec![FilterType::Nodelete.into()];
         self
     }
 
-    /// Tells only deletions.
+    /// Reports only deletions.
     pub fn only_deletes(mut self) -> Watch {
         self.0.filters = vec![FilterType::Noput.into()];
         self
     }
 }
 
-/// What a watch tells.
+/// An event from a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Told {
+pub enum WatchEvent {
     /// All changes of one revision to the watched keys.
     Changes {
         /// The revision.
@@ -86,12 +86,12 @@ pub enum Told {
         /// At least one.
         changes: Vec<Change>,
     },
-    /// The changes from revision `from` to before `until` were forgotten before they could be told. Read the keys
-    /// again. The watch goes on with revision `until`.
+    /// Revisions `from..until` were compacted before they could be delivered. Read the keys again. The watch resumes at
+    /// `until`.
     Compacted {
         /// The first revision that may be missing.
         from: i64,
-        /// The first that will be told.
+        /// The first revision that will be delivered.
         until: i64,
     },
 }
@@ -102,16 +102,16 @@ pub enum Told {
 pub enum Change {
     /// The key was written.
     Put {
-        /// As it is now.
+        /// The new state.
         item: Item,
-        /// As it was, with [`Watch::with_previous`].
+        /// The previous state, with [`Watch::with_previous`].
         previous: Option<Item>,
     },
     /// The key was deleted.
     Delete {
-        /// Its name.
+        /// The key.
         key: Bytes,
-        /// As it was, with [`Watch::with_previous`].
+        /// The previous state, with [`Watch::with_previous`].
         previous: Option<Item>,
     },
 }
@@ -126,7 +126,7 @@ impl Change {
     }
 }
 
-/// A watch that was opened.
+/// An open watch.
 ///
 /// ```no_run
 /// # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {
@@ -136,7 +136,7 @@ impl Change {
 /// loop {
 ///     match watcher.next().await? {
 ///         Told::Changes { revision, changes } => println!("{revision}: {changes:?}"),
-///         Told::Compacted { until, .. } => println!("read again; going on from {until}"),
+///         Told::Compacted { until, .. } => println!("read again; resuming at {until}"),
 ///         _ => {}
 ///     }
 /// }
@@ -148,14 +148,14 @@ pub struct Watcher {
     request: WatchCreateRequest,
     position: Position,
     stream: Option<Stream>,
-    patience: Patience,
+    backoff: Backoff,
 }
 
-/// Who tells, and what.
-type Stream = (Turn, Streaming<WatchResponse>);
+/// A response stream and the member that serves it.
+type Stream = (MemberCursor, Streaming<WatchResponse>);
 
 impl Client {
-    /// Opens a watch. Whatever changes after this has returned is told.
+    /// Opens a watch. Every change made after this returns is delivered.
     ///
     /// # Errors
     /// [`Error::Refused`] and [`Error::Unavailable`].
@@ -165,7 +165,7 @@ impl Client {
             position: Position::new(request.start_revision),
             request,
             stream: None,
-            patience: Patience::new(self.members()),
+            backoff: Backoff::new(self.members()),
         };
         let opening = async {
             while !watcher.position.is_open() {
@@ -173,11 +173,11 @@ impl Client {
             }
             Ok(())
         };
-        // Each attempt to open it has the deadline of the client, and says more about why it has failed.
+        // Twice the deadline, so that an attempt's more specific error comes first.
         let opened = tokio::time::timeout(2 * self.deadline(), opening).await;
         opened.unwrap_or_else(|_| {
             Err(Error::Unavailable {
-                message: "no member has opened the watch in time".to_owned(),
+                message: "timed out opening the watch".to_owned(),
                 leader: None,
             })
         })?;
@@ -186,40 +186,40 @@ impl Client {
 }
 
 impl Watcher {
-    /// Waits for what comes next. When members fail it goes on with others, for as long as it takes.
+    /// Waits for the next event, failing over between members without a time limit.
     ///
-    /// Can be dropped and called again without missing anything.
+    /// Cancel safe.
     ///
     /// # Errors
-    /// [`Error::Refused`], when the keys may not be watched any more. The next call asks again.
-    pub async fn next(&mut self) -> Result<Told, Error> {
+    /// [`Error::Refused`] if the keys may no longer be watched. The next call retries.
+    pub async fn next(&mut self) -> Result<WatchEvent, Error> {
         loop {
-            if let Some(told) = self.position.next() {
-                if let Told::Changes { revision, .. } = &told {
-                    // What is read from now on holds what was told.
+            if let Some(event) = self.position.next() {
+                if let WatchEvent::Changes { revision, .. } = &event {
+                    // Later reads must include this change.
                     self.client.saw(*revision);
                 }
-                return Ok(told);
+                return Ok(event);
             }
             self.step().await?;
         }
     }
 
-    /// Everything up to this revision has been told, or will be told next without waiting.
+    /// All changes up to this revision have been delivered or are buffered.
     pub fn revision(&self) -> i64 {
         self.position.revision()
     }
 
-    /// Takes in one message, or opens the stream that brings it.
+    /// Receives one message, or opens a stream if there is none.
     async fn step(&mut self) -> Result<(), Error> {
-        let Some((turn, stream)) = &mut self.stream else {
+        let Some((cursor, stream)) = &mut self.stream else {
             self.stream = self.open().await?;
             return Ok(());
         };
         let end = match stream.message().await {
             Ok(Some(message)) => match self.position.take(message) {
                 Ok(()) => {
-                    self.patience.renew();
+                    self.backoff.reset();
                     return Ok(());
                 }
                 Err(position::End::Refused(reason)) => {
@@ -229,46 +229,46 @@ impl Watcher {
                         message: reason,
                     });
                 }
-                Err(position::End::Again) => None,
+                Err(position::End::Retry) => None,
             },
             Ok(None) => None,
             Err(status) => Some(status),
         };
-        self.client.pass(*turn);
+        self.client.advance(*cursor);
         self.stream = None;
         self.pause(end).await
     }
 
     async fn pause(&mut self, end: Option<Status>) -> Result<(), Error> {
-        if let Some(status) = end.filter(|status| judge(status) == Verdict::Refused) {
+        if let Some(status) = end.filter(|status| classify(status) == RetryDecision::Refused) {
             return Err(Error::Refused {
                 code: status.code(),
                 message: status.message().to_owned(),
             });
         }
-        sleep(self.patience.pause()).await;
+        sleep(self.backoff.next_delay()).await;
         Ok(())
     }
 
-    /// Opens a stream that goes on where the last one has ended; `None` if nobody can at the moment.
+    /// Opens a stream that resumes where the last one ended; `None` if no member is available.
     async fn open(&self) -> Result<Option<Stream>, Error> {
         let create = WatchCreateRequest {
             start_revision: self.position.first(),
             ..self.request.clone()
         };
-        let question = WatchRequest {
+        let message = WatchRequest {
             request_union: Some(RequestUnion::CreateRequest(create)),
         };
         let call = |channel, request: Request<WatchRequest>| async move {
-            // The stream of requests stays open as long as the answers are read.
+            // Keep the request stream open while responses are read.
             let requests = request.map(|create| once(create).chain(pending()));
             let client = WatchClient::new(channel);
-            let mut client = client.max_decoding_message_size(ANSWER_BYTES_MAX);
+            let mut client = client.max_decoding_message_size(RESPONSE_BYTES_MAX);
             client.watch(requests).await
         };
-        // A member that is behind would begin with changes that this client has seen already.
-        let ask = Ask::STREAM.since(self.client.seen());
-        match self.client.ask_member(ask, question, call).await {
+        // A lagging member would start with changes that this client has already seen.
+        let options = CallOptions::STREAM.since(self.client.seen());
+        match self.client.call_member(options, message, call).await {
             Ok(stream) => Ok(Some(stream)),
             Err(error) if error.may_retry() && self.position.is_open() => Ok(None),
             Err(error) => Err(error),
@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn reads_do_not_go_back_behind_what_a_watch_has_told() {
+    async fn reads_are_at_least_as_new_as_watch_events() {
         let client = Client::new(["127.0.0.1:1"]).expect("valid");
         let mut position = Position::new(7);
         position.take(position::puts(&[7, 9])).expect("served");
@@ -290,10 +290,10 @@ mod tests {
             request: WatchCreateRequest::default(),
             position,
             stream: None,
-            patience: Patience::new(1),
+            backoff: Backoff::new(1),
         };
         for revision in [7, 9] {
-            assert!(client.seen() < revision, "not told yet");
+            assert!(client.seen() < revision, "not delivered yet");
             watcher.next().await.expect("it is ready");
             assert_eq!(client.seen(), revision);
         }

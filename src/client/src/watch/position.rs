@@ -1,8 +1,8 @@
-//! How far a watch has come, over all the streams that it takes. Pure.
+//! A watch's progress across reconnects. Pure.
 
-use super::{Change, Told};
+use super::{Change, WatchEvent};
 use crate::Item;
-use crate::verdict::wants_login;
+use crate::retry::wants_login;
 use bytes::Bytes;
 use prost::Message;
 use protocol::WatchResponse;
@@ -10,29 +10,29 @@ use protocol::mvccpb::event::EventType;
 use protocol::mvccpb::{Event, KeyValue};
 use std::collections::VecDeque;
 
-/// Why one member does not tell, while others may: its disk, its limit, a state that is being replaced.
-const TROUBLE_OF_ONE: [&str; 3] = [
+/// Cancel reasons that concern only one member: a disk error, its watcher limit, or a snapshot being installed.
+const MEMBER_LOCAL_REASONS: [&str; 3] = [
     "could not be read",
     "too many watchers on this node",
     "users and roles are being read",
 ];
 
-/// What the reader of a watch gets next, and from where a new stream has to go on.
+/// Buffered events, and the revision at which a new stream must resume.
 #[derive(Debug)]
 pub(super) struct Position {
-    /// The first revision that was not told yet; 0 until the center has said where the watch begins.
+    /// The first revision not yet received; 0 until the center has confirmed the start.
     first: i64,
-    /// The center has said once that it serves this watch.
+    /// The center has accepted this watch at least once.
     is_open: bool,
-    ready: VecDeque<Told>,
+    ready: VecDeque<WatchEvent>,
 }
 
-/// Why a stream is of no more use.
+/// Why a stream ended.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum End {
-    /// Another one will go on.
-    Again,
-    /// The center does not allow it.
+    /// Resume on a new stream.
+    Retry,
+    /// The center rejected the watch.
     Refused(String),
 }
 
@@ -45,12 +45,12 @@ impl Position {
         }
     }
 
-    /// Whether the center has agreed to the watch, and it is settled where it begins.
+    /// Whether the center has accepted the watch and its start revision is fixed.
     pub(super) fn is_open(&self) -> bool {
         self.is_open
     }
 
-    /// Where a new stream has to begin.
+    /// The start revision for a new stream.
     pub(super) fn first(&self) -> i64 {
         self.first
     }
@@ -59,11 +59,11 @@ impl Position {
         (self.first - 1).max(0)
     }
 
-    pub(super) fn next(&mut self) -> Option<Told> {
+    pub(super) fn next(&mut self) -> Option<WatchEvent> {
         self.ready.pop_front()
     }
 
-    /// Takes in a message.
+    /// Handles a message.
     pub(super) fn take(&mut self, message: WatchResponse) -> Result<(), End> {
         if message.canceled {
             return Err(self.ended(message));
@@ -71,24 +71,24 @@ impl Position {
         self.is_open |= message.created;
         let revision = message.header.map_or(0, |header| header.revision);
         if message.events.is_empty() {
-            // Either of the creation, behind which a watch without a start begins, or of progress: both say that
-            // nothing up to there is still to be told. Of a start in the past, the creation says nothing.
+            // A creation response or progress notification: nothing is pending up to its revision. For a watch that
+            // starts in the past, the creation response implies no such thing.
             if !message.created || self.first == 0 {
                 self.first = self.first.max(revision + 1);
             }
             return Ok(());
         }
         let events = message.events.into_iter().map(Event::decode);
-        // The connection does not damage messages: this one was sent by something that is no center.
-        let events: Vec<Event> = events.collect::<Result<_, _>>().map_err(|_| End::Again)?;
+        // The transport does not corrupt messages, so the sender is not a real member.
+        let events: Vec<Event> = events.collect::<Result<_, _>>().map_err(|_| End::Retry)?;
         for event in events {
             self.add(event);
         }
         Ok(())
     }
 
-    /// All events of a revision are in one message, since nothing else was asked for. So the ones that were told before
-    /// are of lower revisions.
+    /// All events of a revision arrive in one message, since fragmentation is not requested. So duplicates have lower
+    /// revisions.
     fn add(&mut self, event: Event) {
         let kind = event.r#type();
         let Some(kv) = event.kv else {
@@ -97,13 +97,13 @@ impl Position {
         let revision = kv.mod_revision;
         let change = change(kind, kv, event.prev_kv);
         match self.ready.back_mut() {
-            Some(Told::Changes {
+            Some(WatchEvent::Changes {
                 revision: last,
                 changes,
             }) if *last == revision && revision + 1 == self.first => changes.push(change),
             _ if revision >= self.first => {
                 self.first = revision + 1;
-                self.ready.push_back(Told::Changes {
+                self.ready.push_back(WatchEvent::Changes {
                     revision,
                     changes: vec![change],
                 });
@@ -117,16 +117,16 @@ impl Position {
         if until > 0 {
             if until > self.first {
                 let from = self.first;
-                self.ready.push_back(Told::Compacted { from, until });
+                self.ready.push_back(WatchEvent::Compacted { from, until });
                 self.first = until;
             }
-            return End::Again;
+            return End::Retry;
         }
         let reason = message.cancel_reason;
-        let is_trouble_of_one = TROUBLE_OF_ONE.iter().any(|text| reason.contains(text));
-        // Who logs in again with the next stream may still watch.
-        match reason.is_empty() || is_trouble_of_one || wants_login(&reason) {
-            true => End::Again,
+        let is_member_local = MEMBER_LOCAL_REASONS.iter().any(|text| reason.contains(text));
+        // The next stream logs in again, which may restore access.
+        match reason.is_empty() || is_member_local || wants_login(&reason) {
+            true => End::Retry,
             false => End::Refused(reason),
         }
     }

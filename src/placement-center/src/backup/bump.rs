@@ -6,11 +6,10 @@ use protocol::etcdserverpb::CompactionRequest;
 use std::num::NonZeroU8;
 use storage::{ApplyBatch, Result};
 
-/// What each attempt skips of the revisions of cluster control and coordination, from which tokens and epochs come. No
-/// center counts as many between a backup and its own end, and after all restores that there can be, they are still
-/// exact as JSON numbers.
+/// Per-attempt bump of the placement and coordination revisions, from which tokens and epochs derive. No cluster
+/// advances that far after a backup, and even the last possible attempt stays exact as a JSON number.
 const CONTROL_REVISIONS: u64 = 1 << 40;
-/// What each attempt skips of the 32-bit ids of clusters and groups, and of the revisions of users and roles.
+/// Per-attempt bump of the 32-bit cluster and group ids, and of the auth revision.
 const IDS: u32 = 1_000_000;
 
 /// How far the key revision moves: `--bump-revision` and `--mark-compacted`.
@@ -74,7 +73,7 @@ pub(crate) fn raise_epochs(
     index: u64,
     attempt: NonZeroU8,
 ) -> Result<()> {
-    // The first lost change had at least the next index for its revision.
+    // The first lost change had a revision of at least the next index.
     let raised = |revision: u64| {
         let revision = revision.max(index);
         revision.saturating_add(control_revisions(attempt))

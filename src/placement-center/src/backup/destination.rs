@@ -1,4 +1,5 @@
-//! Where a restored data directory goes. It is built aside and moved into place when it is complete and on disk.
+//! The target of a restore. The data directory is built in a temporary directory and moved into place once it is
+//! complete and synced.
 
 use super::RestoreError;
 use std::ffi::OsStr;
@@ -8,26 +9,27 @@ use std::path::{Path, PathBuf};
 use storage::DataDir;
 use tempfile::TempDir;
 
-/// A vacant place and the directory in which its contents are built. Dropping it leaves the place as it was.
+/// An empty target and the temporary directory in which its contents are built. Dropping it leaves the target
+/// unchanged.
 pub(super) struct Destination {
-    place: PathBuf,
+    target: PathBuf,
     building: TempDir,
-    /// A directory that exists is filled and not replaced: it may be a mount point, its parent may be read-only, and
-    /// its owner and mode may be the platform's.
+    /// An existing directory is filled, not replaced: it may be a mount point, its parent may be read-only, and the
+    /// platform may have set its owner and mode.
     exists: bool,
 }
 
 impl Destination {
-    /// Refuses a place that holds anything but what a new volume does.
-    pub(super) fn prepare(place: &Path) -> Result<Destination, RestoreError> {
-        let exists = check_vacant(place, None)?;
-        let within = if exists { place } else { parent(place) };
+    /// Rejects a target that contains more than a fresh volume would.
+    pub(super) fn prepare(target: &Path) -> Result<Destination, RestoreError> {
+        let exists = check_vacant(target, None)?;
+        let within = if exists { target } else { parent(target) };
         let building = tempfile::Builder::new()
             .prefix(".restoring-")
             .tempdir_in(within)
-            .map_err(place_error("make a directory in", within))?;
+            .map_err(io_error("create a directory in", within))?;
         Ok(Destination {
-            place: place.to_owned(),
+            target: target.to_owned(),
             building,
             exists,
         })
@@ -38,30 +40,30 @@ impl Destination {
         self.building.path()
     }
 
-    /// Puts the data directory, which must be closed, in its place.
+    /// Moves the data directory, which must be closed, to the target.
     pub(super) fn finish(self) -> Result<(), RestoreError> {
-        let place = &self.place;
-        check_vacant(place, self.building.path().file_name())?;
+        let target = &self.target;
+        check_vacant(target, self.building.path().file_name())?;
         if self.exists {
-            return Ok(DataDir::move_contents(self.building.path(), place)?);
+            return Ok(DataDir::move_contents(self.building.path(), target)?);
         }
-        fs::rename(self.building.path(), place)
-            .map_err(place_error("put the directory in place at", place))?;
-        // Moved away, so there is nothing left to remove.
+        fs::rename(self.building.path(), target)
+            .map_err(io_error("move the directory to", target))?;
+        // Already moved, so there is nothing to clean up.
         let _ = self.building.keep();
-        let synced = File::open(parent(place)).and_then(|parent| parent.sync_all());
-        synced.map_err(place_error("make durable what is in", parent(place)))
+        let synced = File::open(parent(target)).and_then(|parent| parent.sync_all());
+        synced.map_err(io_error("sync", parent(target)))
     }
 }
 
-/// Whether the directory exists. Refuses it if it holds anything but `own`.
+/// Returns whether the directory exists. Fails if it contains anything but `own`.
 fn check_vacant(path: &Path, own: Option<&OsStr>) -> Result<bool, RestoreError> {
     let entries = match fs::read_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        entries => entries.map_err(place_error("look into", path))?,
+        entries => entries.map_err(io_error("list", path))?,
     };
     for entry in entries {
-        let name = entry.map_err(place_error("look into", path))?.file_name();
+        let name = entry.map_err(io_error("list", path))?.file_name();
         if !DataDir::ignores_entry(&name) && own != Some(&name) {
             return Err(RestoreError::Occupied(path.to_owned()));
         }
@@ -77,12 +79,12 @@ fn parent(path: &Path) -> &Path {
     }
 }
 
-pub(super) fn place_error(
+pub(super) fn io_error(
     operation: &'static str,
     path: &Path,
 ) -> impl FnOnce(io::Error) -> RestoreError {
     let path = path.to_owned();
-    move |source| RestoreError::Place {
+    move |source| RestoreError::Io {
         operation,
         path,
         source,

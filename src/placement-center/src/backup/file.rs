@@ -1,13 +1,13 @@
-//! The file. Numbers are little-endian.
+//! The backup file format. Numbers are little-endian.
 //!
 //! ```text
-//! "placement-center" | version: u32 | cluster id: u64 | revision: u64 | living keys: u64
+//! "placement-center" | version: u32 | cluster id: u64 | revision: u64 | live keys: u64
 //! (length: u32 | chunk)*    the chunks of a snapshot, as members send them to each other, each with a checksum
 //! zeros, up to a multiple of 512 bytes
 //! sha256 over everything before: 32 bytes
 //! ```
 //!
-//! The last two lines are for the tools of etcd, which take a file of such a length and no other for a whole one.
+//! The padding and hash are for etcd's tools, which use the file length to recognize a complete snapshot.
 
 use crate::kv;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -23,18 +23,18 @@ const BLOCK_BYTES: u64 = 512;
 /// Length of the hash at the end.
 pub const DIGEST_BYTES: usize = 32;
 
-/// Where a file of etcd's database says that it is one.
+/// Offset of the magic number in an etcd database file.
 const ETCD_MAGIC_AT: usize = 16;
 const ETCD_MAGIC: [u8; 4] = 0xED0C_DAED_u32.to_le_bytes();
 
-/// What a backup says of itself.
+/// A backup's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// The cluster it was made of.
+    /// The source cluster.
     pub cluster_id: u64,
-    /// The revision as of which it holds everything.
+    /// The revision of the backup.
     pub revision: i64,
-    /// Keys that live at that revision.
+    /// Live keys at that revision.
     pub keys: u64,
 }
 
@@ -70,8 +70,8 @@ impl Header {
                 false => FileError::Other,
             });
         }
-        let number = |place: usize| {
-            let start = MAGIC.len() + 4 + 8 * place;
+        let number = |index: usize| {
+            let start = MAGIC.len() + 4 + 8 * index;
             let number = bytes[start..start + 8].try_into();
             u64::from_le_bytes(number.expect("the slice has eight bytes"))
         };
@@ -82,13 +82,13 @@ impl Header {
         }
         Ok(Header {
             cluster_id: number(0),
-            revision: i64::try_from(number(1)).map_err(|_| FileError::Damaged("the revision"))?,
+            revision: i64::try_from(number(1)).map_err(|_| FileError::Corrupt("the revision"))?,
             keys: number(2),
         })
     }
 }
 
-/// The bytes of a backup before its hash, in pieces. Reading them blocks on the disk; memory: one chunk.
+/// The bytes of a backup up to its hash, in pieces. Iterating blocks on the disk and holds one chunk in memory.
 pub fn pieces(
     header: Header,
     snapshot: &Snapshot,
@@ -126,36 +126,36 @@ fn padding(length: u64) -> usize {
     ((BLOCK_BYTES - length % BLOCK_BYTES) % BLOCK_BYTES) as usize
 }
 
-/// Why a file is no backup that can be used.
+/// Why a file is not a usable backup.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// It is a snapshot of etcd.
+    /// An etcd snapshot.
     #[error(
-        "this is a snapshot of etcd, which another program wrote: start etcd on it (etcdctl snapshot restore) and \
+        "this is an etcd snapshot, not a placement-center backup: start etcd on it (etcdctl snapshot restore) and \
          copy its keys with `placement-ctl import etcd`"
     )]
     Etcd,
-    /// It is something else.
-    #[error("this is no backup of a placement center")]
+    /// An unknown format.
+    #[error("not a placement-center backup")]
     Other,
-    /// A newer program wrote it.
-    #[error("the backup has version {0}, this program reads {VERSION}")]
+    /// Written by a newer version.
+    #[error("the backup has version {0}, this binary supports {VERSION}")]
     Version(u32),
-    /// It was cut off.
+    /// The file is truncated.
     #[error("the backup is incomplete: it ends within {0}")]
-    Cut(&'static str),
-    /// It is not what was written.
-    #[error("the backup is damaged: {0}")]
-    Damaged(&'static str),
-    /// What it holds contradicts itself.
-    #[error("the backup is damaged")]
+    Truncated(&'static str),
+    /// The file is corrupt.
+    #[error("the backup is corrupt: {0}")]
+    Corrupt(&'static str),
+    /// The chunks are corrupt or inconsistent.
+    #[error("the backup is corrupt")]
     Contents(#[source] storage::Error),
-    /// It cannot be read.
+    /// An I/O error.
     #[error("read the backup")]
     Read(#[source] io::Error),
 }
 
-/// Reads a backup from its beginning to its end and checks all of it on the way. Memory: one chunk.
+/// Reads and verifies a backup sequentially, holding one chunk in memory.
 pub struct Reader<R> {
     input: R,
     header: Header,
@@ -165,16 +165,16 @@ pub struct Reader<R> {
     is_over: bool,
 }
 
-/// What a backup that was read to its end is.
+/// A fully verified backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verified {
-    /// What it says of itself.
+    /// The header.
     pub header: Header,
-    /// Where its state stood in the log.
+    /// The log position of its state.
     pub applied: Applied,
-    /// Hash over all of it.
+    /// SHA-256 of the contents.
     pub digest: [u8; DIGEST_BYTES],
-    /// Bytes of the file.
+    /// File size in bytes.
     pub length: u64,
 }
 
@@ -182,7 +182,7 @@ impl<R: Read> Reader<R> {
     /// Reads the header.
     ///
     /// # Errors
-    /// When it is no backup, or not one for this program.
+    /// If the input is not a backup, or has an unsupported version.
     pub fn open(input: R) -> Result<Reader<R>, FileError> {
         let mut reader = Reader {
             input,
@@ -207,11 +207,10 @@ impl<R: Read> Reader<R> {
         self.length
     }
 
-    /// The next chunk, checked; `None` when there are no more. That the file is whole is known only after
-    /// [`Reader::finish`].
+    /// The next verified chunk, or `None` after the last. Only [`Reader::finish`] proves the file complete.
     ///
     /// # Errors
-    /// What is wrong with it. It is of no use then.
+    /// If the file is truncated, corrupt or unreadable. The reader is then unusable.
     pub fn next_chunk(&mut self) -> Result<Option<Bytes>, FileError> {
         if self.is_over {
             return Ok(None);
@@ -220,7 +219,7 @@ impl<R: Read> Reader<R> {
         self.fill(&mut length, "a chunk")?;
         let length = u32::from_le_bytes(length) as usize;
         if length > CHUNK_BYTES_MAX {
-            return Err(FileError::Damaged("a chunk is too long"));
+            return Err(FileError::Corrupt("a chunk is too long"));
         }
         let mut chunk = vec![0; length];
         self.fill(&mut chunk, "a chunk")?;
@@ -229,7 +228,7 @@ impl<R: Read> Reader<R> {
         Ok(Some(chunk.into()))
     }
 
-    /// Reads what is left, which must be the end.
+    /// Reads and verifies the rest of the file.
     ///
     /// # Errors
     /// As [`Reader::next_chunk`].
@@ -238,17 +237,17 @@ impl<R: Read> Reader<R> {
         let mut zeros = vec![0; padding(self.length)];
         self.fill(&mut zeros, "its end")?;
         if zeros.iter().any(|byte| *byte != 0) {
-            return Err(FileError::Damaged("something stands behind its chunks"));
+            return Err(FileError::Corrupt("nonzero padding after the last chunk"));
         }
         let digest: [u8; DIGEST_BYTES] = self.hash.finalize_reset().into();
-        let mut said = [0; DIGEST_BYTES];
-        self.fill(&mut said, "its hash")?;
-        if said != digest {
-            return Err(FileError::Damaged("its hash is another one"));
+        let mut stored = [0; DIGEST_BYTES];
+        self.fill(&mut stored, "its hash")?;
+        if stored != digest {
+            return Err(FileError::Corrupt("hash mismatch"));
         }
         match self.input.read(&mut [0]) {
             Ok(0) => {}
-            Ok(_) => return Err(FileError::Damaged("it goes on behind its end")),
+            Ok(_) => return Err(FileError::Corrupt("trailing data after the hash")),
             Err(error) => return Err(FileError::Read(error)),
         }
         Ok(Verified {
@@ -262,7 +261,7 @@ impl<R: Read> Reader<R> {
     fn fill(&mut self, bytes: &mut [u8], what: &'static str) -> Result<(), FileError> {
         self.input.read_exact(bytes).map_err(|error| {
             if error.kind() == io::ErrorKind::UnexpectedEof {
-                FileError::Cut(what)
+                FileError::Truncated(what)
             } else {
                 FileError::Read(error)
             }
@@ -273,7 +272,8 @@ impl<R: Read> Reader<R> {
     }
 }
 
-/// Reads the file that a fuzzer makes: as it is, or a head and chunks with the checksums and the end that fit.
+/// Fuzz target: reads the input as a raw file, or as a header and chunks to which valid checksums and a trailer are
+/// added.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn fuzz_file(bytes: &[u8]) {
     let Some((is_raw, rest)) = bytes.split_first() else {

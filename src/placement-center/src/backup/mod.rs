@@ -1,6 +1,6 @@
-//! Backups: the whole state as of one revision, in one file that any node can make and any new cluster can begin
-//! with. The form of the file is [`mod@file`]'s business, a new data directory made of one that of [`mod@restore`]; how a
-//! client gets the file from a running node belongs to `service`.
+//! Backups: the whole state at one revision in a single file. Any member can write one, and a new cluster can be
+//! bootstrapped from it. [`mod@file`] defines the format, [`mod@restore`] builds a data directory from it, and
+//! `service` streams it to clients.
 
 mod bump;
 mod destination;

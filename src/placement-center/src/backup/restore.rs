@@ -1,8 +1,7 @@
-//! A new data directory made of a backup. It is put together aside and moved there when it is whole and
-//! on the disk: until then the place stays as it was, whatever happens.
+//! Builds a data directory from a backup. The target stays unchanged until the directory is complete and synced.
 
 use super::bump::Bump;
-use super::destination::{Destination, place_error};
+use super::destination::{Destination, io_error};
 use super::file::{FileError, Reader, Verified};
 use super::renewal::renew;
 use crate::config::{Config, Invalid, StorageConfig};
@@ -15,22 +14,22 @@ use std::path::{Path, PathBuf};
 use storage::{DataDir, OpenOptions};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Separates this use of the hash from any other; all founders must arrive at the same id. Another number stands for
-/// another state made of the same backup: whoever makes an older one is in no cluster with the others.
+/// Domain separator for the cluster id, which all initial members must derive identically. Change the version when a
+/// backup restores to a different state, so that old and new binaries cannot form one cluster.
 const DOMAIN: &[u8] = b"placement-center restored cluster id v2";
 
-/// The cluster that is to go on with a backup.
+/// Parameters of the cluster to restore into.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Where the data directory is to be. Must not exist, or be empty.
+    /// The new data directory. Must be missing or empty.
     pub data_path: PathBuf,
-    /// The node that it will belong to.
+    /// The member that will own it.
     pub node_id: u64,
     /// Name of the new cluster.
     pub cluster_name: String,
-    /// The founding members, node id to `host:peer_port`. Each restores the same backup with the same ones.
+    /// The initial members, id to `host:peer_port`. Each must restore the same backup with the same list.
     pub nodes: BTreeMap<u64, String>,
-    /// Which restore of the backup it is: what a later one counts by is beyond what those before can have reached.
+    /// Which restore of this backup it is. Each attempt starts its counters beyond what earlier ones can have reached.
     pub attempt: NonZeroU8,
     /// How far the key revision moves.
     pub bump: Bump,
@@ -43,17 +42,17 @@ pub struct Restored {
     pub backup: Verified,
     /// The new cluster.
     pub cluster_id: u64,
-    /// Its key revision.
+    /// The new key revision.
     pub revision: i64,
 }
 
-/// Why nothing was restored.
+/// Why a restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// There is something in the place of the new directory.
-    #[error("{} is there already and not empty: nothing was changed", .0.display())]
+    /// The target directory is not empty.
+    #[error("{} already exists and is not empty: nothing was changed", .0.display())]
     Occupied(PathBuf),
-    /// The new cluster could not be one.
+    /// The new cluster's configuration is invalid.
     #[error(transparent)]
     Plan(#[from] Invalid),
     /// The backup cannot be used.
@@ -62,26 +61,26 @@ pub enum RestoreError {
     /// The directory cannot be written.
     #[error("write the new data directory")]
     Write(#[from] storage::Error),
-    /// The directory cannot be made, or put in its place.
+    /// The directory cannot be created or moved into place.
     #[error("{operation} {}", path.display())]
-    Place {
-        /// What was tried.
+    Io {
+        /// The operation that failed.
         operation: &'static str,
-        /// Where.
+        /// Its path.
         path: PathBuf,
-        /// Why it failed.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// The new cluster cannot be founded.
+    /// Bootstrapping the new cluster failed.
     #[error(transparent)]
-    Found(#[from] RefoundError),
+    Bootstrap(#[from] RefoundError),
 }
 
-/// Restores a backup; `progress` hears how many bytes of it are read. Blocks on the disk.
+/// Restores a backup, calling `progress` with the bytes read so far. Blocks on the disk.
 ///
 /// # Errors
-/// [`RestoreError`]. Nothing is left in the place of the new directory.
+/// [`RestoreError`]. The target is left unchanged.
 pub fn restore(
     backup: impl Read,
     plan: &Plan,
@@ -134,19 +133,19 @@ fn options() -> OpenOptions {
 }
 
 fn instance(path: &Path) -> Result<u128, RestoreError> {
-    let random: [u8; 16] = peer::random().map_err(place_error("draw a number for", path))?;
+    let random: [u8; 16] = peer::random().map_err(io_error("generate an instance id for", path))?;
     Ok(u128::from_be_bytes(random))
 }
 
-/// An id that every founder arrives at, and that no cluster had before: the backup is part of it.
+/// A new cluster id that every initial member derives identically, from the backup and the plan.
 fn cluster_id(backup: &Verified, plan: &Plan) -> u64 {
     let mut input = DOMAIN.to_vec();
     input.extend_from_slice(&backup.digest);
     input.push(plan.attempt.get());
     let founding = replica::cluster_id(&plan.cluster_name, &plan.nodes);
     input.extend_from_slice(&founding.to_le_bytes());
-    // Founders that bump differently have different states, and must not form one cluster. Without a bump, state and id
-    // are those that version 0.1.0 makes.
+    // Members that bump differently have different states, and must not form one cluster. Without a bump, state and id
+    // match those of version 0.1.0.
     let bump = (plan.bump.revisions(plan.attempt), plan.bump.mark_compacted);
     if bump != (0, false) {
         input.extend_from_slice(&bump.0.to_le_bytes());

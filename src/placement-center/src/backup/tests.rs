@@ -1,4 +1,4 @@
-//! Backups that are whole, and those that are not.
+//! Verifying and restoring intact and corrupt backups.
 
 mod renewal;
 
@@ -37,7 +37,7 @@ fn backup() -> Vec<u8> {
     backup_of(keys)
 }
 
-/// A backup of what commands make of an empty store.
+/// A backup of an empty store after applying `commands`.
 fn backup_of(commands: impl IntoIterator<Item = Bytes>) -> Vec<u8> {
     let directory = tempfile::tempdir().expect("a directory");
     let (_directory, mut stores) = open(directory.path());
@@ -91,7 +91,7 @@ fn verify(bytes: &[u8]) -> Result<file::Verified, FileError> {
 }
 
 #[test]
-fn a_backup_tells_what_it_holds_and_becomes_a_new_cluster() {
+fn backup_verifies_and_restores_as_new_cluster() {
     let bytes = backup();
     let verified = verify(&bytes).expect("a whole backup");
     let expected = Header {
@@ -102,13 +102,13 @@ fn a_backup_tells_what_it_holds_and_becomes_a_new_cluster() {
     assert_eq!(verified.header, expected);
     assert_eq!(verified.length, bytes.len() as u64);
     let parent = tempfile::tempdir().expect("a directory");
-    let place = parent.path().join("data");
-    let mut heard = 0;
-    let restored = restore(Cursor::new(&bytes), &plan(&place), |read| heard = read);
+    let target = parent.path().join("data");
+    let mut bytes_read = 0;
+    let restored = restore(Cursor::new(&bytes), &plan(&target), |read| bytes_read = read);
     let restored = restored.expect("restored");
     assert_eq!(restored.backup, verified);
-    assert!(heard > 0 && heard < bytes.len() as u64);
-    let (directory, stores) = open(&place);
+    assert!(bytes_read > 0 && bytes_read < bytes.len() as u64);
+    let (directory, stores) = open(&target);
     let identity = directory.identity().expect("an owner");
     assert_eq!(
         (identity.node_id, identity.cluster_id),
@@ -121,7 +121,7 @@ fn a_backup_tells_what_it_holds_and_becomes_a_new_cluster() {
     let (_, published) = Machine::open(&stores.state).expect("a state");
     assert_eq!(published.kv.keys(), KEYS);
     assert_eq!(published.members.members().iter().count(), 0);
-    // Another founder arrives at the same cluster.
+    // Another initial member derives the same cluster id.
     let other = parent.path().join("other");
     let plan = Plan {
         node_id: 3,
@@ -132,62 +132,62 @@ fn a_backup_tells_what_it_holds_and_becomes_a_new_cluster() {
 }
 
 #[test]
-fn a_damaged_backup_is_refused_wherever_it_is_damaged_and_leaves_nothing() {
+fn corrupt_backup_is_rejected_and_leaves_nothing() {
     let bytes = backup();
     let parent = tempfile::tempdir().expect("a directory");
-    let place = parent.path().join("data");
+    let target = parent.path().join("data");
     let step = bytes.len() / 40;
     for at in (0..bytes.len()).step_by(step).chain([bytes.len() - 1]) {
-        let mut damaged = bytes.clone();
-        damaged[at] ^= 1;
-        assert!(verify(&damaged).is_err(), "a changed byte at {at}");
+        let mut corrupt = bytes.clone();
+        corrupt[at] ^= 1;
+        assert!(verify(&corrupt).is_err(), "a changed byte at {at}");
         assert!(verify(&bytes[..at]).is_err(), "cut at {at}");
     }
     for at in [100, bytes.len() / 2, bytes.len() - 1] {
-        let mut damaged = bytes.clone();
-        damaged[at] ^= 1;
-        let cut = restore(Cursor::new(&bytes[..at]), &plan(&place), |_| {});
+        let mut corrupt = bytes.clone();
+        corrupt[at] ^= 1;
+        let cut = restore(Cursor::new(&bytes[..at]), &plan(&target), |_| {});
         assert!(cut.is_err(), "restored although cut at {at}");
-        let damaged = restore(Cursor::new(&damaged), &plan(&place), |_| {});
-        assert!(damaged.is_err(), "restored with a changed byte at {at}");
+        let corrupt = restore(Cursor::new(&corrupt), &plan(&target), |_| {});
+        assert!(corrupt.is_err(), "restored with a changed byte at {at}");
     }
     let longer = [&bytes[..], b"x"].concat();
-    assert!(matches!(verify(&longer), Err(FileError::Damaged(_))));
+    assert!(matches!(verify(&longer), Err(FileError::Corrupt(_))));
     let left = std::fs::read_dir(parent.path()).expect("a directory");
     assert_eq!(left.count(), 0, "something was left behind");
 }
 
 #[test]
-fn other_files_are_told_apart() {
+fn recognizes_other_file_types() {
     let mut etcds = vec![0; 4096];
     etcds[16..20].copy_from_slice(&0xED0C_DAED_u32.to_le_bytes());
     assert!(matches!(verify(&etcds), Err(FileError::Etcd)));
     assert!(matches!(verify(&[7; 4096]), Err(FileError::Other)));
-    assert!(matches!(verify(b""), Err(FileError::Cut(_))));
+    assert!(matches!(verify(b""), Err(FileError::Truncated(_))));
     let mut newer = backup();
     newer[16] = 9;
     assert!(matches!(verify(&newer), Err(FileError::Version(9))));
     let mut long = backup();
     long[44..48].copy_from_slice(&u32::MAX.to_le_bytes());
-    assert!(matches!(verify(&long), Err(FileError::Damaged(_))));
+    assert!(matches!(verify(&long), Err(FileError::Corrupt(_))));
 }
 
 #[test]
-fn nothing_that_is_there_is_replaced() {
+fn restore_never_overwrites() {
     let bytes = backup();
-    let place = tempfile::tempdir().expect("a directory");
-    std::fs::write(place.path().join("mine"), "x").expect("a file");
-    let refused = restore(Cursor::new(&bytes), &plan(place.path()), |_| {});
+    let target = tempfile::tempdir().expect("a directory");
+    std::fs::write(target.path().join("mine"), "x").expect("a file");
+    let refused = restore(Cursor::new(&bytes), &plan(target.path()), |_| {});
     assert!(matches!(refused, Err(RestoreError::Occupied(_))));
-    let file = place.path().join("mine");
+    let file = target.path().join("mine");
     assert!(restore(Cursor::new(&bytes), &plan(&file), |_| {}).is_err());
     assert_eq!(std::fs::read(&file).expect("a file"), b"x");
-    let mut stranger = plan(&place.path().join("new"));
-    stranger.node_id = 9;
-    let refused = restore(Cursor::new(&bytes), &stranger, |_| {});
+    let mut non_member = plan(&target.path().join("new"));
+    non_member.node_id = 9;
+    let refused = restore(Cursor::new(&bytes), &non_member, |_| {});
     assert!(matches!(refused, Err(RestoreError::Plan(_))));
-    // An empty directory, as a package or a container makes it, is no obstacle.
-    let empty = place.path().join("empty");
+    // An empty directory, as created by a package or container, is accepted.
+    let empty = target.path().join("empty");
     std::fs::create_dir(&empty).expect("a directory");
     restore(Cursor::new(&bytes), &plan(&empty), |_| {}).expect("restored");
     let (_directory, stores) = open(&empty);
@@ -201,9 +201,9 @@ fn nothing_that_is_there_is_replaced() {
 }
 
 #[test]
-fn a_link_to_an_empty_directory_stays_and_leads_to_the_data() {
-    let place = tempfile::tempdir().expect("a directory");
-    let (disk, link) = (place.path().join("disk"), place.path().join("link"));
+fn restore_follows_symlink_to_empty_directory() {
+    let target = tempfile::tempdir().expect("a directory");
+    let (disk, link) = (target.path().join("disk"), target.path().join("link"));
     std::fs::create_dir(&disk).expect("a directory");
     std::os::unix::fs::symlink(&disk, &link).expect("a link");
     restore(Cursor::new(backup()), &plan(&link), |_| {}).expect("restored");

@@ -1,7 +1,7 @@
-//! One who follows the registry of a cluster: told what is in it, then every change, once and in order.
+//! A cursor over a cluster's registry: a snapshot, then every change exactly once and in order.
 //!
-//! Nothing is kept for a follower but a revision and, at first, the entries that it is still to be told. Knows neither
-//! connections nor waiting: whoever carries the parts to it asks for the next one when there is room.
+//! A follower holds only a revision and the data not yet delivered. It does no I/O and never waits: the transport pulls
+//! the next part when it has room.
 
 use super::{Published, history};
 use registry::entity::{ClusterId, Entry, Key, Place};
@@ -10,58 +10,58 @@ use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// What a follower wants to be told of.
+/// Selects what a follower receives.
 pub trait Sieve {
-    /// Whether it is told of something that there is.
+    /// Whether a snapshot includes this entry.
     fn lets_through(&self, key: &Key, entry: &Entry) -> bool;
-    /// Whether it is told of a change.
+    /// Whether this change is delivered.
     fn passes(&self, event: &Event) -> bool;
 }
 
-/// A follower.
+/// One watcher's position in the registry.
 #[derive(Debug)]
 pub struct Follower {
     cluster: ClusterId,
-    /// What one part tells, in bytes, more or less.
+    /// Approximate size of one part.
     part_bytes: usize,
-    /// Everything up to this revision is told; none: nothing.
+    /// Everything up to this revision is delivered; `None` before the first snapshot.
     known: Option<u64>,
-    /// What is still to be told.
-    rest: Rest,
+    /// Data not yet delivered.
+    pending: Pending,
 }
 
-/// A part of what a follower is told.
+/// One message to a follower.
 #[derive(Clone, Debug)]
 pub struct Part {
-    /// Everything up to here is told once this is; 0 within a state that is on its way.
+    /// The revision delivered completely as of this part; 0 in the middle of a snapshot.
     pub revision: u64,
-    /// The state begins anew: what was told before does not count.
+    /// Starts a snapshot that replaces all earlier state.
     pub reset: bool,
-    /// Nothing is left of the state, or of the changes, that this belongs to.
+    /// The last part of its snapshot or batch of changes.
     pub complete: bool,
-    /// What it tells.
+    /// The payload.
     pub told: Told,
 }
 
-/// What a part tells, in order.
+/// The payload of a part, in order.
 #[derive(Clone, Debug)]
 pub enum Told {
-    /// What there is.
+    /// Entries of a snapshot.
     State(Vec<(Place, Arc<Entry>)>),
-    /// What has changed.
+    /// Changes.
     Changes(Vec<Event>),
 }
 
 #[derive(Debug)]
-enum Rest {
+enum Pending {
     Nothing,
-    /// Of the whole state, as it was at a revision.
+    /// The rest of a snapshot taken at `revision`.
     State {
         revision: u64,
         is_first: bool,
         entries: VecDeque<(Place, Arc<Entry>)>,
     },
-    /// Of the changes up to a revision.
+    /// The rest of the changes up to `revision`.
     Changes {
         revision: u64,
         events: VecDeque<Event>,
@@ -69,44 +69,44 @@ enum Rest {
 }
 
 impl Follower {
-    /// Follows a cluster from behind the revision `after`; 0 stands for the whole state.
+    /// Follows a cluster after revision `after`; 0 starts with a snapshot.
     pub fn new(cluster: ClusterId, after: u64, part_bytes: usize) -> Follower {
         Follower {
             cluster,
             part_bytes,
             known: (after != 0).then_some(after),
-            rest: Rest::Nothing,
+            pending: Pending::Nothing,
         }
     }
 
-    /// Everything up to this revision is told or does not concern it; none: nothing is.
+    /// The revision up to which everything is delivered or filtered out; `None` before the first snapshot.
     pub fn known(&self) -> Option<u64> {
         self.known
     }
 
-    /// The next part; `None` when there is nothing to tell at this moment, although it may have seen further.
-    pub fn next(&mut self, published: &Published, sieve: &impl Sieve) -> Option<Part> {
+    /// The next part, or `None` if there is nothing to deliver now. [`Follower::known`] may advance either way.
+    pub fn next(&mut self, published: &Published, filter: &impl Sieve) -> Option<Part> {
         loop {
             if let Some(part) = self.part() {
                 return Some(part);
             }
             let since = |known| published.since(known, self.cluster, self.part_bytes);
             let Some(delta) = self.known.and_then(since) else {
-                published.read(|state| self.begin(state, sieve));
+                published.read(|state| self.begin(state, filter));
                 continue;
             };
             let passing = delta.events.into_iter();
-            let events: VecDeque<Event> = passing.filter(|event| sieve.passes(event)).collect();
+            let events: VecDeque<Event> = passing.filter(|event| filter.passes(event)).collect();
             let revision = delta.revision;
             if events.is_empty() {
                 self.known = Some(revision);
                 return None;
             }
-            self.rest = Rest::Changes { revision, events };
+            self.pending = Pending::Changes { revision, events };
         }
     }
 
-    /// Says how far it has seen, and nothing else.
+    /// A progress notification without data.
     pub fn progress(&self) -> Part {
         Part {
             revision: self.known.unwrap_or(0),
@@ -116,23 +116,23 @@ impl Follower {
         }
     }
 
-    /// Takes the whole state, as it is now. The copies are those of the model, not their own.
-    fn begin(&mut self, state: &State, sieve: &impl Sieve) {
+    /// Takes a snapshot. Its entries are shared with the registry state, not copied.
+    fn begin(&mut self, state: &State, filter: &impl Sieve) {
         let entries = state.entries_from(self.cluster, Bound::Unbounded);
-        let own = entries.filter(|(place, entry)| sieve.lets_through(&place.key, entry));
+        let own = entries.filter(|(place, entry)| filter.lets_through(&place.key, entry));
         let own = own.map(|(place, entry)| (place.clone(), Arc::clone(entry)));
-        self.rest = Rest::State {
+        self.pending = Pending::State {
             revision: state.revision(),
             is_first: true,
             entries: own.collect(),
         };
     }
 
-    /// The next part of what is still to be told.
+    /// The next part of the pending data.
     fn part(&mut self) -> Option<Part> {
-        let (revision, reset, is_over, told) = match &mut self.rest {
-            Rest::Nothing => return None,
-            Rest::State {
+        let (revision, reset, is_over, told) = match &mut self.pending {
+            Pending::Nothing => return None,
+            Pending::State {
                 revision,
                 is_first,
                 entries,
@@ -143,14 +143,14 @@ impl Follower {
                 });
                 (*revision, reset, entries.is_empty(), Told::State(part))
             }
-            Rest::Changes { revision, events } => {
+            Pending::Changes { revision, events } => {
                 let part = take(events, self.part_bytes, history::size);
                 (*revision, false, events.is_empty(), Told::Changes(part))
             }
         };
         if is_over {
             self.known = Some(revision);
-            self.rest = Rest::Nothing;
+            self.pending = Pending::Nothing;
         }
         #[cfg(feature = "mutants")]
         if crate::mutation::is_planted(crate::mutation::Mutation::PartCounts) {
@@ -169,16 +169,16 @@ impl Follower {
     }
 }
 
-/// As many things from the front as one part tells.
-fn take<T>(things: &mut VecDeque<T>, bytes_max: usize, size: impl Fn(&T) -> usize) -> Vec<T> {
+/// Removes one part's worth of items from the front.
+fn take<T>(items: &mut VecDeque<T>, bytes_max: usize, size: impl Fn(&T) -> usize) -> Vec<T> {
     let mut bytes = 0;
-    let mut fits = |thing: &T| {
+    let mut fits = |item: &T| {
         let is_room = bytes < bytes_max;
-        bytes += size(thing);
+        bytes += size(item);
         is_room
     };
-    let count = things.iter().take_while(|thing| fits(thing)).count();
-    things.drain(..count).collect()
+    let count = items.iter().take_while(|item| fits(item)).count();
+    items.drain(..count).collect()
 }
 
 #[cfg(test)]
@@ -186,9 +186,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_holds_what_fits_and_at_least_one_thing() {
-        let mut things: VecDeque<usize> = [200, 1, 100, 1].into();
-        let mut taken = || take(&mut things, 100, |size| *size).len();
+    fn part_is_bounded_but_never_empty() {
+        let mut items: VecDeque<usize> = [200, 1, 100, 1].into();
+        let mut taken = || take(&mut items, 100, |size| *size).len();
         assert_eq!([taken(), taken(), taken(), taken()], [1, 2, 1, 0]);
     }
 }

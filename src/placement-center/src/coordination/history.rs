@@ -1,12 +1,12 @@
-//! The newest changes of the model, each as it was, so that a watcher misses none and sees them in order.
+//! A bounded log of recent registry changes, so that watchers see every change in order.
 
 use registry::Event;
 use registry::entity::ClusterId;
 use std::collections::VecDeque;
 
-/// Room for the changes that are kept, in bytes. What is old and still in the model takes none of its own.
+/// Size limit of the history. Entries that are still in the registry state are shared with it.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
-/// What a change takes beside its entry, in bytes.
+/// Overhead of a change, excluding its entry.
 const EVENT_BYTES: usize = 128;
 
 /// What changed between two revisions.
@@ -14,32 +14,32 @@ const EVENT_BYTES: usize = 128;
 pub struct Delta {
     /// In order.
     pub events: Vec<Event>,
-    /// What the changes bring a reader to.
+    /// The revision that a reader reaches with these changes.
     pub revision: u64,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct History {
     events: VecDeque<Event>,
-    /// Every change above this revision is known.
+    /// Every change above this revision is retained.
     floor: u64,
     bytes: usize,
     bytes_max: usize,
 }
 
-/// What a change takes, in bytes, more or less.
+/// The approximate size of a change, in bytes.
 pub(super) fn size(event: &Event) -> usize {
     let entry = event.after.as_ref().map_or(0, |entry| entry.size());
     EVENT_BYTES + event.place.size() + entry
 }
 
 impl History {
-    /// Knows of no change up to a revision.
+    /// An empty history that starts after `revision`.
     pub(super) fn new(revision: u64) -> History {
-        History::with_room(revision, BYTES_MAX)
+        History::with_capacity(revision, BYTES_MAX)
     }
 
-    fn with_room(revision: u64, bytes_max: usize) -> History {
+    fn with_capacity(revision: u64, bytes_max: usize) -> History {
         History {
             events: VecDeque::new(),
             floor: revision,
@@ -51,7 +51,7 @@ impl History {
     pub(super) fn add(&mut self, events: &[Event]) {
         self.bytes += events.iter().map(size).sum::<usize>();
         self.events.extend(events.iter().cloned());
-        // A revision is known as a whole or not at all.
+        // Evict whole revisions only.
         while let Some(oldest) = self.events.front()
             && (self.bytes > self.bytes_max || oldest.revision <= self.floor)
         {
@@ -61,8 +61,7 @@ impl History {
         }
     }
 
-    /// What changed in a cluster behind `after`. `None`: the changes since are not all known,
-    /// or `after` is not of this model.
+    /// A cluster's changes after revision `after`. `None` if some were evicted, or `after` is in the future.
     pub(super) fn since(
         &self,
         after: u64,
@@ -115,30 +114,30 @@ mod tests {
     }
 
     #[test]
-    fn every_change_is_told_in_order_and_whole_revisions_at_a_time() {
+    fn returns_whole_revisions_in_order() {
         let mut history = History::new(10);
         history.add(&[event(1, 11), event(1, 11), event(2, 12)]);
         history.add(&[event(1, 15)]);
-        let told = |after, newest, bytes| {
+        let since = |after, newest, bytes| {
             let delta = history.since(after, newest, CLUSTER, bytes).expect("known");
             let revisions = delta.events.iter().map(|event| event.revision);
             (revisions.collect::<Vec<_>>(), delta.revision)
         };
-        assert_eq!(told(10, 15, usize::MAX), (vec![11, 11, 15], 15));
+        assert_eq!(since(10, 15, usize::MAX), (vec![11, 11, 15], 15));
         assert_eq!(
-            told(10, 15, 1),
+            since(10, 15, 1),
             (vec![11, 11], 11),
             "a revision stays together"
         );
-        assert_eq!(told(11, 15, usize::MAX), (vec![15], 15));
+        assert_eq!(since(11, 15, usize::MAX), (vec![15], 15));
         assert_eq!(history.since(9, 15, CLUSTER, 1), None);
         assert_eq!(history.since(16, 15, CLUSTER, 1), None, "of another center");
     }
 
     #[test]
-    fn what_was_forgotten_is_not_told_in_part() {
+    fn partly_evicted_revision_is_not_returned() {
         let room = 3 * size(&event(1, 1));
-        let mut history = History::with_room(0, room);
+        let mut history = History::with_capacity(0, room);
         for revision in [1, 1, 2, 3] {
             history.add(&[event(1, revision)]);
         }

@@ -1,37 +1,37 @@
-//! Coordination as replicated state: the model of the `registry` crate on this center's log. Here a command is decoded,
-//! what it changed is stored, and readers are told. The machine tells the model of brokers and leases that ended, in
-//! the turn of the command that ended them.
+//! The coordination state machine: runs the `registry` crate on the Raft log. Decodes commands, persists their changes
+//! and notifies readers. Ended brokers and leases are reported to the registry while the command that ended them is
+//! applied.
 
 mod follow;
 mod history;
 mod owners;
 mod published;
 mod store;
-mod trials;
+mod health_checks;
 
 pub use follow::{Follower, Part, Sieve, Told};
 pub use history::Delta;
 pub use published::Published;
 pub use store::{Store, raise_revision};
-pub use trials::{Look, Trials};
+pub use health_checks::{Look, Trials};
 
 use crate::versioned::{decode, encode};
 use bytes::Bytes;
 use registry::{Command, Reply};
 use storage::Family;
 
-/// The counters, one row per entry of the model, and one per owner that belongs to a user.
+/// The counters, one row per registry entry, and one per owner that belongs to a user.
 const REGISTRY: Family = Family("registry");
 
-/// The families this sub state machine owns.
+/// The column families of this state machine.
 pub const FAMILIES: &[Family] = &[REGISTRY];
 
-/// What became of a command.
+/// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answered {
-    /// What the model answered.
+    /// The registry's reply.
     pub reply: Reply,
-    /// Revision of the model after the command; that of an earlier command if this one changed nothing.
+    /// The registry revision after the command; unchanged if the command changed nothing.
     pub revision: u64,
 }
 
@@ -40,12 +40,12 @@ pub fn encode_command(command: &Command) -> Bytes {
     encode(command).into()
 }
 
-/// Encodes what became of a command, for the member that forwarded it.
+/// Encodes a result for the member that forwarded the command.
 pub fn encode_answered(answered: &Answered) -> Bytes {
     encode(&(&answered.reply, answered.revision)).into()
 }
 
-/// Decodes what became of a forwarded command; `None` if the bytes are not understood.
+/// Decodes the result of a forwarded command; `None` if it is malformed.
 pub fn decode_answered(bytes: &[u8]) -> Option<Answered> {
     let (reply, revision) = decode(bytes).ok()?;
     Some(Answered { reply, revision })

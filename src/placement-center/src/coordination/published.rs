@@ -1,5 +1,5 @@
-//! The model as everybody but the apply thread sees it: the very one that commands change, behind a lock. Readers look
-//! briefly and take little at a time.
+//! Read access to the registry state from outside the apply thread. Readers share the live state behind a lock, and
+//! must hold it briefly.
 
 use super::history::{Delta, History};
 use parking_lot::RwLock;
@@ -7,23 +7,23 @@ use registry::entity::ClusterId;
 use registry::{Counters, Event, State};
 use tokio::sync::watch;
 
-/// The model as of the newest applied command.
+/// The registry state as of the last applied command.
 #[derive(Debug)]
 pub struct Published {
-    model: RwLock<Model>,
+    inner: RwLock<Inner>,
     /// Revision of the newest change that is committed to the state store.
     revision: watch::Sender<u64>,
 }
 
 #[derive(Debug)]
-struct Model {
+struct Inner {
     state: State,
     history: History,
 }
 
-impl Model {
-    fn new(state: State) -> Model {
-        Model {
+impl Inner {
+    fn new(state: State) -> Inner {
+        Inner {
             history: History::new(state.revision()),
             state,
         }
@@ -34,20 +34,20 @@ impl Published {
     pub(super) fn new(state: State) -> Published {
         Published {
             revision: watch::Sender::new(state.revision()),
-            model: RwLock::new(Model::new(state)),
+            inner: RwLock::new(Inner::new(state)),
         }
     }
 
-    /// Looks at the model. Whoever applies commands waits meanwhile: take what a page holds and leave, encode and
-    /// send afterwards. Must not be called from within `look`.
-    pub fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
-        look(&self.model.read().state)
+    /// Reads the state. Blocks the apply thread meanwhile, so copy one page of data and encode it afterwards. Not
+    /// reentrant.
+    pub fn read<T>(&self, reader: impl FnOnce(&State) -> T) -> T {
+        reader(&self.inner.read().state)
     }
 
-    /// What changed in a cluster behind revision `after`: whole revisions, in order, and not much more than
-    /// `bytes_max`. `None`: the changes since are not all known any more.
+    /// A cluster's changes after revision `after`: whole revisions, in order, of about `bytes_max` at most. `None` if
+    /// the history no longer covers them.
     pub fn since(&self, after: u64, cluster: ClusterId, bytes_max: usize) -> Option<Delta> {
-        let Model { state, history } = &*self.model.read();
+        let Inner { state, history } = &*self.inner.read();
         history.since(after, state.revision(), cluster, bytes_max)
     }
 
@@ -56,7 +56,7 @@ impl Published {
         *self.revision.borrow()
     }
 
-    /// Returns once this member has a revision. Never, if there will be none: bound the wait. Cancel-safe.
+    /// Waits until this member has reached `revision`, which may be never, so apply a timeout. Cancel-safe.
     pub async fn reached(&self, revision: u64) {
         let mut newest = self.subscribe();
         if newest.wait_for(|newest| *newest >= revision).await.is_err() {
@@ -64,42 +64,42 @@ impl Published {
         }
     }
 
-    /// Tells of every committed change from now on, by its revision.
+    /// Subscribes to the revision of the last committed change.
     pub fn subscribe(&self) -> watch::Receiver<u64> {
         self.revision.subscribe()
     }
 
-    /// Changes the model. Returns what `work` did, and what has to be stored.
+    /// Mutates the state. Returns the result of `work` and the data to persist.
     pub(super) fn change<T>(
         &self,
         work: impl FnOnce(&mut State) -> (T, Vec<Event>),
     ) -> (T, Counters, Vec<Event>) {
-        let mut model = self.model.write();
-        let (done, events) = work(&mut model.state);
-        model.history.add(&events);
-        (done, model.state.counters(), events)
+        let mut inner = self.inner.write();
+        let (done, events) = work(&mut inner.state);
+        inner.history.add(&events);
+        (done, inner.state.counters(), events)
     }
 
-    /// Takes up another state in place of this one.
+    /// Replaces the state.
     pub(super) fn replace(&self, state: State) {
-        let fresh = Model::new(state);
+        let fresh = Inner::new(state);
         #[cfg(feature = "mutants")]
         let fresh = match crate::mutation::is_planted(crate::mutation::Mutation::HistoryKept) {
-            true => Model {
-                history: self.model.read().history.clone(),
+            true => Inner {
+                history: self.inner.read().history.clone(),
                 ..fresh
             },
             false => fresh,
         };
-        let old = std::mem::replace(&mut *self.model.write(), fresh);
-        // It may be large: it goes after readers may look again.
+        let old = std::mem::replace(&mut *self.inner.write(), fresh);
+        // It may be large, so drop it after releasing the lock.
         drop(old);
-        self.ring();
+        self.notify();
     }
 
-    /// Tells of what was committed.
-    pub(super) fn ring(&self) {
-        let newest = self.model.read().state.revision();
+    /// Notifies subscribers of the committed revision.
+    pub(super) fn notify(&self) {
+        let newest = self.inner.read().state.revision();
         self.revision.send_if_modified(|revision| {
             let is_new = *revision != newest;
             *revision = newest;

@@ -1,4 +1,4 @@
-//! The one writer of the model: applies the commands of the log, stores what they changed, restores the whole.
+//! The single writer of the registry state: applies commands, persists their changes, and reloads after a snapshot.
 
 use super::owners::{OWNERS, Owners};
 use super::{Answered, Published, REGISTRY};
@@ -10,11 +10,11 @@ use scheduler::entity::NodeKey;
 use std::sync::Arc;
 use storage::{ApplyBatch, Error, Order, Read, Result};
 
-/// Key of the counters; that of an entry is longer.
+/// Key of the counters. Entry keys are longer.
 const COUNTERS: &[u8] = &[0];
 
-/// The writer's side. The model says what the newest batch says; it must not outlive a batch that was dropped
-/// instead of committed.
+/// The apply thread's side. Its in-memory state includes the current batch, so it must be discarded if that batch is
+/// dropped instead of committed.
 #[derive(Debug)]
 pub struct Store {
     published: Arc<Published>,
@@ -23,10 +23,10 @@ pub struct Store {
 }
 
 impl Store {
-    /// Reads the whole model; cost grows with the number of entries.
+    /// Loads the whole state; the cost grows with the number of entries.
     ///
     /// # Errors
-    /// When the state cannot be read or holds what this program did not write.
+    /// If the state is unreadable or corrupt.
     pub fn open<R: Read>(reader: &R) -> Result<Store> {
         let (state, owners) = load(reader)?;
         Ok(Store {
@@ -41,10 +41,10 @@ impl Store {
         Arc::clone(&self.published)
     }
 
-    /// Applies an encoded command. `user` asks for it; `None` may act for every owner.
+    /// Applies an encoded command on behalf of `user`. `None` may act for any owner.
     ///
     /// # Errors
-    /// When the command is not understood: a newer version of this program wrote it.
+    /// If the command cannot be decoded because a newer version wrote it.
     pub fn apply(
         &mut self,
         turn: &Turn<'_>,
@@ -67,13 +67,13 @@ impl Store {
         Ok(Answered { reply, revision })
     }
 
-    /// A lease was granted, at the wish of a user.
+    /// Records that `user` was granted a lease.
     pub fn see_lease(&mut self, lease: i64, user: Option<&str>, batch: &mut ApplyBatch<'_>) {
         let owner = (ClusterId(0), Owner::Lease(lease));
         self.owners.add(owner, user, batch);
     }
 
-    /// What is known of a broker has changed. If it is another registration than before, `user` has asked for it.
+    /// Records a change of a broker's presence. If it is a new registration, `user` made it.
     pub fn see_node(
         &mut self,
         turn: &Turn<'_>,
@@ -98,19 +98,19 @@ impl Store {
         });
     }
 
-    /// A cluster was deleted.
+    /// Removes the entries of a deleted cluster.
     pub fn remove_cluster(&mut self, turn: &Turn<'_>, id: ClusterId, batch: &mut ApplyBatch<'_>) {
         self.change(batch, |state| ((), state.remove_cluster(turn, id)));
     }
 
-    /// Whether a user may end a lease, as far as this registry is concerned. `None` may end all.
+    /// Whether the registry allows `user` to end a lease. `None` may end any.
     pub fn may_end(&self, lease: i64, user: Option<&str>) -> bool {
         let owner = Owner::Lease(lease);
         self.owners.admits(user, ClusterId(0), owner)
             || !self.published.read(|state| state.owns(owner))
     }
 
-    /// Leases have ended, one after the other.
+    /// Removes the entries of ended leases, in order.
     pub fn end_leases(
         &mut self,
         context: ApplyContext,
@@ -149,17 +149,17 @@ impl Store {
         done
     }
 
-    /// Tells readers of the committed state.
+    /// Notifies readers of the committed state.
     pub fn publish(&mut self) {
         if std::mem::take(&mut self.changed) {
-            self.published.ring();
+            self.published.notify();
         }
     }
 
-    /// Takes up another state in place of this one, and tells readers.
+    /// Reloads the state and notifies readers.
     ///
     /// # Errors
-    /// As of [`Store::open`].
+    /// As for [`Store::open`].
     pub fn restore<R: Read>(&mut self, reader: &R) -> Result<()> {
         let (state, owners) = load(reader)?;
         self.published.replace(state);
@@ -169,21 +169,21 @@ impl Store {
     }
 }
 
-/// Raises the revision of a state that is to go on in another center to what `raised` makes of it: every token and
-/// epoch that is given out there is greater.
+/// Raises the stored revision with `raised`, for a state that continues in a new cluster, so that new tokens and epochs
+/// exceed all earlier ones.
 ///
 /// # Errors
 /// When the state cannot be read.
 pub fn raise_revision(batch: &mut ApplyBatch<'_>, raised: impl FnOnce(u64) -> u64) -> Result<()> {
     let stored = batch.get(REGISTRY, COUNTERS)?;
     let counters = stored.map(|stored| decode::<Counters>(&stored)).transpose();
-    let mut counters = counters.map_err(damaged)?.unwrap_or_default();
+    let mut counters = counters.map_err(corrupt)?.unwrap_or_default();
     counters.revision = raised(counters.revision);
     batch.put(REGISTRY, COUNTERS, &encode(&counters));
     Ok(())
 }
 
-fn damaged(error: DecodeError) -> Error {
+fn corrupt(error: DecodeError) -> Error {
     Error::Corrupt(format!("{error}, in {}", REGISTRY.0))
 }
 
@@ -193,12 +193,12 @@ fn load<R: Read>(reader: &R) -> Result<(State, Owners)> {
     let mut cursor = reader.scan(REGISTRY, &[], None, Order::Forward)?;
     while let Some((key, value)) = cursor.entry() {
         if key == COUNTERS {
-            counters = decode(value).map_err(damaged)?;
+            counters = decode(value).map_err(corrupt)?;
         } else if key.first() == Some(&OWNERS) {
-            owners.load(key, value).map_err(damaged)?;
+            owners.load(key, value).map_err(corrupt)?;
         } else {
-            let place: Place = decode(key).map_err(damaged)?;
-            entries.push((place, decode(value).map_err(damaged)?));
+            let place: Place = decode(key).map_err(corrupt)?;
+            entries.push((place, decode(value).map_err(corrupt)?));
         }
         cursor.advance()?;
     }

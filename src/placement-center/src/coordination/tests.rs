@@ -1,4 +1,4 @@
-//! The model on the in-memory store: stored as the log goes, and found again.
+//! Persistence and reload of the registry state, on the in-memory store.
 
 use super::*;
 use crate::versioned::encode;
@@ -67,7 +67,7 @@ impl Rig {
         self.store.published().read(State::clone)
     }
 
-    /// What another run of the node would find.
+    /// The state that a restart would load.
     fn stored(&self) -> State {
         let store = Store::open(&self.stores.state.view()).expect("a readable state");
         store.published().read(State::clone)
@@ -94,7 +94,7 @@ fn bid(owner: Owner) -> Command {
     })
 }
 
-/// One of each, in an order in which all are accepted.
+/// One command of each kind, ordered so that all are accepted.
 fn commands() -> Vec<Command> {
     let (cluster, node) = (CLUSTER, NodeId(1));
     let name = || "s".to_owned();
@@ -176,7 +176,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn what_is_stored_is_the_model() {
+fn stored_state_matches_memory() {
     let mut rig = Rig::new();
     for command in commands() {
         let answered = rig.apply(&command);
@@ -215,7 +215,7 @@ impl Sieve for All {
 }
 
 #[test]
-fn the_end_of_one_who_has_very_much_is_told_in_parts() {
+fn large_owner_removal_is_delivered_in_parts() {
     let mut rig = Rig::new();
     let instance = |number| Registration {
         cluster: CLUSTER,
@@ -242,19 +242,19 @@ fn the_end_of_one_who_has_very_much_is_told_in_parts() {
         };
         store.end_leases(context, &[-2], batch);
     });
-    let mut told = Vec::new();
+    let mut sizes = Vec::new();
     while let Some(part) = follower.next(&published, &All) {
         let Told::Changes(events) = part.told else {
-            panic!("it knows what was before");
+            panic!("expected changes, not a snapshot");
         };
-        told.push(events.len());
+        sizes.push(events.len());
     }
-    assert_eq!(told.iter().sum::<usize>(), 41, "the service, too");
-    assert!(told.iter().all(|count| *count <= 10), "{told:?}");
+    assert_eq!(sizes.iter().sum::<usize>(), 41, "the service, too");
+    assert!(sizes.iter().all(|count| *count <= 10), "{sizes:?}");
 }
 
 #[test]
-fn replies_survive_the_way_back() {
+fn replies_round_trip() {
     let mut rig = Rig::new();
     for command in commands() {
         let answered = rig.apply(&command);
@@ -264,17 +264,17 @@ fn replies_survive_the_way_back() {
 }
 
 #[test]
-fn nobody_acts_for_the_owner_of_another_user() {
+fn user_cannot_act_for_another_users_owner() {
     let mut rig = Rig::new();
-    let ask = |rig: &mut Rig, command: &Command, user: Option<&str>| {
+    let apply_as = |rig: &mut Rig, command: &Command, user: Option<&str>| {
         let bytes = encode_command(command);
         let answered = rig.turn(|store, turn, batch| store.apply(turn, (&bytes, user), batch));
         answered.expect("a command of this version").reply
     };
     let refused = Reply::Refused(registry::Refusal::NotYours);
     let node = Owner::Node(NodeId(1), 5);
-    assert_eq!(ask(&mut rig, &bid(node), Some("bob")), refused);
-    assert_ne!(ask(&mut rig, &bid(node), Some("ann")), refused);
+    assert_eq!(apply_as(&mut rig, &bid(node), Some("bob")), refused);
+    assert_ne!(apply_as(&mut rig, &bid(node), Some("ann")), refused);
     let release = Command::Release {
         cluster: CLUSTER,
         purpose: Purpose::Lock,
@@ -282,15 +282,15 @@ fn nobody_acts_for_the_owner_of_another_user() {
         holder: holder(node),
         token: None,
     };
-    assert_eq!(ask(&mut rig, &release, Some("bob")), refused);
-    // Another run of the center knows it, too.
+    assert_eq!(apply_as(&mut rig, &release, Some("bob")), refused);
+    // Ownership survives a restart.
     rig.store = Store::open(&rig.stores.state.view()).expect("a readable state");
-    assert_eq!(ask(&mut rig, &release, Some("bob")), refused);
-    assert_eq!(ask(&mut rig, &release, None), Reply::Released(true));
+    assert_eq!(apply_as(&mut rig, &release, Some("bob")), refused);
+    assert_eq!(apply_as(&mut rig, &release, None), Reply::Released(true));
 
     rig.turn(|store, _, batch| store.see_lease(3, Some("ann"), batch));
-    assert_eq!(ask(&mut rig, &bid(Owner::Lease(3)), Some("bob")), refused);
-    // Whoever has the number of the lease after it has ended is not bound by that.
+    assert_eq!(apply_as(&mut rig, &bid(Owner::Lease(3)), Some("bob")), refused);
+    // A reused lease id does not inherit the old user.
     rig.turn(|store, turn, batch| {
         let context = consensus::ApplyContext {
             index: turn.index,
@@ -299,12 +299,12 @@ fn nobody_acts_for_the_owner_of_another_user() {
         };
         store.end_leases(context, &[3], batch);
     });
-    assert_ne!(ask(&mut rig, &bid(Owner::Lease(3)), Some("bob")), refused);
+    assert_ne!(apply_as(&mut rig, &bid(Owner::Lease(3)), Some("bob")), refused);
 }
 
-/// Bytes that were written before processes said who they are, and after.
+/// Rows written before and after process identities were added.
 #[test]
-fn rows_from_before_identities_are_read() {
+fn decodes_rows_without_identity() {
     let decoded = |row: &str| -> Entry {
         let digit = |at: usize| u8::from_str_radix(&row[at..at + 2], 16).expect("hex");
         let bytes: Vec<u8> = (0..row.len()).step_by(2).map(digit).collect();
@@ -352,10 +352,10 @@ fn rows_from_before_identities_are_read() {
     }
 }
 
-/// The bytes as they stand in logs and states of this version. If a line here has to change, a node would misread what
-/// it wrote before: add variants and fields at the end, or raise the version.
+/// Golden bytes of this version's logs and states. If a line has to change, a member would misread its own data: add
+/// variants and fields at the end, or raise the version.
 #[test]
-fn the_bytes_of_commands_and_entries_stay() {
+fn encoding_is_stable() {
     let mut rig = Rig::new();
     let mut found = Vec::new();
     for command in commands() {

@@ -1,5 +1,4 @@
-//! Which instance is checked when, and what follows from what the checks have seen. Pure: knows neither sockets nor a
-//! clock.
+//! Schedules the health checks of service instances and evaluates their results. Pure: no sockets and no clock.
 
 use registry::entity::{Check, Entry, Health, Instance, Key, Place};
 use registry::health::Streak;
@@ -7,104 +6,104 @@ use registry::{Command, Finding, State};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Instances that are checked; those beyond stay as they are.
+/// Maximum checked instances. Further ones keep their current health.
 const CHECKED_MAX: usize = 20_000;
 
-/// The checks of all instances, as their leader keeps them. Times are counted from any moment, always the same.
+/// The leader's health check schedule. Times are relative to an arbitrary fixed origin.
 #[derive(Debug, Default)]
 pub struct Trials {
-    /// Revision that `trials` are as of.
+    /// The registry revision that `entries` reflects.
     known: u64,
-    trials: BTreeMap<Place, Trial>,
+    entries: BTreeMap<Place, Scheduled>,
 }
 
 #[derive(Debug)]
-struct Trial {
-    /// Of the instance.
+struct Scheduled {
+    /// The instance's epoch.
     epoch: u64,
     check: Check,
-    /// A check ends before the next begins: its timeout is no longer than the interval.
+    /// When the next check is due. Checks do not overlap, because the timeout is at most the interval.
     next: Duration,
     streak: Streak,
 }
 
-/// A check to be made.
+/// A health check to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Look {
     /// The instance.
     pub place: Place,
-    /// Its registration.
+    /// The instance's epoch.
     pub epoch: u64,
-    /// Where it is.
+    /// The instance's address.
     pub address: String,
-    /// What to try.
+    /// The check's configuration.
     pub check: Check,
 }
 
 impl Trials {
-    /// What is to be looked at now, at most `count`. The others stay due.
+    /// Returns at most `count` due checks. The others stay due.
     pub fn due(&mut self, state: &State, now: Duration, count: usize) -> Vec<Look> {
-        self.learn(state, now);
+        self.sync(state, now);
         let due = self
-            .trials
+            .entries
             .iter_mut()
-            .filter(|(_, trial)| trial.next <= now);
+            .filter(|(_, scheduled)| scheduled.next <= now);
         let mut due: Vec<_> = due.collect();
-        // Those that were looked at last wait for the others, or a few that never answer would take all the room.
-        due.sort_by_key(|(_, trial)| trial.next);
-        let looks = due.into_iter().filter_map(|(place, trial)| {
+        // Longest overdue first, so that a few unresponsive instances cannot starve the rest.
+        due.sort_by_key(|(_, scheduled)| scheduled.next);
+        let probes = due.into_iter().filter_map(|(place, scheduled)| {
             let instance = instance(state, place)?;
-            trial.next = now + Duration::from_millis(trial.check.interval);
+            scheduled.next = now + Duration::from_millis(scheduled.check.interval);
             Some(Look {
                 place: place.clone(),
-                epoch: trial.epoch,
+                epoch: scheduled.epoch,
                 address: instance.address.clone(),
-                check: trial.check.clone(),
+                check: scheduled.check.clone(),
             })
         });
-        looks.take(count).collect()
+        probes.take(count).collect()
     }
 
-    /// Takes note of what a look has seen. Returns what that says of the instance, if it is news.
+    /// Records the result of a check. Returns a command if the instance's health changes.
     pub fn ended(
         &mut self,
         state: &State,
-        look: Look,
+        probe: Look,
         is_good: bool,
         seen: String,
     ) -> Option<Command> {
-        let trial = self.trials.get_mut(&look.place);
-        let is_same = |trial: &&mut Trial| trial.epoch == look.epoch && trial.check == look.check;
-        let trial = trial.filter(is_same)?;
-        let instance = instance(state, &look.place)?;
-        let Key::Instance(service, _) = &look.place.key else {
+        let scheduled = self.entries.get_mut(&probe.place);
+        let is_same = |scheduled: &&mut Scheduled| scheduled.epoch == probe.epoch && scheduled.check == probe.check;
+        let scheduled = scheduled.filter(is_same)?;
+        let instance = instance(state, &probe.place)?;
+        let Key::Instance(service, _) = &probe.place.key else {
             return None;
         };
-        // Meanwhile it may have registered again, or be checked otherwise.
-        if instance.epoch != look.epoch || check(state, &look.place, service) != Some(&look.check) {
+        // Meanwhile the instance may have registered again, or its check may have changed.
+        if instance.epoch != probe.epoch || check(state, &probe.place, service) != Some(&probe.check) {
             return None;
         }
-        let is_healthy = trial.streak.see(&look.check, instance, is_good)?;
-        let Key::Instance(service, id) = look.place.key else {
+        let is_healthy = scheduled.streak.see(&probe.check, instance, is_good)?;
+        let Key::Instance(service, id) = probe.place.key else {
             return None;
         };
         Some(Command::Examined(Finding {
-            cluster: look.place.cluster,
+            cluster: probe.place.cluster,
             service,
             id,
-            epoch: look.epoch,
+            epoch: probe.epoch,
             is_healthy,
             seen,
         }))
     }
 
-    /// Takes note of which instances there are to check, and how.
-    fn learn(&mut self, state: &State, now: Duration) {
+    /// Updates the schedule from the registry state.
+    fn sync(&mut self, state: &State, now: Duration) {
         if self.known == state.revision() {
             return;
         }
         self.known = state.revision();
-        let mut old = std::mem::take(&mut self.trials);
+        let mut old = std::mem::take(&mut self.entries);
         let checked = state.told_services().filter_map(|(place, service)| {
             let Key::Service(name) = &place.key else {
                 return None;
@@ -113,27 +112,27 @@ impl Trials {
             let instances = instances.filter(|(_, instance)| !instance.address.is_empty());
             Some(instances.zip(std::iter::repeat(service.check.as_ref()?)))
         });
-        let trials = checked.flatten().map(|((place, instance), check)| {
+        let entries = checked.flatten().map(|((place, instance), check)| {
             let known = old.remove_entry(place);
             let known =
-                known.filter(|(_, trial)| trial.epoch == instance.epoch && trial.check == *check);
+                known.filter(|(_, scheduled)| scheduled.epoch == instance.epoch && scheduled.check == *check);
             known.unwrap_or_else(|| {
-                let trial = Trial {
+                let scheduled = Scheduled {
                     epoch: instance.epoch,
                     check: check.clone(),
-                    next: now + first(check, instance),
+                    next: now + initial_delay(check, instance),
                     streak: Streak::default(),
                 };
-                (place.clone(), trial)
+                (place.clone(), scheduled)
             })
         });
-        self.trials = trials.take(CHECKED_MAX).collect();
+        self.entries = entries.take(CHECKED_MAX).collect();
     }
 }
 
-/// How long the first check of an instance waits: not at all if nothing is known of it, else some time within the
-/// interval, so that a new leader does not check all at the same time.
-fn first(check: &Check, instance: &Instance) -> Duration {
+/// The delay before an instance's first check: none if its health is unknown, otherwise spread over the interval so
+/// that a new leader does not check all instances at once.
+fn initial_delay(check: &Check, instance: &Instance) -> Duration {
     match instance.health {
         Health::Initial => Duration::ZERO,
         _ => Duration::from_millis(instance.epoch.wrapping_mul(7_919) % check.interval.max(1)),
@@ -216,34 +215,34 @@ mod tests {
         }
     }
 
-    /// What follows when the second of two looks fails, and something happens while it lasts.
+    /// The result of a second failed check, if `meanwhile` happens while it runs.
     fn second_failure(meanwhile: fn(&mut State)) -> Option<Command> {
-        let (mut state, mut trials) = (with(&["i"]), Trials::default());
-        let mut look = |state: &State, seconds| {
-            let mut due = trials.due(state, Duration::from_secs(seconds), 9);
-            due.pop().expect("a look is due")
+        let (mut state, mut schedule) = (with(&["i"]), Trials::default());
+        let mut probe = |state: &State, seconds| {
+            let mut due = schedule.due(state, Duration::from_secs(seconds), 9);
+            due.pop().expect("a check is due")
         };
-        let (first, second) = (look(&state, 0), look(&state, 3));
-        assert_eq!(trials.ended(&state, first, false, String::new()), None);
+        let (first, second) = (probe(&state, 0), probe(&state, 3));
+        assert_eq!(schedule.ended(&state, first, false, String::new()), None);
         meanwhile(&mut state);
-        trials.ended(&state, second, false, String::new())
+        schedule.ended(&state, second, false, String::new())
     }
 
     #[test]
-    fn who_is_due_for_longest_is_looked_at_first() {
-        let (state, mut trials) = (with(&["i", "j", "k"]), Trials::default());
-        // There is room for one, and it is due again before the last had its turn.
-        let looked = [0, 2, 4, 6].map(|seconds| {
-            let due = trials.due(&state, Duration::from_secs(seconds), 1);
-            let keys = due.into_iter().map(|look| look.place.key);
+    fn longest_overdue_is_checked_first() {
+        let (state, mut schedule) = (with(&["i", "j", "k"]), Trials::default());
+        // Room for one check per call; the first is due again before the last has run.
+        let checked_keys = [0, 2, 4, 6].map(|seconds| {
+            let due = schedule.due(&state, Duration::from_secs(seconds), 1);
+            let keys = due.into_iter().map(|probe| probe.place.key);
             keys.collect::<Vec<_>>()
         });
         let key = |id: &str| vec![Key::Instance("s".to_owned(), id.to_owned())];
-        assert_eq!(looked, ["i", "j", "k", "i"].map(key));
+        assert_eq!(checked_keys, ["i", "j", "k", "i"].map(key));
     }
 
     #[test]
-    fn what_a_check_saw_counts_only_while_it_is_the_check() {
+    fn result_is_ignored_after_check_changes() {
         assert!(second_failure(|_| ()).is_some(), "two failures are enough");
         assert_eq!(second_failure(|state| checked_every(state, 3_000)), None);
     }

@@ -16,8 +16,8 @@ pub struct StateHash {
 }
 
 /// Reads every row, which verifies the checksums of all blocks, and hashes those that depend on the log alone. `None`
-/// if `go_on` returned false. What is hashed is part of the peer protocol: members of different versions compare it.
-pub(super) fn hash<R: Read>(state: &R, go_on: impl Fn() -> bool) -> Result<Option<String>> {
+/// if `should_continue` returned false. What is hashed is part of the peer protocol: members of different versions compare it.
+pub(super) fn hash<R: Read>(state: &R, should_continue: impl Fn() -> bool) -> Result<Option<String>> {
     let rows = kv::ReplicatedRows::of(state)?;
     let mut hasher = Xxh3::new();
     hasher.update(&rows.counters());
@@ -25,7 +25,7 @@ pub(super) fn hash<R: Read>(state: &R, go_on: impl Fn() -> bool) -> Result<Optio
         hasher.update(family.0.as_bytes());
         let mut cursor = state.scan(*family, &[], None, Order::Forward)?;
         while let Some((key, value)) = cursor.entry() {
-            if !go_on() {
+            if !should_continue() {
                 return Ok(None);
             }
             // A member's record may have fields that other versions drop.
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_majority_of_voters_decides_which_members_diverge() {
+    fn voter_majority_identifies_divergent_members() {
         let of = |hashes: &str| {
             let hashes: Vec<_> = (1..).zip(hashes.chars().map(String::from)).collect();
             divergent(&hashes, &[1, 2, 3])

@@ -19,11 +19,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The leader waits for the hashes for one check interval, and at least this long.
 const HASH_WAIT_MIN: Duration = Duration::from_secs(60);
 
-/// What the task works with.
+/// The dependencies of the integrity task.
 pub struct Monitor {
     /// The services of this member.
     pub context: Arc<Context>,
-    /// The way to the other members' status.
+    /// Provides the other members' status.
     pub admin: Arc<dyn Admin>,
     /// This member's log.
     pub log: LogStore,
@@ -76,9 +76,9 @@ impl Monitor {
     async fn scan(&self, snapshot: Snapshot, stop: CancellationToken) -> Result<(), JoinError> {
         let (index, log) = (snapshot.applied().index, self.log.clone());
         let scanning = tokio::task::spawn_blocking(move || {
-            let go_on = || !stop.is_cancelled();
-            log.verify(go_on)?;
-            hash::hash(&snapshot, go_on)
+            let should_continue = || !stop.is_cancelled();
+            log.verify(should_continue)?;
+            hash::hash(&snapshot, should_continue)
         });
         match scanning.await? {
             Ok(Some(hash)) => self.integrity().set_state_hash(StateHash { index, hash }),
@@ -113,7 +113,7 @@ impl Monitor {
         }
     }
 
-    /// Has all members hash their state at one index above `after`, and raises CORRUPT for those that differ.
+    /// Makes all members hash their state at one index above `after`, and raises CORRUPT for those that differ.
     async fn compare(&self, after: u64, voters: &[u64]) -> Result<(), Failure> {
         let command = machine::encode_hash_state();
         self.context
@@ -126,7 +126,7 @@ impl Monitor {
             let members = self.admin.status_all().await?;
             let members = members.into_iter().filter_map(|(_, status)| status.ok());
             let members: Vec<_> = members.filter_map(newest_hash).collect();
-            // A corrupt leader is about to hand over.
+            // A corrupt leader is about to transfer leadership.
             let Some((_, own)) = members.iter().find(|(id, _)| *id == own_id) else {
                 return Ok(());
             };
@@ -156,7 +156,8 @@ impl Monitor {
         self.context.write_integrity(command, self.deadline()).await
     }
 
-    /// Replicates the alarm of a fault in this member's files, and hands leadership to a member without an alarm.
+    /// Replicates the alarm for corruption in this member's files, and transfers leadership to a member without an
+    /// alarm.
     async fn contain_corruption(&self) -> Infallible {
         let own_alarm = Alarm::corrupt(self.context.identity().node_id);
         loop {

@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use storage::{ApplyBatch, Error, Read, Result, Snapshot, StateStore};
 use tokio::sync::Notify;
 
-/// The row of all alarms. It lies in the column family of the key-value counters, where version 0.1.0 ignores it; that
-/// version could not open a state with another column family.
+/// The row of all alarms. It is in the column family of the key-value counters, where version 0.1.0 ignores it; that
+/// version could not open a state with an additional column family.
 const KEY: &[u8] = b"alarms";
 
 /// Removes all alarms from a state that becomes that of a new cluster.
@@ -109,15 +109,15 @@ impl Store {
         self.changed = true;
     }
 
-    /// Whether the state is wanted as of the entry applied last, so that its batch must end.
+    /// Whether a hash of the state at the last applied entry was requested, so that the batch must end there.
     pub fn is_hash_requested(&self) -> bool {
         self.hash_requested
     }
 
-    /// Tells readers of the committed batch.
+    /// Publishes the committed batch to readers.
     pub fn publish(&mut self) {
         if std::mem::take(&mut self.changed) {
-            (self.published).update(|known| known.alarms = self.alarms.clone());
+            (self.published).update(|findings| findings.alarms = self.alarms.clone());
         }
         if std::mem::take(&mut self.hash_requested) {
             self.published.request_scan(&self.state);
@@ -130,14 +130,14 @@ impl Store {
 pub struct Published {
     /// Whether there is any alarm or fault, so that requests take no lock while there is none.
     is_alarmed: AtomicBool,
-    known: Mutex<Known>,
+    findings: Mutex<Findings>,
     /// The state to scan next; a newer one replaces it.
     to_scan: Mutex<Option<Snapshot>>,
     scan_requested: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct Findings {
     alarms: BTreeSet<Alarm>,
     /// Corruption that this member found in its own files. Stays until it restarts.
     fault: Option<String>,
@@ -145,58 +145,59 @@ struct Known {
 }
 
 impl Published {
-    fn update(&self, change: impl FnOnce(&mut Known)) {
-        let mut known = self.known.lock();
-        change(&mut known);
-        let is_alarmed = !known.alarms.is_empty() || known.fault.is_some();
+    fn update(&self, change: impl FnOnce(&mut Findings)) {
+        let mut findings = self.findings.lock();
+        change(&mut findings);
+        let is_alarmed = !findings.alarms.is_empty() || findings.fault.is_some();
         self.is_alarmed.store(is_alarmed, Ordering::Release);
     }
 
-    fn if_alarmed<T>(&self, read: impl FnOnce(&Known) -> Option<T>) -> Option<T> {
+    fn if_alarmed<T>(&self, read: impl FnOnce(&Findings) -> Option<T>) -> Option<T> {
         let is_alarmed = self.is_alarmed.load(Ordering::Acquire);
-        is_alarmed.then(|| read(&self.known.lock())).flatten()
+        is_alarmed.then(|| read(&self.findings.lock())).flatten()
     }
 
     /// Whether this alarm is in the replicated state.
     pub fn is_active(&self, alarm: Alarm) -> bool {
-        let found = self.if_alarmed(|known| known.alarms.get(&alarm).copied());
+        let found = self.if_alarmed(|findings| findings.alarms.get(&alarm).copied());
         found.is_some()
     }
 
     /// Whether a NOSPACE alarm was activated, for whichever member.
     pub fn has_nospace_alarm(&self) -> bool {
         let is_nospace = |alarm: &&Alarm| alarm.kind == AlarmKind::Nospace;
-        let found = self.if_alarmed(|known| known.alarms.iter().find(is_nospace).copied());
+        let found = self.if_alarmed(|findings| findings.alarms.iter().find(is_nospace).copied());
         found.is_some()
     }
 
     /// Why this member, whose id is `own_id`, must not serve its state; `None` while it may.
     pub fn corruption(&self, own_id: u64) -> Option<String> {
-        self.if_alarmed(|known| {
+        self.if_alarmed(|findings| {
             let mut alarms = [own_id, 0].into_iter().map(Alarm::corrupt);
-            let alarm = alarms.find(|alarm| known.alarms.contains(alarm));
+            let alarm = alarms.find(|alarm| findings.alarms.contains(alarm));
             let alarm = alarm.map(|alarm| format!("alarm activated: {alarm}"));
-            known.fault.clone().or(alarm)
+            findings.fault.clone().or(alarm)
         })
     }
 
-    /// All that this member knows. A fault in its own files is listed as an alarm even before that is replicated.
+    /// This member's integrity status. Corruption of its own files is listed as an alarm even before that is
+    /// replicated.
     pub fn report(&self, own_id: u64) -> Integrity {
         let corruption = self.corruption(own_id);
-        let known = self.known.lock();
-        let mut alarms = known.alarms.clone();
-        alarms.extend(known.fault.as_ref().map(|_| Alarm::corrupt(own_id)));
+        let findings = self.findings.lock();
+        let mut alarms = findings.alarms.clone();
+        alarms.extend(findings.fault.as_ref().map(|_| Alarm::corrupt(own_id)));
         Integrity {
             corruption,
-            state_hash: known.state_hash.clone(),
+            state_hash: findings.state_hash.clone(),
             alarms: alarms.into_iter().collect(),
         }
     }
 
     /// Records corruption of this member's files; the first one counts.
     pub fn set_fault(&self, fault: String) {
-        self.update(|known| {
-            known.fault.get_or_insert_with(|| {
+        self.update(|findings| {
+            findings.fault.get_or_insert_with(|| {
                 log::error!("this member's data is corrupt, so it refuses client requests; replace it: {fault}");
                 fault
             });
@@ -204,15 +205,15 @@ impl Published {
     }
 
     pub(super) fn has_fault(&self) -> bool {
-        self.if_alarmed(|known| known.fault.as_ref().map(drop))
+        self.if_alarmed(|findings| findings.fault.as_ref().map(drop))
             .is_some()
     }
 
     pub(super) fn set_state_hash(&self, hash: StateHash) {
-        self.known.lock().state_hash = Some(hash);
+        self.findings.lock().state_hash = Some(hash);
     }
 
-    /// Has the state scanned as it is now.
+    /// Requests a scan of the current state.
     pub(super) fn request_scan(&self, state: &StateStore) {
         match state.snapshot() {
             Ok(snapshot) => {

@@ -1,4 +1,4 @@
-//! Who may have a command done, and the commands that change that.
+//! Authorization of commands, and the commands that change users and roles.
 
 use super::{Machine, encode};
 use crate::auth::{Asked, Author, Need, Refusal, needs};
@@ -10,8 +10,8 @@ use protocol::placement::internal::v1::{AuthChange, Command, command};
 use storage::ApplyBatch;
 
 impl Machine {
-    /// Judges a command, by the state before it.
-    pub(super) fn permit(
+    /// Authorizes a command against the state before it.
+    pub(super) fn authorize(
         &self,
         author: Option<&Author>,
         command: &command::Command,
@@ -21,15 +21,15 @@ impl Machine {
         needs(Asked::Command(command, author), &mut wanted);
         let keys_of = |lease| self.leases.attached(lease, batch);
         let permitted = self.auth.permit(author, &wanted, &keys_of)?;
-        let is_spared = wanted.iter().all(|need| match need {
-            Need::WriteLease(lease) => self.may_disown(*lease, author),
+        let may_end_leases = wanted.iter().all(|need| match need {
+            Need::WriteLease(lease) => self.may_end_lease(*lease, author),
             _ => true,
         });
-        let spared = is_spared.then_some(()).ok_or(Refusal::PermissionDenied);
-        Ok(permitted.and(spared))
+        let lease_check = may_end_leases.then_some(()).ok_or(Refusal::PermissionDenied);
+        Ok(permitted.and(lease_check))
     }
 
-    pub(super) fn change_access(
+    pub(super) fn apply_auth_change(
         &mut self,
         change: &AuthChange,
         context: ApplyContext,
@@ -40,7 +40,7 @@ impl Machine {
             let tokens = self.published.auth.tokens();
             let time_ms = match login.time_ms {
                 0 => context.time_ms,
-                // The time of the log may be far from that on the wall, by which tokens end.
+                // Log time may be far from the wall clock, by which tokens expire.
                 time_ms => time_ms,
             };
             let login_at = (context.index, time_ms);
@@ -60,9 +60,9 @@ pub fn encode_auth(change: Change) -> Bytes {
     }))
 }
 
-/// An encoded command with the user who asks for it.
+/// Adds the issuing user to an encoded command.
 pub fn signed(command: &Bytes, author: Author) -> Bytes {
-    // Fields of a message may follow each other in any order, so the author goes behind what is there.
+    // Protobuf fields may come in any order, so the author is appended.
     let signature = Command {
         author: Some(author),
         ..Command::default()

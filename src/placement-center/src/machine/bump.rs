@@ -65,7 +65,7 @@ impl Machine {
             return Err(MachineError::Command("a skip has no revision".to_owned()));
         };
         if self.auth.is_enabled()
-            && let Err(refusal) = self.permit(signs.author.as_ref(), &command, batch)?
+            && let Err(refusal) = self.authorize(signs.author.as_ref(), &command, batch)?
         {
             return Ok(Reply::Auth(Err(refusal)));
         }

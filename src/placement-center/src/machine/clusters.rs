@@ -1,4 +1,4 @@
-//! Commands of cluster control and of coordination. What a broker owned goes in the turn in which it is fenced.
+//! Placement and coordination commands. A broker's registry entries are removed by the same log entry that fences it.
 
 use super::{Machine, encode};
 use crate::auth::Author;
@@ -12,7 +12,7 @@ use registry::entity::Presence;
 use storage::ApplyBatch;
 
 impl Machine {
-    pub(super) fn place(
+    pub(super) fn apply_placement(
         &mut self,
         (command, author): (&[u8], Option<&Author>),
         context: ApplyContext,
@@ -22,11 +22,11 @@ impl Machine {
         let leases = &self.leases;
         let lives = |lease| leases.exists(lease);
         let turn = turn(context, &lives);
-        for (node, standing) in self.placement.take_nodes() {
-            let presence = standing.map(|standing| Presence {
-                epoch: standing.epoch,
-                up: standing.serves,
-                hidden: standing.hidden,
+        for (node, status) in self.placement.take_nodes() {
+            let presence = status.map(|status| Presence {
+                epoch: status.epoch,
+                up: status.serves,
+                hidden: status.hidden,
             });
             let user = author.map(|author| author.user.as_str());
             self.coordination
@@ -38,28 +38,29 @@ impl Machine {
         Ok(placed)
     }
 
-    pub(super) fn coordinate(
+    pub(super) fn apply_coordination(
         &mut self,
         (command, author): (&[u8], Option<&Author>),
         context: ApplyContext,
         batch: &mut ApplyBatch<'_>,
     ) -> Result<Answered, MachineError> {
-        let user = self.restricted(author);
+        let user = self.restricted_user(author);
         let leases = &self.leases;
         let lives = |lease| leases.exists(lease);
         let turn = turn(context, &lives);
         self.coordination.apply(&turn, (command, user), batch)
     }
 
-    /// Whether somebody may do what can take from a lease what processes coordinate by: names, locks, instances.
-    /// Revoking it does, and so does attaching a key that its owner may not write, who then cannot renew it any more.
-    /// Keys have permissions of their own.
-    pub(super) fn may_disown(&self, lease: i64, author: Option<&Author>) -> bool {
-        self.coordination.may_end(lease, self.restricted(author))
+    /// Whether `author` may do something that can cost a lease its registry entries (names, locks, instances). That
+    /// includes revoking it, and attaching a key that its owner may not write, which blocks renewal. Keys have their
+    /// own permissions.
+    pub(super) fn may_end_lease(&self, lease: i64, author: Option<&Author>) -> bool {
+        self.coordination.may_end(lease, self.restricted_user(author))
     }
 
-    /// The user whose commands are held to what is his. The members themselves have no author, and may do everything.
-    fn restricted<'a>(&self, author: Option<&'a Author>) -> Option<&'a str> {
+    /// The user whose commands are limited to their own owners. `None` for root, for commands of the members
+    /// themselves, and while authentication is disabled.
+    fn restricted_user<'a>(&self, author: Option<&'a Author>) -> Option<&'a str> {
         let author = author.filter(|author| self.auth.is_enabled() && !self.auth.is_root(author));
         author.map(|author| author.user.as_str())
     }
@@ -73,7 +74,7 @@ fn turn<'a>(context: ApplyContext, lease_lives: &'a dyn Fn(i64) -> bool) -> Turn
     }
 }
 
-/// Encodes a command of coordination for the log.
+/// Encodes a coordination command for the log.
 pub fn encode_registry(command: &registry::Command) -> Bytes {
     encode(command::Command::Registry(coordination::encode_command(
         command,

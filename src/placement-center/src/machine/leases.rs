@@ -1,4 +1,4 @@
-//! Commands about leases. They touch two sub machines: a lease ends together with its keys.
+//! Lease commands. They span several sub state machines, because a lease ends together with its keys.
 
 use super::{Machine, encode};
 use crate::auth::Author;
@@ -48,19 +48,19 @@ impl Machine {
         }))
     }
 
-    /// Ends leases whose time is over, each in a revision of its own. Returns whether the decision was of the
-    /// term of its entry.
+    /// Expires leases, each in its own revision. Returns false, and does nothing, if the decision was made in another
+    /// term than that of its entry.
     pub(super) fn expire(
         &mut self,
         expire: &LeaseExpire,
         context: ApplyContext,
         batch: &mut ApplyBatch<'_>,
     ) -> Result<bool, storage::Error> {
-        let is_of_term = expire.term == context.term;
+        let same_term = expire.term == context.term;
         #[cfg(feature = "mutants")]
-        let is_of_term =
-            is_of_term || crate::mutation::is_planted(crate::mutation::Mutation::ExpiryOfAnyTerm);
-        if !is_of_term {
+        let same_term =
+            same_term || crate::mutation::is_planted(crate::mutation::Mutation::ExpiryOfAnyTerm);
+        if !same_term {
             return Ok(false);
         }
         let mut ended = Vec::new();
@@ -78,33 +78,33 @@ impl Machine {
         Ok(true)
     }
 
-    /// Writes down how much is left of leases. Returns as [`Machine::expire`].
+    /// Checkpoints the remaining TTLs. Returns the same as [`Machine::expire`].
     pub(super) fn checkpoint(
         &mut self,
         checkpoint: &LeaseCheckpoint,
         context: ApplyContext,
         batch: &mut ApplyBatch<'_>,
     ) -> bool {
-        let is_of_term = checkpoint.term == context.term;
+        let same_term = checkpoint.term == context.term;
         #[cfg(feature = "mutants")]
-        let is_of_term = is_of_term
+        let same_term = same_term
             || crate::mutation::is_planted(crate::mutation::Mutation::CheckpointOfAnyTerm);
-        if !is_of_term {
+        if !same_term {
             return false;
         }
-        let said = checkpoint.remaining.iter().filter_map(|remaining| {
+        let checkpoints = checkpoint.remaining.iter().filter_map(|remaining| {
             Some(Checkpoint {
                 lease: remaining.lease?,
                 remaining_ms: remaining.remaining_ms,
             })
         });
-        let said: Vec<_> = said.collect();
-        self.leases.checkpoint(&said, batch);
+        let checkpoints: Vec<_> = checkpoints.collect();
+        self.leases.checkpoint(&checkpoints, batch);
         true
     }
 
-    /// Deletes the keys of a lease, in one revision, and the lease. Returns the revision. Whoever calls tells the
-    /// registry in the same turn: what processes had under it is free at once.
+    /// Deletes a lease and its keys in one revision, and returns that revision. The caller must notify the registry
+    /// while applying the same entry, so that the lease's claims are released at once.
     fn end(
         &mut self,
         id: i64,
@@ -125,7 +125,7 @@ fn header(revision: i64) -> Option<ResponseHeader> {
     })
 }
 
-/// Encodes a grant for the log; id and TTL are decided.
+/// Encodes a grant for the log. Its id and TTL must be final.
 pub fn encode_lease_grant(request: LeaseGrantRequest) -> Bytes {
     encode(command::Command::LeaseGrant(request))
 }
@@ -135,7 +135,7 @@ pub fn encode_lease_revoke(request: LeaseRevokeRequest) -> Bytes {
     encode(command::Command::LeaseRevoke(request))
 }
 
-/// Encodes the end of leases for the log, decided by the leader of `term`.
+/// Encodes lease expiries for the log, decided by the leader of `term`.
 pub fn encode_lease_expire(term: u64, leases: Vec<LeaseRef>) -> Bytes {
     encode(command::Command::LeaseExpire(LeaseExpire { term, leases }))
 }

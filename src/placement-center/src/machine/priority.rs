@@ -1,20 +1,18 @@
-//! What the kind of an encoded command says without decoding it: which ones still find room in the queue of proposals
-//! when clients fill it, and which ones must say who asks.
+//! Classifies an encoded command without decoding it: its priority in the proposal queue, and whether it is trusted
+//! without an author.
 
 use consensus::Priority;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
-/// The fields of `Command` that clients may send in any number: changes of keys and of leases, and what they coordinate
-/// by.
+/// The `Command` fields that clients can send in bulk: key, lease and coordination changes.
 const ORDINARY: [u32; 6] = [1, 2, 3, 6, 7, 31];
-/// `Command.auth`, and within it the one change that every user makes.
+/// `Command.auth`, and within it the login, which every user performs.
 const AUTH: u32 = 21;
 const LOGIN: u32 = 11;
-/// `Command.placement` and `Command.registry`: members decide these, too.
-const OF_CLUSTERS: [u32; 2] = [30, 31];
+/// `Command.placement` and `Command.registry`, which members also propose themselves.
+const CLUSTER_COMMANDS: [u32; 2] = [30, 31];
 
-/// The priority of an encoded command, by its kind alone. Whatever is not understood is no reason to refuse anything
-/// here, and ordinary.
+/// The priority of an encoded command. A malformed one is ordinary; it is not rejected here.
 pub fn priority(command: &[u8]) -> Priority {
     match kind(command) {
         Some((AUTH, Some(LOGIN))) | None => Priority::Ordinary,
@@ -23,13 +21,13 @@ pub fn priority(command: &[u8]) -> Priority {
     }
 }
 
-/// Whether a command without author passes for one of the members themselves. All others need a user as soon as access
-/// is restricted.
+/// Whether a command without an author is treated as coming from a member. All others need a user once authentication
+/// is enabled.
 pub fn is_trusted_unsigned(command: &[u8]) -> bool {
-    kind(command).is_some_and(|(kind, _)| OF_CLUSTERS.contains(&kind))
+    kind(command).is_some_and(|(kind, _)| CLUSTER_COMMANDS.contains(&kind))
 }
 
-/// The number of the first field, which is the kind of the command, and of the first one within it.
+/// The number of the first field, which is the command kind, and of the first field nested in it.
 fn kind(command: &[u8]) -> Option<(u32, Option<u32>)> {
     let mut body = command.get(1..)?;
     let (kind, wire) = decode_key(&mut body).ok()?;
@@ -49,7 +47,7 @@ mod tests {
     use protocol::placement::internal::v1::auth_change::Change;
 
     #[test]
-    fn clients_in_any_number_are_ordinary_and_those_who_look_after_them_are_not() {
+    fn client_commands_are_ordinary_and_admin_commands_urgent() {
         let login = Login::default();
         let ordinary = [
             encode_put(PutRequest::default()),
@@ -91,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_members_decide_too_must_say_who_asks() {
+    fn placement_and_registry_commands_are_trusted_unsigned() {
         let cluster = encode_placement(&scheduler::Command::CreateCluster {
             name: "main".to_owned(),
             kind: "log".to_owned(),

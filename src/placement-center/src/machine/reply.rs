@@ -1,5 +1,4 @@
-//! Replies on their way from the leader to the member that forwarded the command. Bytes on the wire between
-//! members, never stored.
+//! Wire encoding of the leader's reply to a forwarded command. Never stored.
 
 use super::Reply;
 use crate::{auth, coordination, kv, members, placement};
@@ -9,12 +8,12 @@ use prost::Message;
 use protocol::placement::internal::v1::command_reply::{self, Failed, Refused, failed};
 use protocol::placement::internal::v1::{CommandReply, command_reply::Reply as Wire};
 
-/// A reply that another version of this program sent, or that was damaged.
+/// A reply that is corrupt or from an incompatible version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the leader's reply is not understood")]
+#[error("cannot decode the leader's reply")]
 pub struct NotUnderstood;
 
-/// Kinds of commands whose refusal travels as a number; the numbers of `CommandReply`.
+/// Command kinds whose rejections are sent as numbers. The values are `CommandReply` field numbers.
 const PUT: u32 = 1;
 const DELETE_RANGE: u32 = 2;
 const TXN: u32 = 3;
@@ -22,7 +21,7 @@ const COMPACT: u32 = 4;
 const LEASE_GRANT: u32 = 6;
 const LEASE_REVOKE: u32 = 7;
 
-/// Every refusal and its number on the wire. Numbers are never reused.
+/// Each rejection with its wire number. Numbers are never reused.
 const REFUSALS: [(kv::Refusal, u32); 15] = [
     (kv::Refusal::EmptyKey, 1),
     (kv::Refusal::KeyNotFound, 2),
@@ -41,7 +40,7 @@ const REFUSALS: [(kv::Refusal, u32); 15] = [
     (kv::Refusal::TooManyKeys, 15),
 ];
 
-/// Encodes what became of a forwarded command.
+/// Encodes the outcome of a forwarded command.
 pub fn encode_reply(outcome: Result<Reply, ProposeError>) -> Bytes {
     let reply = match outcome {
         Ok(Reply::Put(reply)) => wire(PUT, reply, Wire::Put),
@@ -55,7 +54,7 @@ pub fn encode_reply(outcome: Result<Reply, ProposeError>) -> Bytes {
         Ok(Reply::Placed(placed)) => Wire::Placement(placement::encode_placed(&placed)),
         Ok(Reply::Answered(answered)) => Wire::Registry(coordination::encode_answered(&answered)),
         Ok(Reply::Auth(reply)) => Wire::Auth(reply.err().map_or(0, auth::Refusal::number)),
-        // Of what a leader proposes by itself; nobody who forwards it is told more.
+        // Only the leader proposes these, so a forwarder gets no details.
         Ok(Reply::Decided(_)) => Wire::Failed(Failed {
             kind: failed::Kind::OutcomeUnknown.into(),
             leader: 0,
@@ -66,10 +65,10 @@ pub fn encode_reply(outcome: Result<Reply, ProposeError>) -> Bytes {
     reply.encode_to_vec().into()
 }
 
-/// Decodes what became of a forwarded command.
+/// Decodes the outcome of a forwarded command.
 ///
 /// # Errors
-/// [`NotUnderstood`]; what became of the command is unknown then.
+/// [`NotUnderstood`]; the command's outcome is then unknown.
 pub fn decode_reply(bytes: Bytes) -> Result<Result<Reply, ProposeError>, NotUnderstood> {
     let reply = CommandReply::decode(bytes).map_err(|_| NotUnderstood)?;
     Ok(Ok(match reply.reply.ok_or(NotUnderstood)? {
@@ -151,7 +150,8 @@ fn failed_of(error: &ProposeError) -> Failed {
     }
 }
 
-/// The leader's word in the terms of this member: that the leader stops is no reason for this one to.
+/// Translates the leader's error for this member. A stopping leader becomes `NotLeader`, since this member is not
+/// stopping.
 fn error_of(failed: command_reply::Failed) -> Result<ProposeError, NotUnderstood> {
     use failed::Kind;
     let leader = Some(failed.leader).filter(|leader| *leader != 0);
@@ -175,12 +175,12 @@ mod tests {
         DeleteRangeResponse, LeaseGrantResponse, PutResponse, TxnResponse,
     };
 
-    fn travelled(outcome: Result<Reply, ProposeError>) -> Result<Reply, ProposeError> {
+    fn round_trip(outcome: Result<Reply, ProposeError>) -> Result<Reply, ProposeError> {
         decode_reply(encode_reply(outcome)).expect("our own reply")
     }
 
     #[test]
-    fn replies_survive_the_way_back() {
+    fn replies_round_trip() {
         let put = PutResponse {
             header: Some(protocol::etcdserverpb::ResponseHeader {
                 revision: 7,
@@ -219,13 +219,13 @@ mod tests {
             }),
         ];
         for reply in replies {
-            let told = travelled(Ok(reply.clone())).expect("a reply");
-            assert_eq!(format!("{told:?}"), format!("{reply:?}"));
+            let decoded = round_trip(Ok(reply.clone())).expect("a reply");
+            assert_eq!(format!("{decoded:?}"), format!("{reply:?}"));
         }
     }
 
     #[test]
-    fn every_refusal_survives_for_every_command() {
+    fn rejections_round_trip_for_every_command() {
         for (refusal, _) in REFUSALS {
             for reply in [
                 Reply::Put(Err(refusal)),
@@ -235,17 +235,17 @@ mod tests {
                 Reply::LeaseGrant(Err(refusal)),
                 Reply::LeaseRevoke(Err(refusal)),
             ] {
-                let told = travelled(Ok(reply.clone())).expect("a reply");
-                assert_eq!(format!("{told:?}"), format!("{reply:?}"));
+                let decoded = round_trip(Ok(reply.clone())).expect("a reply");
+                assert_eq!(format!("{decoded:?}"), format!("{reply:?}"));
             }
         }
         let mut numbers: Vec<u32> = REFUSALS.iter().map(|(_, number)| *number).collect();
         numbers.dedup();
-        assert_eq!(numbers.len(), REFUSALS.len(), "no number stands for two");
+        assert_eq!(numbers.len(), REFUSALS.len(), "numbers are unique");
     }
 
     #[test]
-    fn an_error_keeps_what_it_says_of_the_outcome() {
+    fn errors_keep_their_outcome() {
         let leader = Some(3);
         for error in [
             ProposeError::NotLeader { leader },
@@ -254,10 +254,10 @@ mod tests {
             ProposeError::OutcomeUnknown { leader },
             ProposeError::Overloaded,
         ] {
-            assert_eq!(travelled(Err(error.clone())).err(), Some(error));
+            assert_eq!(round_trip(Err(error.clone())).err(), Some(error));
         }
         let stopping =
-            |outcome_unknown| travelled(Err(ProposeError::Stopping { outcome_unknown })).err();
+            |outcome_unknown| round_trip(Err(ProposeError::Stopping { outcome_unknown })).err();
         assert_eq!(
             stopping(true),
             Some(ProposeError::OutcomeUnknown { leader: None })
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_replies_are_not_guessed_at() {
+    fn unknown_replies_are_rejected() {
         let unknown_refusal = Wire::Refused(Refused {
             command: PUT,
             refusal: 99,

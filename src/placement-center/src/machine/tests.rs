@@ -45,7 +45,7 @@ fn put(key: &'static str, value: &'static str) -> PutRequest {
 }
 
 #[test]
-fn commands_survive_the_log() {
+fn commands_round_trip() {
     let delete = DeleteRangeRequest {
         key: "a".into(),
         range_end: "b".into(),
@@ -77,18 +77,18 @@ fn commands_survive_the_log() {
         assert_eq!(bytes[0], COMMAND_V1);
         assert_eq!(
             decode(bytes.clone()).expect("decode"),
-            (Signs::default(), command.clone())
+            (CommandHeader::default(), command.clone())
         );
         let author = auth::Author {
             user: "ann".to_owned(),
             auth_revision: 7,
         };
         let signed = signed(&bytes, author.clone());
-        let signs = Signs {
+        let header = CommandHeader {
             author: Some(author),
-            ..Signs::default()
+            ..CommandHeader::default()
         };
-        assert_eq!(decode(signed).expect("decode"), (signs, command));
+        assert_eq!(decode(signed).expect("decode"), (header, command));
     }
 }
 
@@ -103,7 +103,7 @@ fn decoding_copies_no_value() {
 }
 
 #[test]
-fn what_this_version_does_not_know_stops_the_node() {
+fn unknown_command_is_fatal() {
     let good = encode_put(put("k", "v"));
     let cases: [(&str, Vec<u8>); 5] = [
         ("empty", vec![]),
@@ -122,7 +122,7 @@ fn what_this_version_does_not_know_stops_the_node() {
 }
 
 #[test]
-fn every_command_is_answered_in_kind_and_refusals_are_replies() {
+fn replies_match_command_kind() {
     let mut node = node();
     let Reply::Put(Ok(response)) = node.apply(encode_put(put("k", "v"))).expect("apply") else {
         panic!("not a put")
@@ -168,7 +168,7 @@ fn every_command_is_answered_in_kind_and_refusals_are_replies() {
 }
 
 #[test]
-fn readers_learn_of_a_batch_once_it_is_committed() {
+fn readers_see_batch_only_after_commit() {
     let mut node = node();
     node.apply(encode_put(put("k", "v"))).expect("apply");
     assert_eq!(
@@ -184,7 +184,7 @@ fn readers_learn_of_a_batch_once_it_is_committed() {
 }
 
 #[test]
-fn a_reopened_machine_knows_what_the_first_did() {
+fn reopened_machine_has_same_state() {
     let mut node = node();
     node.apply(encode_put(put("k", "v"))).expect("apply");
     let (_, published) = Machine::open(&node.stores.state).expect("open the machine");
@@ -199,7 +199,7 @@ fn a_reopened_machine_knows_what_the_first_did() {
 }
 
 #[test]
-fn housekeeping_ends() {
+fn housekeeping_terminates() {
     let mut node = node();
     for command in [
         encode_put(put("k", "1")),
@@ -225,7 +225,7 @@ fn housekeeping_ends() {
 }
 
 #[test]
-fn a_write_of_a_fenced_broker_is_refused() {
+fn fenced_broker_write_is_rejected() {
     use scheduler::entity::{Caps, ClusterId, Labels, NodeId, NodeKey};
     use scheduler::{Command, Registration, Session as Broker};
     let mut node = node();

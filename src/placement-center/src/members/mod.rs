@@ -1,9 +1,7 @@
-//! The members of the center themselves, as replicated state: who they are, where they are reached, on which
-//! data directory each runs, and which numbers belonged to members that were removed.
+//! Replicated records of the center's members: addresses, data directory identities, and the ids of removed members.
 //!
-//! Who votes is Raft's own state, kept by `consensus`; this is what must be known beside it. A member enters
-//! with the membership change that adds it, or, if it is a founder, with its first announcement; it leaves
-//! with the change that removes it.
+//! Voting membership is Raft state, kept by `consensus`. A record is created by the membership change that adds the
+//! member, or by an initial member's first announcement, and is deleted by the change that removes it.
 
 mod published;
 mod store;
@@ -21,17 +19,17 @@ use storage::Family;
 /// One row per member, one per removed member.
 pub(crate) const MEMBERS: Family = Family("members");
 
-/// The families this sub state machine owns.
+/// The column families of this state machine.
 pub const FAMILIES: &[Family] = &[MEMBERS];
 
-/// Longest address or URL, in bytes: DNS allows names of 253.
+/// Maximum length of an address or URL, in bytes. DNS names have up to 253.
 pub const ADDRESS_BYTES_MAX: usize = 300;
-/// URLs of one member: one per network it serves, and then some.
+/// Maximum URLs per member: one per network, with room to spare.
 pub const CLIENT_URLS_MAX: usize = 8;
 /// Bytes of an instance id.
 pub const INSTANCE_BYTES: usize = 16;
 
-/// What the change says that makes one member the only one, because a majority is lost for good.
+/// The context of the membership change that leaves a single member after a permanent loss of quorum.
 pub fn forced_context() -> Vec<u8> {
     let context = MembershipContext {
         forced: true,
@@ -40,7 +38,7 @@ pub fn forced_context() -> Vec<u8> {
     context.encode_to_vec()
 }
 
-/// Whether a record is one the state may hold: bounded, and of a member that can exist.
+/// Whether a record has a valid id and is within the size limits.
 pub fn is_well_formed(record: &MemberRecord) -> bool {
     let is_short = |text: &String| text.len() <= ADDRESS_BYTES_MAX;
     record.id != 0

@@ -1,74 +1,74 @@
-//! The members as everybody but the apply thread sees them.
+//! Read access to the member records from outside the apply thread.
 
 use super::{MemberRecord, RemovedMember};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// All that is known of present and former members. Immutable; a change makes a new one.
+/// An immutable snapshot of current and removed members.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Members {
     pub(super) present: BTreeMap<u64, MemberRecord>,
     pub(super) removed: BTreeMap<u64, RemovedMember>,
 }
 
-/// Whether a node that claims to be a member may be talked to.
+/// Whether to accept a peer that claims to be a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// Nothing speaks against it.
+    /// Accepted.
     Admitted,
-    /// It is the member that was removed from the cluster.
+    /// It was removed from the cluster.
     Removed,
-    /// The number is that of a former member, which did not leave by agreement or had another data directory. There
-    /// may be a cluster that this node still belongs to.
+    /// The id belongs to a former member that was removed by force or had another data directory. The peer may still be
+    /// a member of some other cluster.
     FormerNumber,
-    /// It runs on another data directory than the member of that number: its disk was wiped, or two nodes
-    /// have the same number.
+    /// Its data directory differs from that of the member with this id: its disk was wiped, or two servers share the
+    /// id.
     OtherInstance,
     /// Its data directory is an older copy of the member's.
     OlderIncarnation,
 }
 
 impl Members {
-    /// The members in order of their numbers.
+    /// The members, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = &MemberRecord> {
         self.present.values()
     }
 
-    /// The member of a number.
+    /// Looks up a member by id.
     pub fn get(&self, id: u64) -> Option<&MemberRecord> {
         self.present.get(&id)
     }
 
-    /// The member of a name.
+    /// Looks up a member by name.
     pub fn named(&self, alias: &str) -> Option<&MemberRecord> {
         self.iter()
             .find(|record| !alias.is_empty() && record.alias == alias)
     }
 
-    /// Every number that a member has or had.
+    /// The ids of all current and removed members.
     pub fn numbers_used(&self) -> impl Iterator<Item = u64> {
         self.present.keys().chain(self.removed.keys()).copied()
     }
 
-    /// Whether the number belonged to a member that was removed.
+    /// Whether the id belonged to a member that was removed.
     pub fn was_removed(&self, id: u64) -> bool {
         self.removed.contains_key(&id)
     }
 
-    /// Whether it is known on which data directory a member runs. Until then nobody would notice that its disk was
-    /// wiped, and that it has forgotten what it voted for.
+    /// Whether the member's data directory is recorded. Until it is, a wiped disk, and so a forgotten vote, cannot be
+    /// detected.
     pub fn knows_directory_of(&self, id: u64) -> bool {
         self.get(id)
             .is_some_and(|record| !record.instance.is_empty())
     }
 
-    /// Judges a node that claims to be member `id`, running for the `incarnation`th time on the directory
-    /// `instance`, in the run `boot`. A number without a record is admitted: whether it is a member is for
-    /// the Raft membership to say, and a founder has no record before it first announced itself.
+    /// Checks a peer that claims to be member `id`, in start number `incarnation` on data directory `instance`, with
+    /// boot id `boot`. An id without a record is admitted: Raft membership decides about it, and an initial member has
+    /// no record before its first announcement.
     pub fn admit(&self, id: u64, instance: &[u8], incarnation: u64, boot: u64) -> Admission {
         if let Some(removed) = self.removed.get(&id) {
-            // Nothing is known of the directory of a member that never announced itself.
+            // A member that never announced itself has no recorded directory.
             let is_the_member = removed.instance.is_empty() || removed.instance == instance;
             return match is_the_member && !removed.forced {
                 true => Admission::Removed,
@@ -100,7 +100,7 @@ impl Members {
     }
 }
 
-/// The newest committed members; cheap to read, and can be waited on.
+/// The latest committed members. Cheap to read, and supports subscriptions.
 #[derive(Debug)]
 pub struct Published {
     newest: watch::Sender<Arc<Members>>,
@@ -128,7 +128,7 @@ impl Published {
         Arc::clone(&self.newest.borrow())
     }
 
-    /// Tells of every change from now on.
+    /// Subscribes to changes.
     pub fn subscribe(&self) -> watch::Receiver<Arc<Members>> {
         self.newest.subscribe()
     }

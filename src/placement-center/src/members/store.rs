@@ -1,4 +1,4 @@
-//! The members as the apply thread holds them. Deterministic: what a command does depends on the log alone.
+//! The members state machine. Deterministic: the effect of a command depends only on the log.
 
 use super::{
     Admission, Announced, MEMBERS, MemberRecord, Members, Published, RemovedMember, Updated,
@@ -9,8 +9,7 @@ use protocol::placement::internal::v1::MembershipContext;
 use std::collections::BTreeSet;
 use storage::{ApplyBatch, Error, Order, Read, Result};
 
-/// Keys of present members start with this, those of removed ones with the other; the number follows,
-/// big-endian.
+/// Key prefixes of current and removed members. The big-endian id follows.
 const PRESENT: u8 = b'm';
 const REMOVED: u8 = b'r';
 
@@ -19,7 +18,7 @@ const REMOVED: u8 = b'r';
 pub struct Configuration<'a> {
     /// Voters.
     pub voters: &'a [u64],
-    /// Voters that leave once the change under way is complete.
+    /// Voters that leave once the joint change completes.
     pub outgoing: &'a [u64],
     /// Learners.
     pub learners: &'a [u64],
@@ -33,8 +32,8 @@ impl Configuration<'_> {
     }
 }
 
-/// The writer's side. What it keeps in memory is what the newest batch says; it must not outlive a batch
-/// that was dropped instead of committed.
+/// The apply thread's side. Its in-memory state includes the current batch, so it must be discarded if that batch is
+/// dropped instead of committed.
 #[derive(Debug)]
 pub struct Store {
     members: Members,
@@ -45,22 +44,22 @@ impl Store {
     /// Reads all members.
     ///
     /// # Errors
-    /// When the state cannot be read or holds what this program did not write.
+    /// If the state is unreadable or corrupt.
     pub fn open<R: Read>(reader: &R) -> Result<Store> {
         let mut members = Members::default();
         let mut cursor = reader.scan(MEMBERS, &[], None, Order::Forward)?;
         while let Some((key, value)) = cursor.entry() {
-            let damaged = || Error::Corrupt("a row of the family members".to_owned());
+            let corrupt = || Error::Corrupt("a row of the column family members".to_owned());
             match key.first() {
                 Some(&PRESENT) => {
-                    let record = MemberRecord::decode(value).map_err(|_| damaged())?;
+                    let record = MemberRecord::decode(value).map_err(|_| corrupt())?;
                     members.present.insert(record.id, record);
                 }
                 Some(&REMOVED) => {
-                    let removed = RemovedMember::decode(value).map_err(|_| damaged())?;
+                    let removed = RemovedMember::decode(value).map_err(|_| corrupt())?;
                     members.removed.insert(removed.id, removed);
                 }
-                _ => return Err(damaged()),
+                _ => return Err(corrupt()),
             }
             cursor.advance()?;
         }
@@ -71,7 +70,7 @@ impl Store {
         })
     }
 
-    /// What readers may know, to be kept up to date with [`Store::publish`].
+    /// A read handle, kept current by [`Store::publish`].
     pub fn published(&self) -> Published {
         Published::new(self.members.clone())
     }
@@ -81,21 +80,21 @@ impl Store {
         self.members.was_removed(id)
     }
 
-    /// Tells readers of the committed state.
+    /// Publishes the committed state to readers.
     pub fn publish(&mut self, published: &Published) {
         if std::mem::take(&mut self.changed) {
             published.publish(&self.members);
         }
     }
 
-    /// Publishes whatever is held, after the state was replaced.
+    /// Publishes unconditionally, after the state was replaced.
     pub fn publish_all(&mut self, published: &Published) {
         self.changed = false;
         published.publish(&self.members);
     }
 
-    /// A member has started. Its record becomes what it says, unless the number belongs to somebody else.
-    /// A name that another member bears is not taken over; everything else is.
+    /// Stores the record that a member announces at startup, unless the id belongs to another server. An alias that
+    /// another member has is dropped; the rest is still stored.
     pub fn announce(&mut self, record: &MemberRecord, batch: &mut ApplyBatch<'_>) -> Announced {
         if !is_well_formed(record) || record.instance.len() != INSTANCE_BYTES {
             return Announced::Malformed;
@@ -111,10 +110,10 @@ impl Store {
         }
         let mut record = record.clone();
         let known = self.members.get(record.id);
-        // Not for the member itself to say.
+        // A member cannot set this itself.
         record.stays_learner = known.is_some_and(|known| known.stays_learner);
-        let bearer = self.members.named(&record.alias);
-        let is_taken = bearer.is_some_and(|bearer| bearer.id != record.id);
+        let alias_owner = self.members.named(&record.alias);
+        let is_taken = alias_owner.is_some_and(|alias_owner| alias_owner.id != record.id);
         if is_taken {
             record.alias.clear();
         }
@@ -126,7 +125,7 @@ impl Store {
         }
     }
 
-    /// A person says where a member is reached. It may say otherwise itself when it starts next.
+    /// Sets a member's peer address for an administrator. The member's next announcement may override it.
     pub fn update(&mut self, id: u64, peer_address: &str, batch: &mut ApplyBatch<'_>) -> Updated {
         let Some(known) = self.members.get(id) else {
             return Updated::NoSuchMember;
@@ -146,8 +145,8 @@ impl Store {
         Updated::Done
     }
 
-    /// A membership change took effect with the entry at `index`. `context` is what the one who asked for
-    /// it added; a change without one (the second half of a joint change) only completes another.
+    /// Applies the membership change at `index`. `context` comes from its proposer; the second half of a joint change
+    /// has none.
     pub fn reconfigured(
         &mut self,
         index: u64,
@@ -172,8 +171,8 @@ impl Store {
             }
         }
         let present = self.members.present.keys().copied();
-        // A founder that never announced itself has no record, so the change names it too.
-        // Each once: what is remembered of it is taken from its record.
+        // An initial member that never announced itself has no record, so the change names it too. Deduplicated,
+        // because a second removal would lose the instance id taken from the record.
         let gone: BTreeSet<u64> = present
             .chain((context.removed != 0).then_some(context.removed))
             .filter(|id| !configuration.holds(*id) && !self.members.was_removed(*id))

@@ -1,4 +1,4 @@
-//! The rules of records, on the in-memory store.
+//! Member record rules, on the in-memory store.
 
 use super::*;
 use protocol::placement::internal::v1::MembershipContext;
@@ -44,7 +44,7 @@ impl Rig {
         });
     }
 
-    /// The members, as held and as stored: always the same.
+    /// The members, after checking that memory and store agree.
     fn members(&self) -> std::sync::Arc<Members> {
         let held = self.store.published().members();
         let stored = Store::open(&self.stores.state.view()).expect("a readable state");
@@ -74,7 +74,7 @@ fn removal(id: u64) -> MembershipContext {
 }
 
 #[test]
-fn a_person_moves_the_address_of_a_member_until_it_announces_itself() {
+fn updated_address_lasts_until_next_announcement() {
     let mut rig = Rig::new();
     rig.announce(&record(1));
     rig.announce(&record(2));
@@ -99,7 +99,7 @@ fn a_person_moves_the_address_of_a_member_until_it_announces_itself() {
 }
 
 #[test]
-fn an_announcement_moves_the_address_of_a_member() {
+fn announcement_updates_address() {
     let mut rig = Rig::new();
     assert_eq!(rig.announce(&record(1)), Announced::Accepted);
     let moved = MemberRecord {
@@ -113,7 +113,7 @@ fn an_announcement_moves_the_address_of_a_member() {
 }
 
 #[test]
-fn a_wiped_or_rolled_back_disk_is_not_the_member() {
+fn wiped_or_rolled_back_disk_is_rejected() {
     let mut rig = Rig::new();
     let third_start = MemberRecord {
         incarnation: 3,
@@ -139,13 +139,13 @@ fn a_wiped_or_rolled_back_disk_is_not_the_member() {
     assert_eq!(
         rig.announce(&third_start),
         Announced::Accepted,
-        "said twice by the same run"
+        "repeated by the same run"
     );
     assert_eq!(rig.members().get(1), Some(&third_start));
 }
 
 #[test]
-fn a_name_belongs_to_one_member() {
+fn alias_is_unique() {
     let mut rig = Rig::new();
     rig.announce(&record(1));
     let same_name = MemberRecord {
@@ -156,11 +156,11 @@ fn a_name_belongs_to_one_member() {
     let members = rig.members();
     assert_eq!(members.get(2).map(|member| member.alias.as_str()), Some(""));
     assert_eq!(members.named("node-1").map(|member| member.id), Some(1));
-    assert!(members.named("").is_none(), "no name names nobody");
+    assert!(members.named("").is_none(), "an empty alias matches no member");
 }
 
 #[test]
-fn a_removed_number_never_comes_back() {
+fn removed_id_is_never_readmitted() {
     let mut rig = Rig::new();
     rig.announce(&record(1));
     rig.announce(&record(2));
@@ -176,7 +176,7 @@ fn a_removed_number_never_comes_back() {
 }
 
 #[test]
-fn only_the_member_that_was_removed_by_agreement_is_told_so() {
+fn only_regularly_removed_member_is_notified() {
     let mut rig = Rig::new();
     (1..=4).for_each(|id| assert_eq!(rig.announce(&record(id)), Announced::Accepted));
     rig.reconfigure(&[1, 2, 3], &[], removal(4));
@@ -185,7 +185,7 @@ fn only_the_member_that_was_removed_by_agreement_is_told_so() {
     let members = rig.members();
     let admit = |id, instance: u8| members.admit(id, &[instance; INSTANCE_BYTES], 1, 11);
     assert_eq!(admit(4, 4), Admission::Removed);
-    // Another node under its number, perhaps of the cluster that the forced one was cut out of.
+    // Another server with its id, perhaps from the cluster that the forced one was split from.
     assert_eq!(admit(4, 9), Admission::FormerNumber);
     assert_eq!(admit(2, 2), Admission::FormerNumber);
     assert_eq!(rig.announce(&record(2)), Announced::Removed);
@@ -193,7 +193,7 @@ fn only_the_member_that_was_removed_by_agreement_is_told_so() {
 }
 
 #[test]
-fn a_voter_on_its_way_out_is_a_member_until_the_change_is_complete() {
+fn outgoing_voter_stays_until_change_completes() {
     let mut rig = Rig::new();
     rig.announce(&record(1));
     rig.announce(&record(2));
@@ -204,7 +204,7 @@ fn a_voter_on_its_way_out_is_a_member_until_the_change_is_complete() {
 }
 
 #[test]
-fn a_founder_without_a_record_is_remembered_when_removed() {
+fn removal_of_unannounced_member_is_recorded() {
     let mut rig = Rig::new();
     rig.announce(&record(1));
     rig.reconfigure(&[1], &[], removal(3));
@@ -212,7 +212,7 @@ fn a_founder_without_a_record_is_remembered_when_removed() {
 }
 
 #[test]
-fn a_member_joins_with_the_change_that_adds_it() {
+fn adding_a_member_creates_its_record() {
     let mut rig = Rig::new();
     rig.announce(&record(1));
     let joining = MemberRecord {
@@ -270,7 +270,7 @@ fn malformed_records_change_nothing() {
 }
 
 #[test]
-fn a_demoted_member_stays_a_learner_until_it_is_promoted() {
+fn demoted_member_stays_learner_until_promoted() {
     let mut rig = Rig::new();
     rig.announce(&record(1));
     rig.announce(&record(2));

@@ -1,6 +1,6 @@
 use super::*;
 
-fn judged(
+fn check(
     origins: &Origins,
     method: Method,
     given: &[(&'static str, &str)],
@@ -13,7 +13,7 @@ fn judged(
 }
 
 #[test]
-fn pages_of_other_sites_are_told_apart() {
+fn cross_site_writes_are_rejected() {
     let host = ("host", "10.0.0.1:8971");
     let cases: [(&[(&'static str, &str)], bool); 12] = [
         (&[], true),
@@ -35,14 +35,14 @@ fn pages_of_other_sites_are_told_apart() {
             true => Ok(Visit::Plain),
             false => Err(Foreign::Page),
         };
-        assert_eq!(judged(&origins, Method::POST, given), expected, "{given:?}");
-        let reading = judged(&origins, Method::GET, given);
+        assert_eq!(check(&origins, Method::POST, given), expected, "{given:?}");
+        let reading = check(&origins, Method::GET, given);
         assert_eq!(reading, Ok(Visit::Plain), "{given:?}");
     }
 }
 
 #[test]
-fn names_that_a_site_can_make_up_do_not_count_on_the_loopback() {
+fn rebindable_hosts_are_rejected_on_loopback() {
     let origins = Origins::of(&Config {
         allowed_origins: vec!["https://center.example:8443".to_owned()],
         ..Config::default()
@@ -64,15 +64,15 @@ fn names_that_a_site_can_make_up_do_not_count_on_the_loopback() {
         "a b",
     ];
     for host in known {
-        let visit = judged(&origins, Method::GET, &[("host", host)]);
+        let visit = check(&origins, Method::GET, &[("host", host)]);
         assert_eq!(visit, Ok(Visit::Plain), "{host}");
     }
     for host in unknown {
-        // The page counts as one of ours for its browser.
+        // The browser treats this page as same-origin.
         let origin = format!("http://{host}");
         let given = [("host", host), ("origin", &origin)];
         for method in [Method::GET, Method::POST] {
-            let refused = judged(&origins, method, &given);
+            let refused = check(&origins, method, &given);
             assert_eq!(refused, Err(Foreign::Name(host.to_owned())));
         }
     }
@@ -80,11 +80,11 @@ fn names_that_a_site_can_make_up_do_not_count_on_the_loopback() {
         addr: [0, 0, 0, 0].into(),
         ..Config::default()
     });
-    assert!(judged(&beyond, Method::GET, &[("host", "center.example")]).is_ok());
+    assert!(check(&beyond, Method::GET, &[("host", "center.example")]).is_ok());
 }
 
 #[test]
-fn an_origin_that_may_is_told_so() {
+fn allowed_origin_gets_cors_headers() {
     let origins = Origins {
         allowed: vec!["https://admin.example".to_owned()],
         is_local: true,
@@ -95,7 +95,7 @@ fn an_origin_that_may_is_told_so() {
         ("origin", "https://admin.example"),
         (SITE, "cross-site"),
     ];
-    let visit = judged(&origins, Method::POST, &given).expect("it may");
+    let visit = check(&origins, Method::POST, &given).expect("it may");
     assert_eq!(visit, Visit::Guest(origin.clone()));
     let mut response = Response::new(());
     visit.sign(&mut response);
@@ -103,10 +103,10 @@ fn an_origin_that_may_is_told_so() {
         |response: &Response<()>| response.headers()["access-control-allow-origin"].clone();
     assert_eq!(allowed(&response), origin);
     let asked = [&given[..], &[("access-control-request-method", "PUT")]].concat();
-    let question = judged(&origins, Method::OPTIONS, &asked).expect("it may");
-    assert!(question.is_question() && !visit.is_question());
+    let preflight = check(&origins, Method::OPTIONS, &asked).expect("it may");
+    assert!(preflight.is_question() && !visit.is_question());
     let mut response = Response::new(());
-    question.sign(&mut response);
+    preflight.sign(&mut response);
     assert_eq!(allowed(&response), origin);
     assert!(
         response
@@ -117,7 +117,7 @@ fn an_origin_that_may_is_told_so() {
         ("host", "localhost:8871"),
         ("origin", "https://admin.example:8443"),
     ];
-    assert_eq!(judged(&origins, Method::POST, &other), Err(Foreign::Page));
+    assert_eq!(check(&origins, Method::POST, &other), Err(Foreign::Page));
     let mut response = Response::new(());
     Visit::Plain.sign(&mut response);
     assert!(response.headers().is_empty());

@@ -1,7 +1,7 @@
-//! The way into the ports for clients: straight through where there is no TLS, else over a handshake with a deadline.
+//! Accepts connections on the client ports: directly without TLS, otherwise after a handshake with a deadline.
 
-use super::kept::Kept;
-use super::waiting::{CrowdedOut, Waiting};
+use super::reloadable::Reloadable;
+use super::waiting::{Evicted, PendingHandshakes};
 use super::warnings::Warnings;
 use super::{ClientName, Error, Figures, LOG_TARGET, Socket, Standing, accepting};
 use crate::config::TlsFiles;
@@ -15,13 +15,13 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::{LazyConfigAcceptor, TlsStream};
 
-/// A client that has not finished its handshake by then is let go.
+/// Handshake timeout.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 
 const HTTP_1: &[u8] = b"http/1.1";
 const HTTP_2: &[u8] = b"h2";
 
-/// The ports for clients. They differ in what is spoken behind the handshake.
+/// The client ports, which differ in their ALPN protocols.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Port {
     /// gRPC, and the JSON gateway on HTTP/1.1.
@@ -36,13 +36,13 @@ pub(super) struct Configs {
     http: Arc<ServerConfig>,
 }
 
-/// What serves on the ports for clients.
-pub(super) type Clients = Kept<Configs>;
+/// The reloadable configuration of the client ports.
+pub(super) type Clients = Reloadable<Configs>;
 
-/// Reads the files for the ports for clients.
+/// Loads the files for the client ports.
 pub(super) fn open(files: &TlsFiles) -> Result<Clients, Error> {
-    Kept::open(files, |files, material| {
-        let mut grpc = accepting::config(files, material)?;
+    Reloadable::open(files, |files, material| {
+        let mut grpc = server_config::config(files, material)?;
         let mut http = grpc.clone();
         grpc.alpn_protocols = vec![HTTP_2.to_vec(), HTTP_1.to_vec()];
         http.alpn_protocols = vec![HTTP_1.to_vec()];
@@ -53,64 +53,64 @@ pub(super) fn open(files: &TlsFiles) -> Result<Clients, Error> {
     })
 }
 
-/// Why a client was not let in.
+/// Why a client's handshake failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Refused {
-    /// It took too long.
-    #[error("the handshake took too long")]
+    /// The handshake timed out.
+    #[error("the handshake timed out")]
     TimedOut,
-    /// Too many others waited, and it had waited longest.
-    #[error("too many handshakes wait for their clients")]
-    CrowdedOut,
-    /// It went away, speaks something else, or has no certificate that is accepted.
+    /// Evicted as the oldest of too many pending handshakes.
+    #[error("too many pending handshakes")]
+    Evicted,
+    /// The client disconnected, does not speak TLS, or has no acceptable certificate.
     #[error("{0}")]
     Failed(#[from] io::Error),
 }
 
-impl From<CrowdedOut> for Refused {
-    fn from(CrowdedOut: CrowdedOut) -> Refused {
-        Refused::CrowdedOut
+impl From<Evicted> for Refused {
+    fn from(Evicted: Evicted) -> Refused {
+        Refused::Evicted
     }
 }
 
-/// Somebody who was let in.
+/// An accepted connection.
 #[derive(Debug)]
 pub struct Entered {
     /// The connection.
     pub socket: Socket,
-    /// The name in the certificate that was shown, if one was.
+    /// The name in the client's certificate, if it presented one.
     pub name: Option<ClientName>,
-    /// Whether that certificate was taken back since.
+    /// Watches that certificate for revocation.
     pub standing: Standing,
 }
 
-/// The way in; cheap to clone. The default one is open.
+/// Accepts client connections; cheap to clone. The default uses no TLS.
 #[derive(Clone, Debug, Default)]
-pub struct Door(Option<Guard>);
+pub struct Door(Option<TlsState>);
 
 #[derive(Clone, Debug)]
-pub(super) struct Guard {
+pub(super) struct TlsState {
     pub(super) clients: Arc<Clients>,
     pub(super) port: Port,
-    pub(super) waiting: Arc<Waiting>,
+    pub(super) waiting: Arc<PendingHandshakes>,
     pub(super) warnings: Arc<Warnings>,
     pub(super) figures: Arc<Figures>,
 }
 
 impl Door {
-    pub(super) fn guarded(guard: Guard) -> Door {
+    pub(super) fn with_tls(guard: TlsState) -> Door {
         Door(Some(guard))
     }
 
-    /// Whether everybody passes.
+    /// Whether TLS is disabled.
     pub fn is_open(&self) -> bool {
         self.0.is_none()
     }
 
-    /// Lets a client in. Cancelled, the connection is closed.
+    /// Performs the handshake. Cancelling it closes the connection.
     ///
     /// # Errors
-    /// Why it stays outside.
+    /// If the handshake fails.
     pub async fn enter(&self, stream: TcpStream) -> Result<Entered, Refused> {
         let Some(guard) = &self.0 else {
             return Ok(Entered {
@@ -119,8 +119,8 @@ impl Door {
                 standing: Standing::default(),
             });
         };
-        // Before the handshake, so that no list that comes after it is missed.
-        let judge = guard.clients.judge();
+        // Subscribe before the handshake, so that no later revocation list is missed.
+        let verifier = guard.clients.verifier();
         let address = stream.peer_addr();
         let ended = timeout(HANDSHAKE_TIME, guard.handshake(stream)).await;
         let ended = ended.unwrap_or(Err(Refused::TimedOut));
@@ -128,7 +128,7 @@ impl Door {
         let counter = match &ended {
             Ok(_) => &figures.accepted,
             Err(Refused::TimedOut) => &figures.timed_out,
-            Err(Refused::CrowdedOut) => &figures.crowded_out,
+            Err(Refused::Evicted) => &figures.crowded_out,
             Err(Refused::Failed(_)) => &figures.refused,
         };
         counter.fetch_add(1, Relaxed);
@@ -144,15 +144,15 @@ impl Door {
         let socket = Socket::Tls(ended?);
         Ok(Entered {
             name: socket.certificate().and_then(ClientName::of),
-            standing: Standing::new(socket.certificates(), judge),
+            standing: Standing::new(socket.certificates(), verifier),
             socket,
         })
     }
 }
 
-impl Guard {
+impl TlsState {
     async fn handshake(&self, stream: TcpStream) -> Result<Box<TlsStream<TcpStream>>, Refused> {
-        // What costs memory and time begins only once the client has spoken.
+        // Allocate the expensive state only after the ClientHello has arrived.
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
         let hello = self.waiting.wait(hello).await??;
         let configs = self.clients.current();

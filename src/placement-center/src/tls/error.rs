@@ -1,28 +1,28 @@
-//! Why files of `[tls]` cannot serve.
+//! Errors in the files configured under `[tls]`.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Why files of `[tls]` cannot serve. The text names the file, never what a key holds.
+/// Why a file under `[tls]` is unusable. The message names the file and never contains key material.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file cannot be read.
     #[error("cannot read {}: {source}", path.display())]
     Read {
-        /// Which one.
+        /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
-    /// A file can be read, but not understood or not used.
+    /// A file's content is invalid.
     #[error("{}: {reason}", path.display())]
     Content {
-        /// Which one.
+        /// The file.
         path: PathBuf,
         /// What is wrong with it.
         reason: String,
     },
-    /// The names of members cannot be made.
+    /// The member name pattern is invalid.
     #[error("tls.peer_name: {0}")]
     Names(String),
 }

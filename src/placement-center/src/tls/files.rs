@@ -1,7 +1,7 @@
-//! The PEM files of one purpose, read whole, and what stands in them.
+//! Reads and parses one set of PEM files.
 
 use super::Error;
-use super::standing::Judge;
+use super::revocation::ClientVerifier;
 use super::validity::{self, Validity};
 use crate::config::TlsFiles;
 use network::tls::Verifier;
@@ -15,11 +15,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
-/// Longest file taken: a revocation list of some 500,000 certificates. Keeps a mistyped path such as /dev/zero from
-/// being read for ever.
+/// Maximum file size: a revocation list of about 500,000 certificates. Also stops a mistyped path such as /dev/zero
+/// from being read forever.
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// The bytes of the files; empty where none is configured. Compared to see whether anything has changed.
+/// The raw file contents, empty where none is configured. Compared to detect changes.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Contents {
     cert: Vec<u8>,
@@ -58,17 +58,17 @@ fn read(path: Option<&PathBuf>) -> Result<Vec<u8>, Error> {
     Ok(content)
 }
 
-/// What the files say.
+/// The parsed files.
 pub(super) struct Material {
-    /// The node's certificate, those between it and its authority, and its key.
+    /// This member's certificate chain and key.
     pub(super) identity: Arc<SingleCertAndKey>,
-    /// The CA file; empty when the other side shows no certificate.
+    /// The trusted CAs; empty if client certificates are not required.
     pub(super) authorities: Vec<CertificateDer<'static>>,
-    /// What those have taken back.
+    /// The CAs' revocation lists.
     pub(super) revoked: Vec<CertificateRevocationListDer<'static>>,
-    /// Judges by both whoever connects.
-    pub(super) judge: Judge,
-    /// Until when the certificate and the lists are good.
+    /// Verifies client certificates against the CAs and revocation lists.
+    pub(super) verifier: ClientVerifier,
+    /// The validity periods of the certificate and the revocation lists.
     pub(super) validity: Validity,
 }
 
@@ -86,7 +86,7 @@ impl Material {
         let key = key.map_err(|error| match error {
             pem::Error::NoItemsFound => Error::content(
                 &path(&files.key),
-                "it holds no private key (BEGIN PRIVATE KEY); one with a passphrase is not read",
+                "contains no private key (BEGIN PRIVATE KEY); encrypted keys are not supported",
             ),
             error => Error::content(&path(&files.key), error),
         })?;
@@ -94,14 +94,14 @@ impl Material {
         let (_, own) = own.map_err(|error| Error::content(&cert_path, error))?;
         let validity = validity::of(&own);
         let identity = network::tls::identity(chain.clone(), key).map_err(|error| {
-            let reason = format!("it does not serve with the certificate: {error}");
+            let reason = format!("the key cannot be used with the certificate: {error}");
             Error::content(&path(&files.key), reason)
         })?;
         let mut material = Material {
             identity,
             authorities: Vec::new(),
             revoked: Vec::new(),
-            judge: None,
+            verifier: None,
             validity,
         };
         if let Some(ca) = &files.ca {
@@ -112,20 +112,20 @@ impl Material {
                 let until = check_lists(crl, &material.revoked, &authorities)?;
                 material.validity.lists_until = Some(until);
             }
-            let judge = Verifier::of_clients(&authorities, &material.revoked);
-            material.judge = Some(Arc::new(judge.map_err(|error| Error::content(ca, error))?));
+            let verifier = Verifier::of_clients(&authorities, &material.revoked);
+            material.verifier = Some(Arc::new(verifier.map_err(|error| Error::content(ca, error))?));
             material.authorities = authorities;
         }
         Ok(material)
     }
 }
 
-/// All items of one kind in a file that must hold one at least.
+/// All PEM items of one kind; fails if there are none.
 fn all<T: PemObject>(path: &Path, content: &[u8], what: &str) -> Result<Vec<T>, Error> {
     let items: Result<Vec<T>, pem::Error> = T::pem_slice_iter(content).collect();
     let items = items.map_err(|error| Error::content(path, error))?;
     match items.is_empty() {
-        true => Err(Error::content(path, format!("it holds no {what}"))),
+        true => Err(Error::content(path, format!("contains no {what}"))),
         false => Ok(items),
     }
 }
@@ -139,8 +139,8 @@ fn check_authorities(path: &Path, authorities: &[CertificateDer<'static>]) -> Re
     Ok(())
 }
 
-/// Every authority needs a list: certificates of one without are refused, and it is better to learn that from the
-/// start of the node than from its clients. Returns when the first list should be replaced.
+/// Requires a revocation list for every CA. Certificates of a CA without one are rejected, and that is better reported
+/// at startup. Returns the earliest `nextUpdate`.
 fn check_lists(
     path: &Path,
     lists: &[CertificateRevocationListDer<'static>],
@@ -161,7 +161,7 @@ fn check_lists(
         let (_, authority) = parsed.map_err(|error| Error::content(path, error))?;
         let subject = authority.subject();
         if !issuers.iter().any(|issuer| issuer == subject.as_raw()) {
-            let reason = format!("it holds no revocation list of {subject}");
+            let reason = format!("contains no revocation list of {subject}");
             return Err(Error::content(path, reason));
         }
     }

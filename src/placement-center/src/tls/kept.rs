@@ -1,8 +1,8 @@
-//! What was made of a set of files, and how it is made again when they change.
+//! A value built from TLS files and rebuilt when they change.
 
 use super::Error;
 use super::files::{Contents, Material};
-use super::standing::Judge;
+use super::revocation::ClientVerifier;
 use super::validity::Validity;
 use crate::config::TlsFiles;
 use parking_lot::{Mutex, RwLock};
@@ -10,53 +10,52 @@ use std::fmt;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// How a set of files becomes what serves.
-type Make<T> = fn(&TlsFiles, Material) -> Result<T, Error>;
+/// Builds the value from the parsed files.
+type Builder<T> = fn(&TlsFiles, Material) -> Result<T, Error>;
 
-/// The newest good version of `T`. Handshakes take it at their start and keep it to their end, so that a change drops
-/// nobody.
-pub(super) struct Kept<T> {
+/// The latest valid `T`. A handshake keeps the version that it started with, so a reload drops no connection.
+pub(super) struct Reloadable<T> {
     files: TlsFiles,
-    make: Make<T>,
+    make: Builder<T>,
     current: RwLock<(Arc<T>, Validity)>,
-    /// What was read last, good or not: what is not new is not tried, or complained of, again.
+    /// The last contents read, valid or not. Unchanged files are not retried or reported again.
     tried: Mutex<Result<Contents, String>>,
-    /// Tells open connections who judges their certificates now.
-    judge: watch::Sender<Judge>,
+    /// Publishes the current certificate verifier to open connections.
+    verifier: watch::Sender<ClientVerifier>,
 }
 
-impl<T> Kept<T> {
-    pub(super) fn open(files: &TlsFiles, make: Make<T>) -> Result<Kept<T>, Error> {
+impl<T> Reloadable<T> {
+    pub(super) fn open(files: &TlsFiles, make: Builder<T>) -> Result<Reloadable<T>, Error> {
         let contents = Contents::read(files)?;
-        let (made, judge) = made(files, &contents, make)?;
-        Ok(Kept {
+        let (build, verifier) = build(files, &contents, make)?;
+        Ok(Reloadable {
             files: files.clone(),
             make,
-            current: RwLock::new(made),
+            current: RwLock::new(build),
             tried: Mutex::new(Ok(contents)),
-            judge: watch::Sender::new(judge),
+            verifier: watch::Sender::new(verifier),
         })
     }
 
-    /// What serves now.
+    /// The current value.
     pub(super) fn current(&self) -> Arc<T> {
         Arc::clone(&self.current.read().0)
     }
 
-    /// Who judges certificates, and who will.
-    pub(super) fn judge(&self) -> watch::Receiver<Judge> {
-        self.judge.subscribe()
+    /// Subscribes to the certificate verifier.
+    pub(super) fn verifier(&self) -> watch::Receiver<ClientVerifier> {
+        self.verifier.subscribe()
     }
 
     pub(super) fn validity(&self) -> Validity {
         self.current.read().1
     }
 
-    /// Looks at the files again; `None` when they are as they were. Blocks on the disk for a moment.
+    /// Reloads the files; `None` if they are unchanged. Blocks briefly on the disk.
     ///
     /// # Errors
-    /// Why the new ones cannot serve; the old ones still do.
-    pub(super) fn renew(&self) -> Option<Result<(), Error>> {
+    /// If the new files are invalid. The old value stays in effect.
+    pub(super) fn reload(&self) -> Option<Result<(), Error>> {
         let read = Contents::read(&self.files);
         let seen = match &read {
             Ok(contents) => Ok(contents.clone()),
@@ -69,26 +68,26 @@ impl<T> Kept<T> {
             }
             *tried = seen;
         }
-        let new = read.and_then(|contents| made(&self.files, &contents, self.make));
-        Some(new.map(|(new, judge)| {
+        let new = read.and_then(|contents| build(&self.files, &contents, self.make));
+        Some(new.map(|(new, verifier)| {
             *self.current.write() = new;
-            self.judge.send_replace(judge);
+            self.verifier.send_replace(verifier);
         }))
     }
 }
 
-/// What serves, until when it is good, and who judges those who are served.
-type Made<T> = ((Arc<T>, Validity), Judge);
+/// The value, its validity period, and the client certificate verifier.
+type Built<T> = ((Arc<T>, Validity), ClientVerifier);
 
-fn made<T>(files: &TlsFiles, contents: &Contents, make: Make<T>) -> Result<Made<T>, Error> {
+fn build<T>(files: &TlsFiles, contents: &Contents, make: Builder<T>) -> Result<Built<T>, Error> {
     let material = Material::parse(files, contents)?;
-    let (validity, judge) = (material.validity, material.judge.clone());
-    Ok(((Arc::new(make(files, material)?), validity), judge))
+    let (validity, verifier) = (material.validity, material.verifier.clone());
+    Ok(((Arc::new(make(files, material)?), validity), verifier))
 }
 
-impl<T> fmt::Debug for Kept<T> {
+impl<T> fmt::Debug for Reloadable<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Kept")
+        f.debug_struct("Reloadable")
             .field("files", &self.files)
             .finish_non_exhaustive()
     }

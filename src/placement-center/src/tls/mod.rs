@@ -1,105 +1,104 @@
-//! TLS on every port: which certificates this node shows, whom it lets in by theirs, and how both are renewed while
-//! it runs.
+//! TLS for all ports: server certificates, verification of clients and peers, and reloading at runtime.
 //!
-//! Owns the files of `[tls]`, the handshakes, and who came out of them. Plain connections pass through untouched.
-//! What a client may do once it is in, and whether a member belongs to the cluster, others decide.
+//! Owns the `[tls]` files, the handshakes and the resulting identities. Plain connections pass through. Authorization
+//! and cluster membership are decided elsewhere.
 
-mod accepting;
-mod door;
+mod server_config;
+mod acceptor;
 mod error;
 mod files;
-mod kept;
+mod reloadable;
 mod names;
 mod peers;
 mod renewal;
-mod standing;
+mod revocation;
 mod validity;
 mod waiting;
 mod warnings;
 
-pub use door::{Door, Entered, Refused};
+pub use acceptor::{Door, Entered, Refused};
 pub use error::Error;
 pub use names::ClientName;
 pub(crate) use names::MemberNames;
 pub use peers::Peers;
 pub use renewal::Renewal;
 pub use replica::Socket;
-pub use standing::Standing;
+pub use revocation::Standing;
 pub use validity::Validity;
 
 use crate::config::TlsConfig;
-use door::{Clients, Guard, Port};
+use acceptor::{Clients, TlsState, Port};
 use network::tls::provider;
 use replica::Encryption;
 use rustls::crypto::CryptoProvider;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use waiting::Waiting;
+use waiting::PendingHandshakes;
 use warnings::Warnings;
 
-/// Where TLS logs.
+/// The log target for TLS.
 const LOG_TARGET: &str = "tls";
 
-/// Makes the algorithms the default of the process, for libraries of clients that ask for one.
+/// Installs the crypto provider as the process default, for client libraries that need one.
 pub fn install_provider() {
-    // Somebody else's choice would have been made before, and on purpose.
+    // Fails only if a provider was already installed deliberately.
     let _ = CryptoProvider::install_default((*provider()).clone());
 }
 
-/// What TLS has done since the start.
+/// TLS counters since startup.
 #[derive(Debug, Default)]
 pub struct Figures {
-    /// Handshakes of clients that came to a good end.
+    /// Successful client handshakes.
     pub accepted: AtomicU64,
-    /// Those that did not: no or a bad certificate, another protocol, or the client went away.
+    /// Failed client handshakes: a missing or bad certificate, another protocol, or a disconnect.
     pub refused: AtomicU64,
-    /// Clients that did not finish in time.
+    /// Client handshakes that timed out.
     pub timed_out: AtomicU64,
-    /// Clients that were let go unfinished because too many others waited.
+    /// Client handshakes evicted because too many were pending.
     pub crowded_out: AtomicU64,
-    /// Changed files that were taken.
+    /// Successful reloads.
     pub renewed: AtomicU64,
-    /// Changed files that were not, and those in force before them stayed.
+    /// Failed reloads, after which the previous files stayed in effect.
     pub renewals_failed: AtomicU64,
 }
 
-/// TLS of a node, as far as it is configured; cheap to clone.
+/// A member's TLS state, for the ports that have it configured; cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Tls {
     clients: Option<Arc<Clients>>,
     peers: Option<Peers>,
-    waiting: Arc<Waiting>,
+    waiting: Arc<PendingHandshakes>,
     warnings: Arc<Warnings>,
     figures: Arc<Figures>,
     renewal: Renewal,
 }
 
 impl Tls {
-    /// Reads the files and checks that they can serve. Blocks on the disk for a moment.
+    /// Reads and validates the files. Blocks briefly on the disk.
     ///
     /// # Errors
-    /// The first file that cannot serve, and why.
+    /// The first unusable file.
     pub fn open(config: &TlsConfig, handshakes_max: usize) -> Result<Tls, Error> {
-        let clients = config.client.is_set().then(|| door::open(&config.client));
+        let clients = config.client.is_set().then(|| acceptor::open(&config.client));
         let names = || MemberNames::new(&config.peer_name).map_err(Error::Names);
         let peers = config.peer.is_set();
         let peers = peers.then(|| Peers::open(&config.peer, names()?));
         Ok(Tls {
             clients: clients.transpose()?.map(Arc::new),
             peers: peers.transpose()?,
-            waiting: Arc::new(Waiting::new(handshakes_max)),
+            waiting: Arc::new(PendingHandshakes::new(handshakes_max)),
             warnings: Arc::default(),
             figures: Arc::default(),
             renewal: Renewal::default(),
         })
     }
 
-    /// The way into the gRPC port, which speaks both versions of HTTP.
+    /// The acceptor for the gRPC port, which speaks HTTP/1.1 and HTTP/2.
     pub fn grpc_door(&self) -> Door {
         self.door(Port::Grpc)
     }
 
-    /// The way into the HTTP port.
+    /// The acceptor for the HTTP port.
     pub fn http_door(&self) -> Door {
         self.door(Port::Http)
     }
@@ -108,7 +107,7 @@ impl Tls {
         let Some(clients) = &self.clients else {
             return Door::default();
         };
-        Door::guarded(Guard {
+        Door::with_tls(TlsState {
             clients: Arc::clone(clients),
             port,
             waiting: Arc::clone(&self.waiting),
@@ -117,18 +116,18 @@ impl Tls {
         })
     }
 
-    /// The links between members, when they are encrypted.
+    /// Encryption for peer links, if configured.
     pub fn peers(&self) -> Option<Arc<dyn Encryption>> {
         let peers = self.peers.clone()?;
         Some(Arc::new(peers))
     }
 
-    /// Asks for a look at the files before the next interval is over.
+    /// A handle that triggers an immediate reload.
     pub fn renewal(&self) -> Renewal {
         self.renewal.clone()
     }
 
-    /// What was done.
+    /// The counters.
     pub fn figures(&self) -> &Figures {
         &self.figures
     }

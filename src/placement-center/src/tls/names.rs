@@ -1,4 +1,4 @@
-//! Who a certificate speaks for: a client by its common name, a member by a DNS name made of its number.
+//! Identities in certificates: a client's common name, and a member's DNS name derived from its id.
 
 use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -6,16 +6,15 @@ use rustls::server::ParsedCertificate;
 use std::sync::Arc;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// What stands for the number in the name of members.
+/// The placeholder for the member id in the name pattern.
 const ID: &str = "{id}";
 
-/// The common name of the certificate that a client has shown and that was verified. Access control takes it for the
-/// name of a user, on both ports.
+/// The common name of a verified client certificate. Authentication uses it as the user name, on both ports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientName(Arc<str>);
 
 impl ClientName {
-    /// The name in a verified certificate; `None` without one, and with several, of which any could be meant.
+    /// The common name of a verified certificate; `None` if it has none, or several.
     pub(super) fn of(certificate: &CertificateDer<'_>) -> Option<ClientName> {
         let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
         let mut names = certificate.subject().iter_common_name();
@@ -35,17 +34,17 @@ impl ClientName {
 pub(crate) struct MemberNames(String);
 
 impl MemberNames {
-    /// Takes the pattern, such as `node-{id}.pc.example.com`.
+    /// Parses a pattern such as `node-{id}.pc.example.com`.
     ///
     /// # Errors
-    /// What is allowed.
+    /// A description of the expected format.
     pub(crate) fn new(pattern: &str) -> Result<MemberNames, String> {
         let names = MemberNames(pattern.to_owned());
         let is_name = matches!(names.of(u64::MAX), Ok(ServerName::DnsName(_)));
         match is_name && pattern.matches(ID).count() == 1 {
             true => Ok(names),
             false => Err(format!(
-                "expected a DNS name in which {ID} stands for the number of a member, such as node-{ID}"
+                "expected a DNS name in which {ID} stands for the member id, such as node-{ID}"
             )),
         }
     }
@@ -53,13 +52,13 @@ impl MemberNames {
     /// The name of one member.
     pub(super) fn of(&self, member: u64) -> Result<ServerName<'static>, String> {
         let name = self.0.replace(ID, &member.to_string());
-        ServerName::try_from(name.clone()).map_err(|_| format!("{name:?} is no DNS name"))
+        ServerName::try_from(name.clone()).map_err(|_| format!("{name:?} is not a DNS name"))
     }
 
-    /// Whether a verified certificate is that of a member.
+    /// Checks that a verified certificate belongs to `member`.
     ///
     /// # Errors
-    /// Why not.
+    /// If it lacks the member's DNS name.
     pub(super) fn check(
         &self,
         certificate: &CertificateDer<'_>,
@@ -83,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_is_a_dns_name_with_one_number() {
+    fn pattern_must_be_dns_name_with_one_id() {
         for good in ["node-{id}", "{id}.members.example.com", "n{id}"] {
             assert!(MemberNames::new(good).is_ok(), "{good}");
         }
@@ -101,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_known_by_its_name_alone() {
+    fn member_is_identified_by_dns_name() {
         let names = MemberNames::new("node-{id}.pc.test").expect("a pattern");
         let authority = Authority::new("peers");
         let issued = authority.issue("ignored", &["node-12.pc.test", "localhost"]);
@@ -121,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_has_one_name_or_none() {
+    fn client_name_is_the_common_name() {
         let authority = Authority::new("clients");
         let name = |common: &str| ClientName::of(&authority.issue(common, &["a"]).der());
         assert_eq!(name("alice").expect("a name").as_str(), "alice");

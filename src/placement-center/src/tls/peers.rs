@@ -1,7 +1,7 @@
-//! TLS between members. Both sides show a certificate of the authority of members, and each is checked against the
-//! number of the member that it belongs to: a member cannot pose as another, whatever else it knows.
+//! Mutual TLS between members. Both sides present a certificate from the peer CA, and each is checked against the
+//! member's id, so one member cannot impersonate another.
 
-use super::kept::Kept;
+use super::reloadable::Reloadable;
 use super::names::MemberNames;
 use super::validity::Validity;
 use super::{Error, Socket, Standing, accepting, provider};
@@ -30,28 +30,28 @@ struct Configs {
     joining: Arc<ClientConfig>,
 }
 
-/// TLS of the links between members; cheap to clone.
+/// TLS for peer links; cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Peers {
-    kept: Arc<Kept<Configs>>,
+    reloadable: Arc<Reloadable<Configs>>,
     names: MemberNames,
 }
 
 impl Peers {
     pub(super) fn open(files: &TlsFiles, names: MemberNames) -> Result<Peers, Error> {
         Ok(Peers {
-            kept: Arc::new(Kept::open(files, make)?),
+            reloadable: Arc::new(Reloadable::open(files, make)?),
             names,
         })
     }
 
-    /// Connects as this node. `to` is the member that must answer, or 0 for a node that joins and knows no numbers
-    /// yet: any certificate of the authority will do then, which signs nobody but members. Give it a deadline.
+    /// Performs the client handshake with member `to`. A joining server that knows no ids yet passes 0, which accepts
+    /// any certificate from the peer CA; that CA signs only members. The caller must apply a timeout.
     ///
     /// # Errors
-    /// Whoever answers is another one, or does not speak TLS.
+    /// If the peer is another member or does not speak TLS.
     pub async fn connect(&self, stream: TcpStream, to: u64) -> io::Result<Socket> {
-        let configs = self.kept.current();
+        let configs = self.reloadable.current();
         let config = match to {
             0 => &configs.joining,
             _ => &configs.connecting,
@@ -62,43 +62,43 @@ impl Peers {
         Ok(Socket::Tls(Box::new(stream.into())))
     }
 
-    /// Lets somebody in who has a certificate of the authority. Give it a deadline.
+    /// Performs the server handshake, requiring a certificate from the peer CA. The caller must apply a timeout.
     ///
     /// # Errors
-    /// It has none, or does not speak TLS.
+    /// If the peer has no such certificate or does not speak TLS.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<Socket> {
-        let acceptor = TlsAcceptor::from(Arc::clone(&self.kept.current().accepting));
+        let acceptor = TlsAcceptor::from(Arc::clone(&self.reloadable.current().accepting));
         let stream = acceptor.accept(stream).await.map_err(explained)?;
         Ok(Socket::Tls(Box::new(stream.into())))
     }
 
-    /// Whether the other side, who has shown this certificate, is the member that it says it is.
+    /// Checks that the peer's certificate belongs to `member`.
     ///
     /// # Errors
-    /// Why not.
+    /// If it is missing or belongs to another member.
     pub fn check(
         &self,
         certificate: Option<&CertificateDer<'_>>,
         member: u64,
     ) -> Result<(), String> {
-        let certificate = certificate.ok_or("it has shown no certificate")?;
+        let certificate = certificate.ok_or("the peer presented no certificate")?;
         self.names.check(certificate, member)
     }
 
-    /// Whether the certificate at the other end of a connection is taken back while it lasts.
+    /// Watches the peer's certificate for revocation.
     pub fn standing(&self, socket: &Socket) -> Standing {
-        let mut judge = self.kept.judge();
-        // The files may have changed since the handshake: the first look is at once.
-        judge.mark_changed();
-        Standing::new(socket.certificates(), judge)
+        let mut verifier = self.reloadable.verifier();
+        // The files may have changed since the handshake, so check immediately.
+        verifier.mark_changed();
+        Standing::new(socket.certificates(), verifier)
     }
 
     pub(super) fn validity(&self) -> Validity {
-        self.kept.validity()
+        self.reloadable.validity()
     }
 
-    pub(super) fn renew(&self) -> Option<Result<(), Error>> {
-        self.kept.renew()
+    pub(super) fn reload(&self) -> Option<Result<(), Error>> {
+        self.reloadable.reload()
     }
 }
 
@@ -140,16 +140,16 @@ fn explained(error: io::Error) -> io::Error {
 
 fn make(files: &TlsFiles, material: super::files::Material) -> Result<Configs, Error> {
     let path = files.ca.clone().unwrap_or_default();
-    let wrong = |reason: String| Error::content(&path, reason);
+    let invalid = |reason: String| Error::content(&path, reason);
     if material.authorities.is_empty() {
-        return Err(wrong("nobody vouches for other members".to_owned()));
+        return Err(invalid("no CA is configured for peers".to_owned()));
     }
     let verifier = Verifier::of_servers(&material.authorities, &material.revoked);
-    let verifier = Arc::new(verifier.map_err(|error| wrong(error.to_string()))?);
+    let verifier = Arc::new(verifier.map_err(|error| invalid(error.to_string()))?);
     let connecting = |verifier: Arc<dyn ServerCertVerifier>| {
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
-            .map_err(|error| wrong(error.to_string()))?;
+            .map_err(|error| invalid(error.to_string()))?;
         let mut config = builder
             .dangerous()
             .with_custom_certificate_verifier(verifier)
@@ -161,13 +161,13 @@ fn make(files: &TlsFiles, material: super::files::Material) -> Result<Configs, E
     let joining = connecting(Arc::new(AnyMember(verifier.clone())))?;
     let connecting = connecting(verifier)?;
     Ok(Configs {
-        accepting: Arc::new(accepting::config(files, material)?),
+        accepting: Arc::new(server_config::config(files, material)?),
         connecting,
         joining,
     })
 }
 
-/// Checks everything but the name.
+/// Verifies everything but the name.
 #[derive(Debug)]
 struct AnyMember(Arc<dyn ServerCertVerifier>);
 
@@ -184,7 +184,7 @@ impl ServerCertVerifier for AnyMember {
             self.0
                 .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
         match verified {
-            // The name is looked at last, once the authority has vouched for the certificate.
+            // The name is checked last, after the chain was verified.
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) => Ok(ServerCertVerified::assertion()),

@@ -1,6 +1,6 @@
-//! Looks at the files again, at intervals and when asked, and says what a person should know of them.
+//! Reloads the TLS files periodically and on request, and logs expiry warnings.
 
-use super::validity::{self, Age, Validity};
+use super::validity::{self, Expiry, Validity};
 use super::{Error, LOG_TARGET, Tls};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -10,38 +10,38 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-/// How long changed files may lie there unseen.
+/// Reload interval.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Seconds after which a warning that still holds is repeated.
 const REPEAT_SECONDS: i64 = 24 * 60 * 60;
 const HOUR_SECONDS: i64 = 60 * 60;
 
-/// Asks for a look at the files now; cheap to clone.
+/// Triggers an immediate reload; cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Renewal(Arc<Notify>);
 
 impl Renewal {
-    /// Asks.
+    /// Requests a reload.
     pub fn ask(&self) {
         self.0.notify_one();
     }
 }
 
 impl Tls {
-    /// Keeps what serves at what the files say, until stopped.
+    /// Reloads changed files until stopped.
     pub(crate) async fn keep(self, stop: CancellationToken) -> Result<(), Infallible> {
-        let mut said = Said::default();
+        let mut logged = ExpiryWarnings::default();
         loop {
             let tls = self.clone();
-            // The disk may hang; a handshake must not wait for it.
-            let looking = tokio::task::spawn_blocking(move || tls.look());
-            if let Err(error) = looking.await
+            // The disk may hang, which must not block handshakes.
+            let reloading = tokio::task::spawn_blocking(move || tls.reload());
+            if let Err(error) = reloading.await
                 && let Ok(panic) = error.try_into_panic()
             {
                 std::panic::resume_unwind(panic);
             }
             for (ports, validity) in self.validities() {
-                said.consider(ports, &validity, validity::now());
+                logged.warn_if_due(ports, &validity, validity::now());
             }
             tokio::select! {
                 () = stop.cancelled() => return Ok(()),
@@ -51,7 +51,7 @@ impl Tls {
         }
     }
 
-    /// Until when the certificates are good, by the ports that show them.
+    /// The certificates' validity periods, labelled `client` or `peer`.
     pub fn validities(&self) -> impl Iterator<Item = (&'static str, Validity)> {
         let clients = self.clients.as_ref();
         let clients = clients.map(|clients| ("client", clients.validity()));
@@ -60,12 +60,12 @@ impl Tls {
         clients.into_iter().chain(peers)
     }
 
-    fn look(&self) {
+    fn reload(&self) {
         if let Some(clients) = &self.clients {
-            self.report("client", clients.renew());
+            self.report("client", clients.reload());
         }
         if let Some(peers) = &self.peers {
-            self.report("peer", peers.renew());
+            self.report("peer", peers.reload());
         }
     }
 
@@ -74,25 +74,25 @@ impl Tls {
             None => {}
             Some(Ok(())) => {
                 self.figures.renewed.fetch_add(1, Relaxed);
-                log::info!(target: LOG_TARGET, "{ports} certificates: new files are in force");
+                log::info!(target: LOG_TARGET, "{ports} certificates: reloaded");
             }
             Some(Err(error)) => {
                 self.figures.renewals_failed.fetch_add(1, Relaxed);
-                log::warn!(target: LOG_TARGET, "{ports} certificates: the files have changed and cannot serve, the former stay in force: {error}");
+                log::warn!(target: LOG_TARGET, "{ports} certificates: reload failed, keeping the previous files: {error}");
             }
         }
     }
 }
 
-/// What the log says already of each certificate, and since when.
+/// The last warning state logged for each certificate, and when.
 #[derive(Debug, Default)]
-struct Said(BTreeMap<&'static str, (Age, bool, i64)>);
+struct ExpiryWarnings(BTreeMap<&'static str, (Expiry, bool, i64)>);
 
-impl Said {
-    fn consider(&mut self, ports: &'static str, validity: &Validity, now: i64) {
+impl ExpiryWarnings {
+    fn warn_if_due(&mut self, ports: &'static str, validity: &Validity, now: i64) {
         let (age, stale) = (validity.age(now), validity.has_stale_lists(now));
-        let is_known = self.0.get(ports).is_some_and(|(said, lists, at)| {
-            (*said, *lists) == (age, stale) && now - at < REPEAT_SECONDS
+        let is_known = self.0.get(ports).is_some_and(|(logged, lists, at)| {
+            (*logged, *lists) == (age, stale) && now - at < REPEAT_SECONDS
         });
         if is_known {
             return;
@@ -100,19 +100,19 @@ impl Said {
         self.0.insert(ports, (age, stale, now));
         let hours = (validity.until - now) / HOUR_SECONDS;
         match age {
-            Age::Good => {}
-            Age::Early => {
-                log::warn!(target: LOG_TARGET, "{ports} certificate: it is not good yet; is the clock right?");
+            Expiry::Valid => {}
+            Expiry::NotYetValid => {
+                log::warn!(target: LOG_TARGET, "{ports} certificate: not valid yet; check the clock");
             }
-            Age::Old => {
-                log::warn!(target: LOG_TARGET, "{ports} certificate: it ends in {hours} hours: replace its file");
+            Expiry::ExpiresSoon => {
+                log::warn!(target: LOG_TARGET, "{ports} certificate: expires in {hours} hours; replace its file");
             }
-            Age::Over => {
-                log::error!(target: LOG_TARGET, "{ports} certificate: it has ended, nobody accepts it any more: replace its file");
+            Expiry::Expired => {
+                log::error!(target: LOG_TARGET, "{ports} certificate: expired; replace its file");
             }
         }
         if stale {
-            log::warn!(target: LOG_TARGET, "{ports} certificates: a revocation list is older than it says it should be: replace its file");
+            log::warn!(target: LOG_TARGET, "{ports} certificates: a revocation list is past its next update; replace its file");
         }
     }
 }

@@ -1,5 +1,4 @@
-//! Whether somebody who was let in by a certificate would still be: a certificate that is taken back ends the
-//! connections that were made with it, not only the next ones.
+//! Revocation checks for open connections: revoking a certificate also closes the connections that use it.
 
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
@@ -7,41 +6,41 @@ use rustls::{CertificateError, Error};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Who judges certificates, by the files in force; nobody where none is asked for.
-pub(super) type Judge = Option<Arc<dyn ClientCertVerifier>>;
+/// The current client certificate verifier; `None` if client certificates are not required.
+pub(super) type ClientVerifier = Option<Arc<dyn ClientCertVerifier>>;
 
-/// The certificate of the other end of a connection, and who judges it from now on.
+/// Watches a connection's peer certificate for revocation.
 #[derive(Debug, Default)]
-pub struct Standing(Option<Shown>);
+pub struct Standing(Option<Presented>);
 
 #[derive(Debug)]
-struct Shown {
+struct Presented {
     chain: Vec<CertificateDer<'static>>,
-    /// When it was good: that it ends one day is no reason to break off.
+    /// The handshake time. Verification uses it, so that later expiry does not close the connection.
     at: UnixTime,
-    judge: watch::Receiver<Judge>,
+    verifier: watch::Receiver<ClientVerifier>,
 }
 
 impl Standing {
-    /// Of somebody who has shown these certificates. `judge` must have been asked for before they were judged.
+    /// Watches `chain`. `verifier` must have been subscribed to before the handshake verified it.
     pub(super) fn new(
         chain: Option<&[CertificateDer<'static>]>,
-        judge: watch::Receiver<Judge>,
+        verifier: watch::Receiver<ClientVerifier>,
     ) -> Standing {
-        Standing(chain.map(|chain| Shown {
+        Standing(chain.map(|chain| Presented {
             chain: chain.to_vec(),
             at: UnixTime::now(),
-            judge,
+            verifier,
         }))
     }
 
-    /// Resolves when the certificate has been taken back; never for one without. Cancel-safe.
+    /// Resolves when the certificate is revoked; never if there is none. Cancel-safe.
     pub async fn revoked(&mut self) {
-        let Some(shown) = &mut self.0 else {
+        let Some(presented) = &mut self.0 else {
             return std::future::pending().await;
         };
-        while shown.judge.changed().await.is_ok() {
-            if shown.is_revoked() {
+        while presented.verifier.changed().await.is_ok() {
+            if presented.is_revoked() {
                 return;
             }
         }
@@ -49,15 +48,15 @@ impl Standing {
     }
 }
 
-impl Shown {
+impl Presented {
     fn is_revoked(&mut self) -> bool {
-        let judge = self.judge.borrow_and_update().clone();
-        let (Some(judge), Some((own, between))) = (judge, self.chain.split_first()) else {
+        let verifier = self.verifier.borrow_and_update().clone();
+        let (Some(verifier), Some((leaf, intermediates))) = (verifier, self.chain.split_first()) else {
             return false;
         };
-        let judged = judge.verify_client_cert(own, between, self.at);
+        let result = verifier.verify_client_cert(leaf, intermediates, self.at);
         matches!(
-            judged,
+            result,
             Err(Error::InvalidCertificate(CertificateError::Revoked))
         )
     }

@@ -1,4 +1,4 @@
-//! Authorities and certificates for tests, made on the spot.
+//! Generates CAs and certificates for tests.
 
 use super::provider;
 use crate::config::TlsFiles;
@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// One that signs.
+/// A certificate authority.
 pub(crate) struct Authority {
     issuer: Issuer<'static, KeyPair>,
     pub(crate) pem: String,
@@ -47,12 +47,12 @@ impl Authority {
         }
     }
 
-    /// A certificate that is good now.
+    /// A currently valid certificate.
     pub(crate) fn issue(&self, name: &str, dns: &[&str]) -> Issued {
         self.issue_until(name, dns, 2200)
     }
 
-    /// A certificate that ends with the beginning of this year.
+    /// A certificate that expires at the start of `year`.
     pub(crate) fn issue_until(&self, name: &str, dns: &[&str], year: i32) -> Issued {
         let key = KeyPair::generate().expect("a key");
         let dns: Vec<String> = dns.iter().map(|name| (*name).to_owned()).collect();
@@ -70,7 +70,7 @@ impl Authority {
         }
     }
 
-    /// A list of what was taken back.
+    /// A revocation list of these certificates.
     pub(crate) fn revoke(&self, issued: &[&Issued]) -> String {
         let revoked = issued.iter().map(|issued| RevokedCertParams {
             serial_number: issued.serial.clone(),
@@ -103,7 +103,7 @@ impl Issued {
     }
 }
 
-/// Writes a set of files into a directory; without an authority none is asked for on the other side.
+/// Writes a set of files into a directory. Without a CA, client certificates are not required.
 pub(crate) fn write(
     directory: &Path,
     name: &str,
@@ -123,7 +123,7 @@ pub(crate) fn write(
     }
 }
 
-/// Connects as somebody with this certificate, or without one.
+/// Connects with an optional client certificate.
 pub(crate) async fn connect(
     stream: TcpStream,
     authority: &Authority,

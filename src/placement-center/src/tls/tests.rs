@@ -1,4 +1,4 @@
-//! Doors and links with certificates of every kind, good and bad.
+//! Client and peer handshakes with valid and invalid certificates.
 
 use super::testing::{Authority, Issued, connect, write};
 use super::*;
@@ -13,9 +13,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Authorities, and the files of a node that they have signed for.
+/// A CA, and the files of a server that it signed.
 struct Fixture {
     directory: TempDir,
     authority: Authority,
@@ -60,7 +60,7 @@ async fn pair() -> (TcpStream, TcpStream) {
     (near.expect("connected"), far.expect("accepted").0)
 }
 
-/// How a client with this certificate fares at a door: the name that the server has for it, after a word each way.
+/// Connects a client and exchanges one byte each way. Returns the client's name as the server sees it.
 async fn visit(
     door: &Door,
     authority: &Authority,
@@ -100,18 +100,18 @@ async fn visit(
         Ok(name)
     };
     let both = async { tokio::join!(visiting, letting_in) };
-    let (visited, entered) = timeout(PATIENCE, both).await.expect("in time");
+    let (visited, entered) = timeout(TIMEOUT, both).await.expect("in time");
     assert_eq!(visited.is_ok(), entered.is_ok(), "{visited:?} {entered:?}");
     entered
 }
 
 #[tokio::test]
-async fn a_client_is_known_by_its_certificate_and_nobody_enters_without() {
+async fn client_needs_a_valid_certificate() {
     let mut fixture = fixture();
     let alice = fixture.authority.issue("alice", &[]);
     let former = fixture.authority.issue_until("former", &[], 2002);
     let lost = fixture.authority.issue("lost", &[]);
-    let stranger = Authority::new("others").issue("alice", &[]);
+    let foreign = Authority::new("others").issue("alice", &[]);
     fixture.revoke(&[&lost]);
     let tls = fixture.open();
     for door in [tls.grpc_door(), tls.http_door()] {
@@ -121,7 +121,7 @@ async fn a_client_is_known_by_its_certificate_and_nobody_enters_without() {
         for (bad, why) in [
             (Some(&former), "Expired"),
             (Some(&lost), "Revoked"),
-            (Some(&stranger), "UnknownIssuer"),
+            (Some(&foreign), "UnknownIssuer"),
             (None, "no certificates"),
         ] {
             let refused = visit(&door, authority, bad).await.expect_err(why);
@@ -138,7 +138,7 @@ async fn a_client_is_known_by_its_certificate_and_nobody_enters_without() {
 }
 
 #[tokio::test]
-async fn without_an_authority_of_clients_everybody_enters_and_has_no_name() {
+async fn clients_are_anonymous_without_client_ca() {
     let mut fixture = fixture();
     fixture.config.client.ca = None;
     let door = fixture.open().grpc_door();
@@ -150,7 +150,7 @@ async fn without_an_authority_of_clients_everybody_enters_and_has_no_name() {
 }
 
 #[tokio::test]
-async fn silent_clients_make_room_for_those_that_speak() {
+async fn idle_handshakes_are_evicted() {
     let fixture = fixture();
     let alice = fixture.authority.issue("alice", &[]);
     let tls = fixture.open();
@@ -165,7 +165,7 @@ async fn silent_clients_make_room_for_those_that_speak() {
     let entered = visit(&tls.grpc_door(), &fixture.authority, Some(&alice)).await;
     assert!(entered.is_ok(), "{entered:?}");
     let mut next = async || {
-        timeout(PATIENCE, entering.join_next())
+        timeout(TIMEOUT, entering.join_next())
             .await
             .expect("in time")
     };
@@ -178,7 +178,7 @@ async fn silent_clients_make_room_for_those_that_speak() {
 }
 
 #[tokio::test]
-async fn new_files_take_over_and_broken_ones_do_not() {
+async fn reload_applies_valid_files_and_ignores_broken_ones() {
     let mut fixture = fixture();
     let alice = fixture.authority.issue("alice", &[]);
     fixture.revoke(&[]);
@@ -192,30 +192,30 @@ async fn new_files_take_over_and_broken_ones_do_not() {
     let broken: [&[u8]; 4] = [b"", b"garbage", &good[..good.len() / 2], other.as_bytes()];
     for content in broken {
         fs::write(&cert, content).expect("written");
-        let renewed = tls.clients.as_ref().expect("configured").renew();
+        let renewed = tls.clients.as_ref().expect("configured").reload();
         let refused = renewed.expect("it has changed").expect_err("it is broken");
         assert!(refused.to_string().contains("server."), "{refused}");
         assert!(visit(&door, &fixture.authority, Some(&alice)).await.is_ok());
     }
     fs::remove_file(&cert).expect("removed");
-    let renew = || tls.clients.as_ref().expect("configured").renew();
-    assert!(renew().expect("it is gone").is_err());
-    assert!(renew().is_none(), "said once");
+    let reload = || tls.clients.as_ref().expect("configured").reload();
+    assert!(reload().expect("it is gone").is_err());
+    assert!(reload().is_none(), "said once");
     fs::write(&cert, &good).expect("written");
-    assert!(renew().expect("it is back").is_ok());
+    assert!(reload().expect("it is back").is_ok());
     fs::write(&crl, fixture.authority.revoke(&[&alice])).expect("written");
-    assert!(renew().expect("it has changed").is_ok());
+    assert!(reload().expect("it has changed").is_ok());
     let refused = visit(&door, &fixture.authority, Some(&alice)).await;
     assert!(refused.expect_err("taken back").contains("Revoked"));
 }
 
 #[tokio::test]
-async fn whose_certificate_is_taken_back_does_not_stay() {
+async fn revocation_reaches_open_connections() {
     let mut fixture = fixture();
     let [alice, mallory] = ["alice", "mallory"].map(|name| fixture.authority.issue(name, &[]));
     fixture.revoke(&[]);
     let tls = fixture.open();
-    let renew = || tls.clients.as_ref().expect("configured").renew();
+    let reload = || tls.clients.as_ref().expect("configured").reload();
     let mut standings = Vec::new();
     for client in [&alice, &mallory] {
         let (near, far) = pair().await;
@@ -224,21 +224,21 @@ async fn whose_certificate_is_taken_back_does_not_stay() {
         let (_, entered) = tokio::join!(connecting, door.enter(far));
         standings.push(entered.expect("let in").standing);
     }
-    // Another list that says nothing of them.
-    let stranger = fixture.authority.issue("stranger", &[]);
-    fixture.revoke(&[&stranger]);
-    assert!(renew().expect("it has changed").is_ok());
+    // A new list that revokes neither of them.
+    let foreign = fixture.authority.issue("stranger", &[]);
+    fixture.revoke(&[&foreign]);
+    assert!(reload().expect("it has changed").is_ok());
     for standing in &mut standings {
         assert!(standing.revoked().now_or_never().is_none());
     }
-    fixture.revoke(&[&stranger, &mallory]);
-    assert!(renew().expect("it has changed").is_ok());
+    fixture.revoke(&[&foreign, &mallory]);
+    assert!(reload().expect("it has changed").is_ok());
     assert!(standings[0].revoked().now_or_never().is_none(), "alice");
     assert!(standings[1].revoked().now_or_never().is_some(), "mallory");
 }
 
 #[test]
-fn files_that_cannot_serve_are_named() {
+fn error_names_the_unusable_file() {
     let mut fixture = fixture();
     let refused = |config: &TlsConfig| {
         Tls::open(config, 8)
@@ -253,7 +253,7 @@ fn files_that_cannot_serve_are_named() {
     };
     let swapped = with(&|files| std::mem::swap(&mut files.cert, &mut files.key));
     assert!(
-        swapped.contains("server.key: it holds no certificate"),
+        swapped.contains("server.key: contains no certificate"),
         "{swapped}"
     );
     let no_key = with(&|files| files.key = files.cert.clone());
@@ -265,14 +265,14 @@ fn files_that_cannot_serve_are_named() {
     let path = fixture.path().join("other.crl");
     fs::write(&path, Authority::new("somebody else").revoke(&[])).expect("written");
     fixture.config.client.crl = Some(path);
-    let stranger = refused(&fixture.config);
+    let foreign = refused(&fixture.config);
     assert!(
-        stranger.contains("no revocation list of CN=clients"),
-        "{stranger}"
+        foreign.contains("no revocation list of CN=clients"),
+        "{foreign}"
     );
 }
 
-/// Links of two nodes: how the one that connects as `from` to node 2 fares, and what the other says of it.
+/// Connects `from` to `to`, which is expected to be member 2 and expects member `number`. Returns both sides' results.
 async fn link(from: &Peers, to: &Peers, number: u64) -> (Result<(), String>, Result<(), String>) {
     let (near, far) = pair().await;
     let connecting = async {
@@ -293,11 +293,11 @@ async fn link(from: &Peers, to: &Peers, number: u64) -> (Result<(), String>, Res
         socket.flush().await.map_err(|error| error.to_string())
     };
     let both = async { tokio::join!(connecting, accepting) };
-    timeout(PATIENCE, both).await.expect("in time")
+    timeout(TIMEOUT, both).await.expect("in time")
 }
 
 #[tokio::test]
-async fn members_are_who_their_certificates_say() {
+async fn peers_must_match_their_certificates() {
     let directory = TempDir::new().expect("a directory");
     let authority = Authority::new("members");
     let member = |authority: &Authority, id: u64, file: &str| {
@@ -308,7 +308,7 @@ async fn members_are_who_their_certificates_say() {
     };
     let (one, two) = (member(&authority, 1, "1"), member(&authority, 2, "2"));
     assert_eq!(link(&one, &two, 1).await, (Ok(()), Ok(())));
-    // One that has ended, and one that was taken back: neither is let in, nor believed when it answers.
+    // Expired and revoked certificates are rejected on either side.
     let former = authority.issue_until("member", &["node-1", "node-2"], 2002);
     let lost = authority.issue("member", &["node-1", "node-2"]);
     let list = directory.path().join("crl");
@@ -330,20 +330,20 @@ async fn members_are_who_their_certificates_say() {
             .expect_err("it is node 1")
             .contains("not that of node 3")
     );
-    // Whoever is reached where node 2 should be must be node 2.
+    // The server at member 2's address must be member 2.
     let (refused, _) = link(&two, &one, 2).await;
     let refused = refused.expect_err("it is node 1");
     assert!(refused.contains("node-2"), "{refused}");
-    let stranger = member(&Authority::new("members"), 1, "stranger");
+    let foreign = member(&Authority::new("members"), 1, "stranger");
     for (from, to) in [
-        (&stranger, &two),
+        (&foreign, &two),
         (&one, &member(&Authority::new("x"), 2, "x")),
     ] {
         let (connected, accepted) = link(from, to, 1).await;
         assert!(connected.is_err() && accepted.is_err());
     }
-    // A node that joins does not know whom it will reach; a stranger is one all the same.
-    for (to, is_welcome) in [(&one, true), (&two, true), (&stranger, false)] {
+    // A joining server accepts any member, but no certificate from another CA.
+    for (to, is_welcome) in [(&one, true), (&two, true), (&foreign, false)] {
         let (near, far) = pair().await;
         let (connected, _) = tokio::join!(two.connect(near, 0), to.accept(far));
         assert_eq!(connected.is_ok(), is_welcome);

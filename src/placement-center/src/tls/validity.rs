@@ -1,34 +1,34 @@
-//! Until when certificates are good, and when that is worth a warning.
+//! Certificate validity periods and expiry warnings.
 
 use rustls::pki_types::UnixTime;
 use x509_parser::prelude::X509Certificate;
 
-/// A certificate in the last tenth of its life should have been replaced: whoever renews by machine does so after two
-/// thirds, and a person has time left.
+/// Warn in the last tenth of a certificate's lifetime. Automated renewal happens after two thirds, and this still
+/// leaves time for a manual one.
 const LAST_SHARE: i64 = 10;
 
-/// Times in seconds since 1970.
+/// A validity period, in Unix seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// The certificate is good from here on.
+    /// The certificate's `notBefore`.
     pub from: i64,
-    /// It is no longer good after this.
+    /// The certificate's `notAfter`.
     pub until: i64,
-    /// When the first of the revocation lists should have been replaced; older ones still serve.
+    /// The earliest `nextUpdate` of the revocation lists. Overdue lists are still used.
     pub lists_until: Option<i64>,
 }
 
-/// What to say of a certificate.
+/// A certificate's position in its validity period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Age {
-    /// Nothing.
-    Good,
-    /// It begins later; a clock may be wrong.
-    Early,
-    /// It ends soon.
-    Old,
-    /// It has ended: nobody accepts it any more.
-    Over,
+pub(super) enum Expiry {
+    /// Valid.
+    Valid,
+    /// Not valid yet; a clock may be wrong.
+    NotYetValid,
+    /// Expires soon.
+    ExpiresSoon,
+    /// Expired.
+    Expired,
 }
 
 pub(super) fn of(certificate: &X509Certificate<'_>) -> Validity {
@@ -41,16 +41,16 @@ pub(super) fn of(certificate: &X509Certificate<'_>) -> Validity {
 }
 
 impl Validity {
-    pub(super) fn age(&self, now: i64) -> Age {
+    pub(super) fn age(&self, now: i64) -> Expiry {
         let life = self.until.saturating_sub(self.from);
         if now > self.until {
-            Age::Over
+            Expiry::Expired
         } else if now < self.from {
-            Age::Early
+            Expiry::NotYetValid
         } else if self.until - now < life / LAST_SHARE {
-            Age::Old
+            Expiry::ExpiresSoon
         } else {
-            Age::Good
+            Expiry::Valid
         }
     }
 
@@ -60,7 +60,7 @@ impl Validity {
     }
 }
 
-/// The time by which certificates are judged.
+/// The time used to verify certificates.
 pub(super) fn now() -> i64 {
     i64::try_from(UnixTime::now().as_secs()).unwrap_or(i64::MAX)
 }
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_is_old_in_the_last_tenth_of_its_life() {
+    fn warns_in_last_tenth_of_lifetime() {
         let validity = Validity {
             from: 1000,
             until: 2000,
@@ -78,12 +78,12 @@ mod tests {
         };
         let ages = [999, 1000, 1900, 1901, 2000, 2001].map(|now| validity.age(now));
         let expected = [
-            Age::Early,
-            Age::Good,
-            Age::Good,
-            Age::Old,
-            Age::Old,
-            Age::Over,
+            Expiry::NotYetValid,
+            Expiry::Valid,
+            Expiry::Valid,
+            Expiry::ExpiresSoon,
+            Expiry::ExpiresSoon,
+            Expiry::Expired,
         ];
         assert_eq!(ages, expected);
         assert!(!validity.has_stale_lists(1500) && validity.has_stale_lists(1501));

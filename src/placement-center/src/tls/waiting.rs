@@ -1,5 +1,5 @@
-//! Handshakes that wait for their clients. They are bounded, and one too many costs the one that has waited longest
-//! its place: strangers who connect and say nothing cannot keep others out, and memory stays bounded.
+//! Limits pending handshakes by evicting the oldest. Idle unauthenticated connections cannot lock others out, and
+//! memory stays bounded.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -7,73 +7,72 @@ use std::pin::pin;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// Who waits, the longest first.
+/// Pending handshakes, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Waiting {
+pub(super) struct PendingHandshakes {
     max: usize,
-    places: Mutex<Places>,
+    slots: Mutex<Slots>,
 }
 
 #[derive(Debug, Default)]
-struct Places {
+struct Slots {
     last: u64,
     taken: BTreeMap<u64, CancellationToken>,
 }
 
-/// The client was let go because too many others waited.
+/// The handshake was evicted because too many were pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct CrowdedOut;
+pub(super) struct Evicted;
 
-impl Waiting {
-    pub(super) fn new(max: usize) -> Waiting {
-        Waiting {
+impl PendingHandshakes {
+    pub(super) fn new(max: usize) -> PendingHandshakes {
+        PendingHandshakes {
             max,
-            places: Mutex::default(),
+            slots: Mutex::default(),
         }
     }
 
-    /// Waits for `client`, unless its place is needed. A client that has answered by then goes on: the answer is
-    /// looked for first.
+    /// Waits for `client` unless evicted. If both happen, the completed future wins.
     pub(super) async fn wait<F: Future>(
         self: &Arc<Self>,
         client: F,
-    ) -> Result<F::Output, CrowdedOut> {
-        let place = self.enter();
+    ) -> Result<F::Output, Evicted> {
+        let slot = self.enter();
         let mut client = pin!(client);
         tokio::select! {
             biased;
             done = client.as_mut() => Ok(done),
-            () = place.needed.cancelled() => Err(CrowdedOut),
+            () = slot.evicted.cancelled() => Err(Evicted),
         }
     }
 
-    fn enter(self: &Arc<Self>) -> Place {
-        let mut places = self.places.lock();
-        places.last += 1;
-        let (number, needed) = (places.last, CancellationToken::new());
-        places.taken.insert(number, needed.clone());
-        while places.taken.len() > self.max
-            && let Some((_, longest)) = places.taken.pop_first()
+    fn enter(self: &Arc<Self>) -> Slot {
+        let mut slots = self.slots.lock();
+        slots.last += 1;
+        let (number, evicted) = (slots.last, CancellationToken::new());
+        slots.taken.insert(number, evicted.clone());
+        while slots.taken.len() > self.max
+            && let Some((_, longest)) = slots.taken.pop_first()
         {
             longest.cancel();
         }
-        Place {
+        Slot {
             waiting: Arc::clone(self),
             number,
-            needed,
+            evicted,
         }
     }
 }
 
-struct Place {
-    waiting: Arc<Waiting>,
+struct Slot {
+    waiting: Arc<PendingHandshakes>,
     number: u64,
-    needed: CancellationToken,
+    evicted: CancellationToken,
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
-        self.waiting.places.lock().taken.remove(&self.number);
+        self.waiting.slots.lock().taken.remove(&self.number);
     }
 }
 
@@ -84,8 +83,8 @@ mod tests {
     use std::future::{pending, ready};
 
     #[tokio::test]
-    async fn the_one_that_has_waited_longest_makes_room() {
-        let waiting = Arc::new(Waiting::new(2));
+    async fn evicts_oldest() {
+        let waiting = Arc::new(PendingHandshakes::new(2));
         let mut silent: Vec<_> = (0..2)
             .map(|_| Box::pin(waiting.wait(pending::<()>())))
             .collect();
@@ -97,19 +96,19 @@ mod tests {
             Ok(7),
             "one that speaks is served"
         );
-        assert_eq!(silent[0].as_mut().now_or_never(), Some(Err(CrowdedOut)));
+        assert_eq!(silent[0].as_mut().now_or_never(), Some(Err(Evicted)));
         assert_eq!(
             silent[1].as_mut().now_or_never(),
             None,
             "the younger one stays"
         );
         drop(silent);
-        assert!(waiting.places.lock().taken.is_empty());
+        assert!(waiting.slots.lock().taken.is_empty());
     }
 
     #[tokio::test]
-    async fn an_answer_that_has_come_counts_more_than_the_need_for_room() {
-        let waiting = Arc::new(Waiting::new(1));
+    async fn completion_wins_over_eviction() {
+        let waiting = Arc::new(PendingHandshakes::new(1));
         let (answer_tx, answer_rx) = tokio::sync::oneshot::channel();
         let mut slow = Box::pin(waiting.wait(answer_rx));
         assert!(slow.as_mut().now_or_never().is_none());

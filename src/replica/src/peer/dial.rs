@@ -57,7 +57,7 @@ impl<'a> Call<'a> {
         let stream = network::connect(sockets, self.settings.dead_after).await?;
         let socket = stream.peer_addr()?;
         let dead_after = match self.purpose {
-            // Its receiver takes nothing while its disk stalls.
+            // The receiver reads nothing while its disk stalls.
             Purpose::Snapshot => STALL_TIME,
             _ => self.settings.dead_after,
         };
@@ -67,12 +67,12 @@ impl<'a> Call<'a> {
             sleep(PROBE_TIME).await;
             self.probe(socket).await
         };
-        let shaken = tokio::select! {
+        let handshake_result = tokio::select! {
             biased;
-            shaken = timeout(HANDSHAKE_TIME, Box::pin(self.handshake(stream))) => shaken,
+            handshake_result = timeout(HANDSHAKE_TIME, Box::pin(self.handshake(stream))) => handshake_result,
             Some(wrong_port) = silence => return Err(wrong_port),
         };
-        match shaken {
+        match handshake_result {
             Ok(Ok(stream)) => Ok((stream, socket)),
             Ok(Err(Refused::Io(error))) if error.kind() == io::ErrorKind::InvalidData => {
                 Err(self.probe(socket).await.unwrap_or(Refused::Io(error)))

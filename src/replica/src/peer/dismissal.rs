@@ -1,27 +1,27 @@
-//! What a member says to a node that must not take part, or not any more: that it is to end, and why. Said with a
-//! refusal, and believed only with a proof.
+//! Removal notices: a handshake rejection that tells a server to shut down. Accepted only with a proof of the cluster
+//! token.
 
 use protocol::placement::internal::v1::PeerRefused;
 use protocol::placement::internal::v1::peer_refused::Stray;
 use tokio::sync::watch;
 
-/// Why a node is to end.
+/// Why a server must shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dismissal {
-    /// It is a member that was removed. It may not know: who has applied the change speaks to it no more, and it was
-    /// perhaps to hear of the change from them.
+    /// It was removed. It may not know, because members that have applied the change stop sending to it, possibly
+    /// before it received the change.
     Removed,
-    /// Its number belongs, or belonged, to a member with another data directory: its disk was wiped, or it never was
-    /// that member. Or whoever says so has a state that went its own way since a majority was lost: a node that knows
-    /// better, by its own state, may go on.
+    /// Its id belongs, or belonged, to a member with another data directory: its disk was wiped, or it never was that
+    /// member. Alternatively, the sender's state diverged in a forced recovery; a server whose own state shows that may
+    /// keep running.
     OtherInstance,
     /// It runs on an older copy of the member's data directory, or the member runs twice.
     OlderIncarnation,
 }
 
 impl Dismissal {
-    /// What a refusal says, proved or not.
-    pub(super) fn said(refused: &PeerRefused) -> Option<Dismissal> {
+    /// The dismissal that a rejection claims, not yet verified.
+    pub(super) fn claimed(refused: &PeerRefused) -> Option<Dismissal> {
         match refused.stray() {
             _ if refused.removed => Some(Dismissal::Removed),
             Stray::OtherInstance => Some(Dismissal::OtherInstance),
@@ -30,7 +30,7 @@ impl Dismissal {
         }
     }
 
-    /// The refusal that says it.
+    /// The rejection message for this dismissal.
     pub(super) fn refusal(self, reason: String, proof: Vec<u8>) -> PeerRefused {
         let stray = match self {
             Dismissal::Removed => Stray::Unspecified,
@@ -46,29 +46,29 @@ impl Dismissal {
     }
 }
 
-/// The last thing that this node was told, until it is taken note of.
+/// The latest dismissal received, until it is consumed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Dismissals(watch::Sender<Option<Dismissal>>);
 
 impl Dismissals {
-    pub(super) fn tell(&self, dismissal: Dismissal) {
+    pub(super) fn notify(&self, dismissal: Dismissal) {
         self.0.send_replace(Some(dismissal));
     }
 
     /// Takes the next one. Cancel-safe.
     pub(super) async fn next(&self) -> Dismissal {
-        let mut news = self.0.subscribe();
+        let mut changes = self.0.subscribe();
         loop {
             let mut next = None;
-            self.0.send_if_modified(|told| {
-                next = told.take();
+            self.0.send_if_modified(|pending| {
+                next = pending.take();
                 false
             });
             if let Some(dismissal) = next {
                 return dismissal;
             }
-            // The sender is right here.
-            let _ = news.changed().await;
+            // Cannot fail: `self` holds the sender.
+            let _ = changes.changed().await;
         }
     }
 }

@@ -1,43 +1,42 @@
-//! Frames: length and CRC-32C of what follows (u32 each, little-endian), kind, body. Reading is bounded before
-//! anything is allocated. The checksum is there because an entry damaged on its way, which TCP's own sum lets pass
-//! now and then, would be applied as if the leader had said it.
+//! Frame format: length and CRC-32C of the rest (each u32, little-endian), kind, body. The length is checked before
+//! allocating. The CRC catches corruption that TCP's checksum misses, which would otherwise be applied as a log entry.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use consensus::Message;
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
-/// Longest frame of a member: a batch of messages, or one request, each with room for what surrounds it.
+/// Maximum frame size from a member: a batch of messages or one request, plus overhead.
 pub const FRAME_BYTES_MAX: usize = 64 << 20;
-/// Longest frame of somebody who has not proved that he is a member.
-pub(super) const STRANGER_BYTES_MAX: usize = 4 << 10;
-/// A batch of messages is closed at this size; it holds one message in any case.
+/// Maximum frame size before authentication.
+pub(super) const HANDSHAKE_BYTES_MAX: usize = 4 << 10;
+/// A batch of messages is closed at this size. It always holds at least one message.
 pub(super) const BATCH_BYTES: usize = 2 << 20;
-/// Bytes of a frame taken on trust before they have arrived.
-const TRUSTED_BYTES: usize = 64 << 10;
-/// Bytes read from a member's socket at a time: a busy batch in one or two reads.
+/// The most that is allocated for a frame ahead of its data.
+const RESERVE_BYTES_MAX: usize = 64 << 10;
+/// Read buffer size: a busy batch takes one or two reads.
 const READ_BYTES: usize = 64 << 10;
 
 pub(super) const CHALLENGE: u8 = 1;
 pub(super) const HELLO: u8 = 2;
 pub(super) const WELCOME: u8 = 3;
 pub(super) const REFUSED: u8 = 4;
-/// Raft messages, each behind its length (u32, little-endian).
+/// Raft messages, each with a length prefix (u32, little-endian).
 pub(super) const MESSAGES: u8 = 5;
-/// A number (u64, little-endian) and what is asked.
+/// A request number (u64, little-endian) and the request.
 pub(super) const REQUEST: u8 = 6;
-/// The number of a request and the answer.
-pub(super) const ANSWER: u8 = 7;
+/// A request number and the response.
+pub(super) const RESPONSE: u8 = 7;
 pub(super) const JOIN: u8 = 8;
 pub(super) const JOINED: u8 = 9;
 /// The Raft message that a snapshot belongs to.
 pub(super) const SNAPSHOT: u8 = 10;
-/// A chunk of a snapshot, in the form of `storage`.
+/// A snapshot chunk in the format of `storage`.
 pub(super) const CHUNK: u8 = 11;
 pub(super) const TAKEN: u8 = 12;
 
-/// Longest answer that fits into a frame, behind its kind and its number.
-pub(super) const ANSWER_BYTES_MAX: usize = FRAME_BYTES_MAX - 1 - NUMBER_BYTES;
+/// Maximum response size, after the kind and request number.
+pub(super) const RESPONSE_BYTES_MAX: usize = FRAME_BYTES_MAX - 1 - NUMBER_BYTES;
 
 const LENGTH_BYTES: usize = 4;
 /// Length and checksum.
@@ -51,7 +50,7 @@ pub(super) struct Frame {
     pub(super) body: Bytes,
 }
 
-/// A stream from which frames are read to its end. Without a buffer each of them takes two system calls.
+/// Buffers a long-lived stream. Unbuffered, each frame takes two system calls.
 pub(super) fn buffered<R: AsyncRead>(stream: R) -> BufReader<R> {
     BufReader::with_capacity(READ_BYTES, stream)
 }
@@ -64,7 +63,7 @@ where
     Partial::default().read(stream, bytes_max).await
 }
 
-/// A frame of which some may have arrived.
+/// A partially received frame.
 #[derive(Default)]
 pub(super) struct Partial {
     head: BytesMut,
@@ -72,7 +71,7 @@ pub(super) struct Partial {
 }
 
 impl Partial {
-    /// Reads on until the frame is whole; `None` at the end of the stream between two frames. Cancel-safe.
+    /// Continues reading until the frame is complete; `None` if the stream ends between frames. Cancel-safe.
     pub(super) async fn read<R>(
         &mut self,
         stream: &mut R,
@@ -89,7 +88,7 @@ impl Partial {
         }
         let (length, sum) = split_head(&self.head);
         if length == 0 || length > bytes_max {
-            return Err(malformed("a frame of an impossible length"));
+            return Err(malformed("invalid frame length"));
         }
         if !fill(stream, &mut self.body, length).await? {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -97,7 +96,7 @@ impl Partial {
         self.head.clear();
         let body = std::mem::take(&mut self.body).freeze();
         if crc32c::crc32c(&body) != sum {
-            return Err(malformed("a frame that was damaged on its way"));
+            return Err(malformed("frame checksum mismatch"));
         }
         Ok(Some(Frame {
             kind: body[0],
@@ -106,13 +105,13 @@ impl Partial {
     }
 }
 
-/// Length and checksum of a head that has arrived.
+/// Parses length and checksum from a complete header.
 fn split_head(mut head: &[u8]) -> (usize, u32) {
     (head.get_u32_le() as usize, head.get_u32_le())
 }
 
-/// Reads until `buffer` holds `length` bytes; false if the stream ends before. The buffer grows with what
-/// arrives, so that a claim alone costs no memory.
+/// Reads until `buffer` holds `length` bytes; false if the stream ends first. The buffer grows as data arrives, so a
+/// claimed length alone costs little memory.
 async fn fill<R>(stream: &mut R, buffer: &mut BytesMut, length: usize) -> io::Result<bool>
 where
     R: AsyncRead + Unpin,
@@ -120,7 +119,7 @@ where
     while buffer.len() < length {
         let left = length - buffer.len();
         if buffer.capacity() == buffer.len() {
-            buffer.reserve(left.min(TRUSTED_BYTES));
+            buffer.reserve(left.min(RESERVE_BYTES_MAX));
         }
         if stream.read_buf(&mut buffer.limit(left)).await? == 0 {
             return Ok(false);
@@ -134,7 +133,7 @@ pub(super) fn put(buffer: &mut BytesMut, kind: u8, body: &[u8]) {
     put_with(buffer, kind, |buffer| buffer.put_slice(body));
 }
 
-/// Appends a frame whose body is a message of the protocol.
+/// Appends a frame with a protobuf body.
 pub(super) fn put_message(buffer: &mut BytesMut, kind: u8, message: &impl prost::Message) {
     put(buffer, kind, &message.encode_to_vec());
 }
@@ -148,7 +147,7 @@ pub(super) fn put_numbered(buffer: &mut BytesMut, kind: u8, number: u64, body: &
     });
 }
 
-/// Appends a frame of Raft messages, each encoded in its place: what a batch holds is copied once.
+/// Appends a frame of Raft messages, encoded in place so that their data is copied only once.
 pub(super) fn put_messages<'a>(
     buffer: &mut BytesMut,
     messages: impl Iterator<Item = &'a (Message, usize)>,
@@ -187,7 +186,7 @@ where
     send(stream, &buffer).await
 }
 
-/// Writes frames and sees them off: behind TLS, what is not flushed stays here.
+/// Writes and flushes frames. TLS buffers whatever is not flushed.
 pub(super) async fn send<W>(stream: &mut W, frames: &[u8]) -> io::Result<()>
 where
     W: AsyncWrite + Unpin,
@@ -196,7 +195,7 @@ where
     stream.flush().await
 }
 
-/// Like [`send`], and takes out of the buffer what is written. Cancel-safe: the next call goes on from there.
+/// Like [`send`], but consumes the buffer as it is written. Cancel-safe: the next call resumes.
 pub(super) async fn send_on<W>(stream: &mut W, frames: &mut BytesMut) -> io::Result<()>
 where
     W: AsyncWrite + Unpin,
@@ -208,32 +207,32 @@ where
 /// The number and the rest of a numbered body.
 pub(super) fn numbered(mut body: Bytes) -> io::Result<(u64, Bytes)> {
     let Some(number) = body.first_chunk::<NUMBER_BYTES>() else {
-        return Err(malformed("a request without a number"));
+        return Err(malformed("missing request number"));
     };
     let number = u64::from_le_bytes(*number);
     let rest = body.split_off(NUMBER_BYTES);
     Ok((number, rest))
 }
 
-/// A body of this protocol.
+/// Decodes a protobuf body.
 pub(super) fn decode<M: prost::Message + Default>(body: Bytes) -> io::Result<M> {
-    M::decode(body).map_err(|_| malformed("a message that cannot be decoded"))
+    M::decode(body).map_err(|_| malformed("undecodable message"))
 }
 
-/// The Raft messages of a batch; all must be of member `from`.
+/// Decodes a batch of Raft messages, all of which must be from member `from`.
 pub(super) fn messages(mut body: &[u8], from: u64) -> io::Result<Vec<Message>> {
     let mut messages = Vec::new();
     while !body.is_empty() {
         let (length, rest) = body
             .split_first_chunk::<LENGTH_BYTES>()
-            .ok_or_else(|| malformed("a batch that ends within a length"))?;
+            .ok_or_else(|| malformed("batch truncated in a length prefix"))?;
         let length = u32::from_le_bytes(*length) as usize;
         let (bytes, rest) = rest
             .split_at_checked(length)
-            .ok_or_else(|| malformed("a batch that ends within a message"))?;
+            .ok_or_else(|| malformed("batch truncated in a message"))?;
         let message = Message::decode(bytes).map_err(io::Error::other)?;
         if message.from() != from {
-            return Err(malformed("a message in the name of another member"));
+            return Err(malformed("message claims to be from another member"));
         }
         messages.push(message);
         body = rest;

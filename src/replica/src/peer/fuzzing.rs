@@ -1,7 +1,7 @@
-//! Connections whose other side is a fuzzer. It knows how to make a checksum; the token it does not know. Compiled for
-//! the fuzz targets in `fuzz/` and for the tests, which read the same corpus again; the product does not contain it.
+//! Fuzzes peer connections. The fuzzer gets valid checksums but does not know the token. Compiled for the targets in
+//! `fuzz/` and for the tests, which replay the corpus; not part of the product.
 
-use super::frame::{self, ANSWER, MESSAGES, REQUEST, STRANGER_BYTES_MAX};
+use super::frame::{self, RESPONSE, MESSAGES, REQUEST, HANDSHAKE_BYTES_MAX};
 use super::handshake;
 use super::settings::Settings;
 use crate::ClusterToken;
@@ -12,7 +12,7 @@ use protocol::placement::internal::v1::{PeerHello, SnapshotTaken};
 use std::time::Duration;
 use tokio::io::{join, sink};
 
-/// Cuts a text into pieces, each behind its length of two bytes; the last is what is left.
+/// Splits the input into pieces, each with a two-byte length prefix. The last may be cut short.
 fn pieces(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (length, rest) = bytes.split_first_chunk::<2>()?;
@@ -38,8 +38,8 @@ fn settings() -> Settings {
     }
 }
 
-/// Connections of members: frames, the handshake from both sides, and what is in the frames. Pieces of a kind and a
-/// body each; a first byte of 0 gives the bytes as they are.
+/// Feeds the input to both sides of the handshake and to the frame decoders. If the first byte is 0 the rest is used
+/// raw; otherwise each piece is a kind and a body.
 pub fn peers(bytes: &[u8]) {
     let Some((kind, rest)) = bytes.split_first() else {
         return;
@@ -59,21 +59,21 @@ pub fn peers(bytes: &[u8]) {
     let mut visitor = join(&stream[..], sink());
     let accepted = handshake::accept(&mut visitor, &settings, |_, _| Ok(()));
     let accepted = accepted.now_or_never().expect("nothing to wait for");
-    assert!(accepted.is_err(), "a stranger proved a token");
+    assert!(accepted.is_err(), "authenticated without the token");
     let mut host = join(&stream[..], sink());
     let connected = handshake::connect(&mut host, &settings, 2, Purpose::Messages, "");
     let connected = connected.now_or_never().expect("nothing to wait for");
-    assert!(connected.is_err(), "a stranger proved a token");
+    assert!(connected.is_err(), "authenticated without the token");
     let mut left = &stream[..];
-    while let Some(Ok(Some(frame))) = frame::read(&mut left, STRANGER_BYTES_MAX).now_or_never() {
-        understand(frame.kind, frame.body, &settings);
+    while let Some(Ok(Some(frame))) = frame::read(&mut left, HANDSHAKE_BYTES_MAX).now_or_never() {
+        decode_body(frame.kind, frame.body, &settings);
     }
 }
 
-fn understand(kind: u8, body: Bytes, settings: &Settings) {
+fn decode_body(kind: u8, body: Bytes, settings: &Settings) {
     match kind {
         MESSAGES => drop(frame::messages(&body, 2)),
-        REQUEST | ANSWER => drop(frame::numbered(body)),
+        REQUEST | RESPONSE => drop(frame::numbered(body)),
         _ => {
             if let Ok(hello) = frame::decode::<PeerHello>(body.clone()) {
                 drop(handshake::check(settings, &hello));
@@ -89,7 +89,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn the_corpus_of_the_fuzz_target_is_survived() {
+    fn corpus_does_not_panic() {
         let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus/peers");
         let inputs = std::fs::read_dir(corpus).expect("the target has a corpus");
         let inputs = inputs.map(|input| std::fs::read(input.unwrap().path()).unwrap());

@@ -1,8 +1,8 @@
-//! Who is there, and does he know the token: the first frames of every connection, on both sides.
+//! Both sides of the peer handshake: identification and proof of the cluster token.
 
-use super::Unwelcome;
+use super::HandshakeRejection;
 use super::dismissal::Dismissal;
-use super::frame::{self, CHALLENGE, HELLO, REFUSED, STRANGER_BYTES_MAX, WELCOME};
+use super::frame::{self, CHALLENGE, HELLO, REFUSED, HANDSHAKE_BYTES_MAX, WELCOME};
 use super::proof::{NONCE_BYTES, Proof};
 use super::settings::{Settings, random};
 use prost::Message;
@@ -13,55 +13,55 @@ use protocol::placement::internal::v1::{
 use std::io;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// The version of the protocol that this program speaks.
+/// The peer protocol version of this binary.
 pub(super) const PROTOCOL: u32 = 1;
 
-/// What a peer says of itself; the token is proved by then.
+/// An authenticated peer's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// The member.
+    /// The member id.
     pub from: u64,
-    /// Its data directory.
+    /// The id of its data directory.
     pub instance: Vec<u8>,
-    /// How often that was started.
+    /// How often that directory has been started.
     pub incarnation: u64,
-    /// Its run.
+    /// The random id of this run.
     pub boot: u64,
 }
 
-/// Why a connection did not come about.
+/// Why a connection failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Refused {
-    /// The network, or somebody who does not speak this protocol.
+    /// A network or protocol error.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// The other side says no.
+    /// The peer rejected the connection.
     #[error("refused: {}", .0.reason)]
     ByPeer(PeerRefused),
-    /// The other side says no for good, and has proved that it is a member: this node is to end.
+    /// An authenticated member rejected the connection permanently: this server must shut down.
     #[error("refused: {reason}")]
     Dismissed {
-        /// Why, as far as it is proved.
+        /// The verified reason.
         dismissal: Dismissal,
-        /// Why, for people.
+        /// The human-readable reason.
         reason: String,
     },
-    /// This side says no to whoever answered.
+    /// This side rejected the responding peer.
     #[error("{0}")]
     ByUs(String),
-    /// This side says no to the node that connected, or who says that it is that node.
+    /// This side rejected an incoming peer, whose identity may be unverified.
     #[error("node {from}: {reason}")]
     Visitor {
-        /// The node.
+        /// The member id that it claims.
         from: u64,
-        /// The cluster that it says it belongs to.
+        /// The cluster id that it claims.
         cluster: u64,
-        /// Why.
+        /// The reason.
         reason: String,
     },
 }
 
-/// Connects in the name of this node. `to` is 0 for whoever answers. `own_address` may be empty.
+/// Performs the connecting side of the handshake. `to` is 0 to accept any member. `own_address` may be empty.
 pub(super) async fn connect<S>(
     stream: &mut S,
     settings: &Settings,
@@ -97,18 +97,18 @@ where
     frame::write(stream, HELLO, &proven).await?;
     let answer = expect(stream, WELCOME).await;
     let welcome: PeerWelcome = answer.map_err(|refused| match refused {
-        Refused::ByPeer(said) => match dismissal(settings, &nonce, &proven.hello, &said) {
+        Refused::ByPeer(message) => match dismissal(settings, &nonce, &proven.hello, &message) {
             Some(dismissal) => Refused::Dismissed {
                 dismissal,
-                reason: said.reason,
+                reason: message.reason,
             },
-            None => Refused::ByPeer(said),
+            None => Refused::ByPeer(message),
         },
         refused => refused,
     })?;
     let proof = Proof::accepting(&nonce, &proven.hello, welcome.protocol);
     if !proof.holds(&settings.token, &welcome.proof) {
-        let reason = "whoever answers there does not know the cluster token";
+        let reason = "the peer does not know the cluster token";
         return Err(Refused::ByUs(reason.to_owned()));
     }
     if welcome.protocol != PROTOCOL {
@@ -121,31 +121,30 @@ where
     Ok(())
 }
 
-/// Why this node is to end, if a refusal says so and comes from somebody who knows the token: a stranger must not be
-/// able to end a node.
+/// The dismissal in a rejection, if its proof is valid. An unauthenticated peer must not be able to shut a server down.
 ///
-/// One member's word is enough. Who was removed, on which data directory a member runs, and how often it was started:
-/// that is part of the state, so a majority has agreed on it. And it stays true: a number is never used again, its
-/// directory never changes, and the starts are counted upwards. A member that lags may not know of it yet, but none is
-/// wrong about it. The exception is a member whose state has gone its own way since, because a majority was lost: see
-/// [`Dismissal::OtherInstance`]. It is all that such a member says of those whom it left out.
+/// One member's notice is enough. Removals, data directories and incarnations are replicated state, so a majority
+/// agreed on them. They also stay true: an id is never reused, its directory never changes, and incarnations only
+/// increase. A lagging member may not know yet, but cannot be wrong. The exception is a member whose state diverged in
+/// a forced recovery; it sends only [`Dismissal::OtherInstance`] to the members that it dropped.
 fn dismissal(
     settings: &Settings,
     nonce: &[u8],
     hello: &[u8],
-    said: &PeerRefused,
+    message: &PeerRefused,
 ) -> Option<Dismissal> {
-    let dismissal = Dismissal::said(said)?;
+    let dismissal = Dismissal::claimed(message)?;
     let proof = Proof::dismissing(dismissal, nonce, hello);
-    let holds = proof.holds(&settings.token, &said.proof);
+    let holds = proof.holds(&settings.token, &message.proof);
     holds.then_some(dismissal)
 }
 
-/// Accepts a peer; `admit` has the last word on who it is. Also returns the address that it advertises, or an empty one.
+/// Performs the accepting side of the handshake; `admit` makes the final decision. Also returns the peer's advertised
+/// address, which may be empty.
 pub(super) async fn accept<S>(
     stream: &mut S,
     settings: &Settings,
-    admit: impl FnOnce(&Hello, Purpose) -> Result<(), Unwelcome>,
+    admit: impl FnOnce(&Hello, Purpose) -> Result<(), HandshakeRejection>,
 ) -> Result<(Hello, Purpose, String), Refused>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -155,14 +154,14 @@ where
     };
     frame::write(stream, CHALLENGE, &challenge).await?;
     let proven: PeerProvenHello = expect(stream, HELLO).await?;
-    let said: PeerHello = frame::decode(proven.hello.clone())?;
+    let message: PeerHello = frame::decode(proven.hello.clone())?;
     let address: PeerHelloAddress = frame::decode(proven.hello.clone())?;
     let is_proven =
         Proof::connecting(&challenge.nonce, &proven.hello).holds(&settings.token, &proven.proof);
     let checked = match is_proven {
-        true => check(settings, &said).map_err(Unwelcome::from),
-        // A stranger learns nothing else.
-        false => Err("the cluster token is another one".to_owned().into()),
+        true => check(settings, &message).map_err(HandshakeRejection::from),
+        // An unauthenticated peer learns nothing else.
+        false => Err("cluster token mismatch".to_owned().into()),
     };
     let admitted = checked.and_then(|(hello, purpose)| {
         admit(&hello, purpose)?;
@@ -170,7 +169,7 @@ where
     });
     match admitted {
         Ok(accepted) => {
-            let proof = Proof::accepting(&said.nonce, &proven.hello, PROTOCOL);
+            let proof = Proof::accepting(&message.nonce, &proven.hello, PROTOCOL);
             let welcome = PeerWelcome {
                 protocol: PROTOCOL,
                 proof: proof.make(&settings.token).into(),
@@ -178,10 +177,10 @@ where
             frame::write(stream, WELCOME, &welcome).await?;
             Ok(accepted)
         }
-        Err(Unwelcome { reason, dismissal }) => {
+        Err(HandshakeRejection { reason, dismissal }) => {
             let refused = match dismissal {
                 Some(dismissal) => {
-                    let proof = Proof::dismissing(dismissal, &said.nonce, &proven.hello);
+                    let proof = Proof::dismissing(dismissal, &message.nonce, &proven.hello);
                     dismissal.refusal(reason.clone(), proof.make(&settings.token))
                 }
                 None => PeerRefused {
@@ -191,47 +190,47 @@ where
             };
             frame::write(stream, REFUSED, &refused).await?;
             Err(Refused::Visitor {
-                from: said.from,
-                cluster: said.cluster_id,
+                from: message.from,
+                cluster: message.cluster_id,
                 reason,
             })
         }
     }
 }
 
-pub(super) fn check(settings: &Settings, said: &PeerHello) -> Result<(Hello, Purpose), String> {
-    if said.protocol_min > PROTOCOL || said.protocol_max < PROTOCOL {
+pub(super) fn check(settings: &Settings, message: &PeerHello) -> Result<(Hello, Purpose), String> {
+    if message.protocol_min > PROTOCOL || message.protocol_max < PROTOCOL {
         return Err(format!(
-            "versions {} to {} of the peer protocol are not spoken here, {PROTOCOL} is",
-            said.protocol_min, said.protocol_max
+            "unsupported peer protocol versions {} to {}; this member supports {PROTOCOL}",
+            message.protocol_min, message.protocol_max
         ));
     }
-    let purpose = Purpose::try_from(said.purpose).unwrap_or(Purpose::Unspecified);
+    let purpose = Purpose::try_from(message.purpose).unwrap_or(Purpose::Unspecified);
     if purpose == Purpose::Unspecified {
-        return Err(format!("purpose {} is not known here", said.purpose));
+        return Err(format!("unknown connection purpose {}", message.purpose));
     }
     if purpose != Purpose::Join {
-        if said.cluster_id != settings.cluster_id {
+        if message.cluster_id != settings.cluster_id {
             return Err(format!(
                 "this is cluster {:016x}, not {:016x}",
-                settings.cluster_id, said.cluster_id
+                settings.cluster_id, message.cluster_id
             ));
         }
-        if said.to != settings.node_id {
+        if message.to != settings.node_id {
             return Err(format!(
                 "this is node {}, not {}",
-                settings.node_id, said.to
+                settings.node_id, message.to
             ));
         }
     }
-    if said.from == 0 || said.from == settings.node_id {
-        return Err(format!("{} is no number of another node", said.from));
+    if message.from == 0 || message.from == settings.node_id {
+        return Err(format!("{} is not the id of another node", message.from));
     }
     let hello = Hello {
-        from: said.from,
-        instance: said.instance.to_vec(),
-        incarnation: said.incarnation,
-        boot: said.boot,
+        from: message.from,
+        instance: message.instance.to_vec(),
+        incarnation: message.incarnation,
+        boot: message.boot,
     };
     Ok((hello, purpose))
 }
@@ -241,14 +240,14 @@ where
     S: AsyncRead + Unpin,
     M: prost::Message + Default,
 {
-    let frame = frame::read(stream, STRANGER_BYTES_MAX).await?;
+    let frame = frame::read(stream, HANDSHAKE_BYTES_MAX).await?;
     let frame = frame.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
     if frame.kind == REFUSED {
         let refused: PeerRefused = frame::decode(frame.body)?;
         return Err(Refused::ByPeer(refused));
     }
     if frame.kind != kind {
-        return Err(frame::malformed("a frame out of turn").into());
+        return Err(frame::malformed("unexpected frame").into());
     }
     Ok(frame::decode(frame.body)?)
 }

@@ -1,7 +1,6 @@
-//! Who is connected to this node: bounds on those who have not proved themselves, and one connection of each kind
-//! for each member.
+//! Tracks incoming connections: limits unauthenticated ones, and allows each member one per purpose.
 
-use crate::guests::{Guest, Guests};
+use crate::guests::{ConnectionPermit, ConnectionLimiter};
 use parking_lot::Mutex;
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use std::collections::BTreeMap;
@@ -9,23 +8,22 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// Connections that have not proved themselves. A stranger holds a place for the time of a handshake at most, and
-/// no more memory than its longest frame.
-const STRANGERS_MAX: usize = 64;
-/// Of one address, so that a single host cannot take all places.
-const STRANGERS_PER_ADDRESS_MAX: usize = 16;
+/// Maximum unauthenticated connections. Each lasts at most the handshake timeout and buffers at most one small frame.
+const UNAUTHENTICATED_MAX: usize = 64;
+/// The limit per address, so that one host cannot use them all.
+const UNAUTHENTICATED_PER_ADDRESS_MAX: usize = 16;
 
-/// The connections under way.
+/// The open incoming connections.
 #[derive(Debug)]
 pub(super) struct Incoming {
-    strangers: Arc<Guests>,
+    limiter: Arc<ConnectionLimiter>,
     members: Mutex<Members>,
 }
 
 impl Default for Incoming {
     fn default() -> Incoming {
         Incoming {
-            strangers: Guests::new(STRANGERS_MAX, STRANGERS_PER_ADDRESS_MAX),
+            limiter: ConnectionLimiter::new(UNAUTHENTICATED_MAX, UNAUTHENTICATED_PER_ADDRESS_MAX),
             members: Mutex::default(),
         }
     }
@@ -33,19 +31,19 @@ impl Default for Incoming {
 
 #[derive(Debug, Default)]
 struct Members {
-    /// By member and purpose; the number tells a connection from the one that took its place.
+    /// By member and purpose. The number distinguishes a connection from its replacement.
     connected: BTreeMap<(u64, i32), (u64, CancellationToken)>,
     last: u64,
 }
 
 impl Incoming {
-    /// A place for somebody unknown, until dropped; `None` if there is none.
-    pub(super) fn stranger(&self, address: IpAddr) -> Option<Guest> {
-        self.strangers.enter(address).ok()
+    /// A permit for an unauthenticated connection; `None` at the limit.
+    pub(super) fn unauthenticated(&self, address: IpAddr) -> Option<ConnectionPermit> {
+        self.limiter.enter(address).ok()
     }
 
-    /// The place of a member for a purpose. It has one: whoever connects again has given up the connection it had,
-    /// even if this side has not noticed yet.
+    /// Registers a member's connection and cancels its previous one for this purpose. A member that reconnects has
+    /// abandoned the old connection, even if this side has not noticed.
     pub(super) fn member(self: &Arc<Self>, from: u64, purpose: Purpose) -> Member {
         let mut members = self.members.lock();
         members.last += 1;
@@ -63,7 +61,7 @@ impl Incoming {
     }
 }
 
-/// The place of a member.
+/// A registered connection of a member.
 #[derive(Debug)]
 pub(super) struct Member {
     incoming: Arc<Incoming>,
@@ -94,14 +92,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_has_one_connection_of_each_kind() {
+    fn one_connection_per_member_and_purpose() {
         let incoming = Arc::new(Incoming::default());
         let first = incoming.member(2, Purpose::Messages);
         let other = incoming.member(2, Purpose::Requests);
         let second = incoming.member(2, Purpose::Messages);
         assert!(first.replaced.is_cancelled());
         assert!(!other.replaced.is_cancelled() && !second.replaced.is_cancelled());
-        // The one that was replaced leaves the place to the other.
+        // Dropping the replaced connection does not unregister its replacement.
         drop(first);
         drop(incoming.member(2, Purpose::Messages));
         assert!(second.replaced.is_cancelled());

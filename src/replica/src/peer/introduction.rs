@@ -1,5 +1,5 @@
-//! Asking the other founders, before this node founds a cluster with them, whether they know better: its disk may have
-//! been wiped, and with it what it promised them.
+//! Checks with the other initial members before bootstrapping. This server's disk may have been wiped, and with it its
+//! votes.
 
 use super::dial::Call;
 use super::dismissal::Dismissal;
@@ -14,18 +14,18 @@ use std::net::TcpListener;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// What each gets for its answer, after the name lookup. A member that runs needs a few round trips; one that is down
-/// must not hold up the others.
-const ANSWER_TIME: Duration = Duration::from_secs(1);
+/// Timeout per member, excluding name resolution. A running member needs a few round trips; one that is down must not
+/// delay startup.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Says hello to all founders at once and returns the first word that this node is to end. Who does not answer, or has
-/// nothing against this node, does not count.
+/// Contacts all initial members concurrently and returns the first dismissal. Members that accept this server or do not
+/// respond are ignored.
 ///
-/// Founders that start together ask each other. So whoever comes to `listener` meanwhile is let go at once: he need not
-/// wait for an answer that this node cannot give yet.
+/// Initial members that start together contact each other, so connections to `listener` are closed immediately
+/// meanwhile rather than left waiting.
 ///
 /// # Errors
-/// When the listener cannot be used.
+/// If the listener cannot be used.
 pub async fn introduce(
     settings: &Settings,
     founders: &BTreeMap<u64, String>,
@@ -36,9 +36,9 @@ pub async fn introduce(
     let listener = tokio::net::TcpListener::from_std(listener)?;
     let others = founders.iter().filter(|(id, _)| **id != settings.node_id);
     let mut answers: FuturesUnordered<_> = others
-        .map(|(id, address)| ask(settings, *id, address))
+        .map(|(id, address)| contact(settings, *id, address))
         .collect();
-    let asking = async {
+    let contacting = async {
         while let Some(answer) = answers.next().await {
             if answer.is_some() {
                 return answer;
@@ -46,20 +46,20 @@ pub async fn introduce(
         }
         None
     };
-    let turning_away = async {
+    let rejecting = async {
         while listener.accept().await.is_ok() {}
         std::future::pending().await
     };
     tokio::select! {
-        answer = asking => Ok(answer),
-        never = turning_away => never,
+        answer = contacting => Ok(answer),
+        never = rejecting => never,
     }
 }
 
-async fn ask(settings: &Settings, to: u64, address: &str) -> Option<Dismissal> {
+async fn contact(settings: &Settings, to: u64, address: &str) -> Option<Dismissal> {
     let sockets = network::lookup(address).await.ok()?;
     let call = Call::new(settings, to, Purpose::Messages);
-    match timeout(ANSWER_TIME, call.connect(&sockets)).await.ok()? {
+    match timeout(RESPONSE_TIMEOUT, call.connect(&sockets)).await.ok()? {
         Err(Refused::Dismissed { dismissal, .. }) => Some(dismissal),
         Ok(_) | Err(_) => None,
     }

@@ -1,4 +1,4 @@
-//! Asking a member for membership, before this node has a data directory.
+//! Requests membership from an existing member, before this server has a data directory.
 
 use super::dial::Call;
 use super::frame::{self, FRAME_BYTES_MAX, JOIN, JOINED};
@@ -12,42 +12,42 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The members agree on the new one within this time, or the node asks the next of its list.
-const ANSWER_TIME: Duration = Duration::from_secs(15);
+/// Time for the members to commit the addition, after which the next address is tried.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Why no member took this node in; one line for each that was asked.
+/// Why joining failed; one entry per address tried.
 #[derive(Debug, thiserror::Error)]
-#[error("no member took this node in: {}", .0.join("; "))]
+#[error("no member accepted the join request: {}", .0.join("; "))]
 pub struct JoinError(pub Vec<String>);
 
-/// Asks each address in turn until one answers with yes.
+/// Tries each address in turn until one accepts.
 ///
 /// # Errors
-/// What each of them said.
+/// The error from each address.
 pub async fn join(
     settings: &Settings,
     addresses: &[String],
     request: &JoinRequest,
 ) -> Result<JoinReply, JoinError> {
-    let mut said = Vec::new();
+    let mut errors = Vec::new();
     for address in addresses {
-        match Box::pin(ask(settings, address, request)).await {
+        match Box::pin(join_via(settings, address, request)).await {
             Ok(reply) if reply.refused.is_empty() => return Ok(reply),
-            Ok(reply) => said.push(format!("{address} refuses: {}", reply.refused)),
-            Err(error) => said.push(format!("{address}: {error}")),
+            Ok(reply) => errors.push(format!("{address} refuses: {}", reply.refused)),
+            Err(error) => errors.push(format!("{address}: {error}")),
         }
     }
-    Err(JoinError(said))
+    Err(JoinError(errors))
 }
 
-async fn ask(
+async fn join_via(
     settings: &Settings,
     address: &str,
     request: &JoinRequest,
 ) -> Result<JoinReply, Refused> {
     let sockets = network::lookup(address).await?;
-    let asked = timeout(ANSWER_TIME, exchange(settings, &sockets, request)).await;
-    asked.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
+    let result = timeout(RESPONSE_TIMEOUT, exchange(settings, &sockets, request)).await;
+    result.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
 }
 
 async fn exchange(
@@ -62,8 +62,8 @@ async fn exchange(
     let frame = frame::read(&mut stream, FRAME_BYTES_MAX).await?;
     let frame = frame.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
     if frame.kind != JOINED {
-        return Err(frame::malformed("a frame out of turn").into());
+        return Err(frame::malformed("unexpected frame").into());
     }
     JoinReply::decode(frame.body)
-        .map_err(|_| frame::malformed("an answer that cannot be decoded").into())
+        .map_err(|_| frame::malformed("undecodable join reply").into())
 }

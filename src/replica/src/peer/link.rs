@@ -1,5 +1,5 @@
-//! The link to one member: Raft messages, one way. Connects, keeps trying, and sends what waits in the queue; what
-//! waits while there is no connection is worth nothing to Raft and is dropped.
+//! The one-way Raft message link to one member. Connects, reconnects and drains the queue. Messages queued while
+//! disconnected are dropped, since Raft retransmits.
 
 use super::LOG_TARGET;
 use super::dial::Call;
@@ -7,7 +7,7 @@ use super::dismissal::Dismissals;
 use super::frame::{self, BATCH_BYTES};
 use super::handshake::Refused;
 use super::links::LinkState;
-use super::pause::Pause;
+use super::backoff::Backoff;
 use super::route::{Reached, Route};
 use super::settings::Settings;
 use crate::socket::Socket;
@@ -26,12 +26,12 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-/// A peer that has not said who it is by then is let go.
+/// Handshake timeout.
 pub(super) const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
-/// Reasons remembered as said; the system has not many more.
+/// Maximum distinct failure reasons remembered for log deduplication.
 const REASONS_MAX: usize = 32;
 
-/// Messages that wait for one member, bounded by bytes.
+/// Outgoing messages for one member, limited in bytes.
 #[derive(Default)]
 pub(super) struct Queue {
     waiting: Mutex<Waiting>,
@@ -52,7 +52,7 @@ impl Queue {
     pub(super) fn push(&self, message: Message, bytes_max: usize) -> bool {
         let mut waiting = self.waiting.lock();
         let bytes = message.encoded_len();
-        // One message is always taken, or one larger than the bound would never be.
+        // An empty queue accepts any message, or one above the limit could never be sent.
         let is_full = waiting.bytes > 0 && waiting.bytes + bytes > bytes_max;
         if !waiting.connected || is_full {
             waiting.dropped += 1;
@@ -63,7 +63,7 @@ impl Queue {
         true
     }
 
-    /// Tells the link that messages were added.
+    /// Wakes the link after messages were added.
     pub(super) fn wake(&self) {
         self.arrived.notify_one();
     }
@@ -105,7 +105,7 @@ impl Queue {
     }
 }
 
-/// What the task of a link works with.
+/// The state of a link's task.
 pub(super) struct Link {
     pub(super) node_id: u64,
     pub(super) settings: Arc<Settings>,
@@ -117,10 +117,10 @@ pub(super) struct Link {
     pub(super) state: watch::Sender<LinkState>,
     pub(super) inbox: PeerHandle,
     pub(super) stop: CancellationToken,
-    /// Told when the member says that this node is to end.
+    /// Receives dismissals from the member.
     pub(super) dismissals: Dismissals,
-    /// Why it failed, as far as the log says, since it was connected last.
-    pub(super) said: Mutex<BTreeSet<String>>,
+    /// Failures logged since the last successful connection.
+    pub(super) logged: Mutex<BTreeSet<String>>,
 }
 
 /// What the attempts at the addresses of one member share.
@@ -133,14 +133,14 @@ struct Search {
 }
 
 impl Link {
-    /// Works until told to stop.
+    /// Runs until stopped.
     pub(super) async fn run(self) {
         self.stop.run_until_cancelled(self.work()).await;
     }
 
     async fn work(&self) {
         let node_id = self.node_id;
-        let mut pause = Pause::new(self.settings.node_id, node_id);
+        let mut backoff = Backoff::new(self.settings.node_id, node_id);
         let mut routes = self.route.clone();
         // Once the recorded address has worked, the configuration that was read at the start is older than it.
         let mut is_confirmed = false;
@@ -150,7 +150,7 @@ impl Link {
                 route.configured.clear();
             }
             let (stream, reached) = tokio::select! {
-                found = self.search(&route, &mut pause) => found,
+                found = self.search(&route, &mut backoff) => found,
                 changed = routes.changed() => if changed.is_ok() { continue } else { return },
             };
             let (address, connected_at) = (reached.address.clone(), Instant::now());
@@ -161,27 +161,27 @@ impl Link {
                 let recorded = &route.recorded;
                 log::info!(target: LOG_TARGET, "connected to node {node_id} at {address} instead of {recorded}");
             }
-            self.said.lock().clear();
+            self.logged.lock().clear();
             self.reached.send_replace(Some(reached));
             self.queue.set_connected(true);
             self.state.send_replace(LinkState::Connected);
             let ended = self.send(stream).await.to_string();
-            pause.connected(Instant::now().duration_since(connected_at));
+            backoff.connected(Instant::now().duration_since(connected_at));
             self.inbox.unreachable(node_id);
             self.queue.set_connected(false);
             self.warn(&address, &ended);
             self.state.send_replace(LinkState::Failed(ended));
             tokio::select! {
-                () = sleep(pause.failed()) => {}
+                () = sleep(backoff.failed()) => {}
                 changed = routes.changed() => if changed.is_err() { return },
             }
         }
     }
 
     /// Tries the recorded address and, once that has failed, the others alongside it, until one connects.
-    async fn search(&self, route: &Route, pause: &mut Pause) -> (Socket, Reached) {
+    async fn search(&self, route: &Route, backoff: &mut Backoff) -> (Socket, Reached) {
         let search = &Search::default();
-        let recorded = self.retry(&route.recorded, pause, search, |reason| {
+        let recorded = self.retry(&route.recorded, backoff, search, |reason| {
             self.state.send_replace(LinkState::Failed(reason));
             search.fall_back.cancel();
         });
@@ -190,8 +190,8 @@ impl Link {
         for address in fallbacks {
             attempts.push(async move {
                 search.fall_back.cancelled().await;
-                let mut pause = Pause::new(self.settings.node_id, self.node_id);
-                self.retry(address, &mut pause, search, drop).await
+                let mut backoff = Backoff::new(self.settings.node_id, self.node_id);
+                self.retry(address, &mut backoff, search, drop).await
             });
         }
         tokio::select! {
@@ -204,7 +204,7 @@ impl Link {
     async fn retry(
         &self,
         address: &str,
-        pause: &mut Pause,
+        backoff: &mut Backoff,
         search: &Search,
         failed: impl Fn(String),
     ) -> (Socket, Reached) {
@@ -229,12 +229,12 @@ impl Link {
                 Err(refused) => refused,
             };
             let wait = match &refused {
-                Refused::Io(_) => pause.failed(),
+                Refused::Io(_) => backoff.failed(),
                 Refused::Dismissed { dismissal, .. } => {
-                    self.dismissals.tell(*dismissal);
-                    pause.refused()
+                    self.dismissals.notify(*dismissal);
+                    backoff.refused()
                 }
-                Refused::ByPeer(_) | Refused::ByUs(_) | Refused::Visitor { .. } => pause.refused(),
+                Refused::ByPeer(_) | Refused::ByUs(_) | Refused::Visitor { .. } => backoff.refused(),
             };
             let reason = refused.to_string();
             self.warn(address, &reason);
@@ -243,14 +243,13 @@ impl Link {
         }
     }
 
-    /// Logs each address and reason once until there is a connection again, also when reasons take turns because the
-    /// member is started again and again.
+    /// Logs each address and reason once per outage, even if reasons alternate because the member keeps restarting.
     fn warn(&self, address: &str, reason: &str) {
         let line = format!(
             "no connection to node {} at {address}: {reason}",
             self.node_id
         );
-        if is_news(&mut self.said.lock(), &line) {
+        if should_log(&mut self.logged.lock(), &line) {
             log::warn!(target: LOG_TARGET, "{line}");
         }
     }
@@ -272,23 +271,23 @@ impl Link {
                 }
             }
         };
-        // The other side says nothing on this stream, so a read ends when the connection does.
+        // The peer never writes on this stream, so a read returns only when the connection ends.
         let mut nothing = [0; 1];
         tokio::select! {
             error = sending => error,
-            () = &mut revoked => io::Error::other("the member's certificate was taken back"),
+            () = &mut revoked => io::Error::other("the member's certificate was revoked"),
             read = incoming.read(&mut nothing) => match read {
                 Ok(0) => io::Error::new(io::ErrorKind::UnexpectedEof, "the member closed the connection"),
-                Ok(_) => frame::malformed("the member speaks out of turn"),
+                Ok(_) => frame::malformed("unexpected data from the member"),
                 Err(error) => error,
             },
         }
     }
 }
 
-/// Whether a reason was not said yet; it is remembered as long as there is room.
-fn is_news(said: &mut BTreeSet<String>, reason: &str) -> bool {
-    said.len() < REASONS_MAX && said.insert(reason.to_owned())
+/// Whether a reason should be logged: it is new, and there is room to remember it.
+fn should_log(logged: &mut BTreeSet<String>, reason: &str) -> bool {
+    logged.len() < REASONS_MAX && logged.insert(reason.to_owned())
 }
 
 #[cfg(test)]
@@ -296,15 +295,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reasons_that_take_turns_are_each_said_once() {
-        let mut said = BTreeSet::new();
-        let news = |reasons: &[&str], said: &mut BTreeSet<String>| {
+    fn alternating_reasons_are_logged_once() {
+        let mut logged = BTreeSet::new();
+        let count_logged = |reasons: &[&str], logged: &mut BTreeSet<String>| {
             let reasons = reasons.iter();
-            reasons.filter(|reason| is_news(said, reason)).count()
+            reasons.filter(|reason| should_log(logged, reason)).count()
         };
-        assert_eq!(news(&["a", "b", "a", "b", "b"], &mut said), 2);
-        let made_up: Vec<String> = (0..1000).map(|number| number.to_string()).collect();
-        let made_up: Vec<&str> = made_up.iter().map(String::as_str).collect();
-        assert_eq!(news(&made_up, &mut said), REASONS_MAX - 2);
+        assert_eq!(count_logged(&["a", "b", "a", "b", "b"], &mut logged), 2);
+        let generated: Vec<String> = (0..1000).map(|number| number.to_string()).collect();
+        let generated: Vec<&str> = generated.iter().map(String::as_str).collect();
+        assert_eq!(count_logged(&generated, &mut logged), REASONS_MAX - 2);
     }
 }

@@ -1,4 +1,4 @@
-//! All links of this node: made and ended as the membership changes, filled by the driver.
+//! This member's outgoing links. They follow the membership and are fed by the Raft driver.
 
 use super::dismissal::{Dismissal, Dismissals};
 use super::link::{Link, Queue};
@@ -18,14 +18,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// How a link is.
+/// The state of a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LinkState {
-    /// It tries for the first time.
+    /// The first attempt is in progress.
     Connecting,
-    /// Messages flow.
+    /// Connected.
     Connected,
-    /// The last attempt failed, and why; it keeps trying.
+    /// The last attempt failed for this reason; retrying.
     Failed(String),
 }
 
@@ -34,17 +34,17 @@ pub enum LinkState {
 pub struct LinkStatus {
     /// The member at the other end.
     pub node_id: u64,
-    /// Where it is reached.
+    /// Its address.
     pub address: String,
-    /// How the link is.
+    /// The state of the link.
     pub state: LinkState,
-    /// Messages that were dropped since the start: no connection, or a full queue.
+    /// Messages dropped since startup, for lack of a connection or queue space.
     pub dropped: u64,
-    /// Snapshot under way to the member: bytes sent and, about, bytes in all.
+    /// The snapshot being sent: bytes sent and estimated total.
     pub snapshot: Option<(u64, u64)>,
 }
 
-/// One member's link: dropped, its tasks end.
+/// One member's link. Dropping it stops its tasks.
 struct Entry {
     queue: Arc<Queue>,
     calls_tx: mpsc::Sender<Call>,
@@ -162,7 +162,7 @@ impl Links {
             inbox: self.inbox.clone(),
             stop: stop.clone(),
             dismissals: self.dismissals.clone(),
-            said: Mutex::default(),
+            logged: Mutex::default(),
         };
         let requests = Requests {
             node_id,
@@ -182,8 +182,7 @@ impl Links {
         }
     }
 
-    /// Runs a task whose panic is the end of the transport: a member that nobody speaks to any more, and nobody
-    /// knows why, is worse.
+    /// Spawns a task whose panic fails the whole transport, which is better than silently losing a link.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let failed = self.failed.clone();
         self.tasks.spawn(async move {
@@ -198,7 +197,7 @@ impl Links {
         self.failed.cancelled().await;
     }
 
-    /// Resolves when a member has said that this node is to end. Cancel-safe.
+    /// Resolves when a member has dismissed this server. Cancel-safe.
     pub(super) async fn dismissed(&self) -> Dismissal {
         self.dismissals.next().await
     }
@@ -249,8 +248,8 @@ impl Links {
         priority: Priority,
         request: Bytes,
     ) -> oneshot::Receiver<Result<Bytes, RequestError>> {
-        let (answer_tx, answer_rx) = oneshot::channel();
-        let call = Call { request, answer_tx };
+        let (response_tx, response_rx) = oneshot::channel();
+        let call = Call { request, response_tx };
         let entries = self.entries.lock();
         let is_crowded = |entry: &Entry| {
             priority == Priority::Ordinary && entry.calls_tx.capacity() <= CALLS_RESERVED
@@ -268,14 +267,14 @@ impl Links {
             None => Some((call, RequestError::NotSent)),
         };
         if let Some((call, error)) = refused {
-            // The receiver is right here.
-            let _ = call.answer_tx.send(Err(error));
+            // Cannot fail: the receiver is still in scope.
+            let _ = call.response_tx.send(Err(error));
         }
-        answer_rx
+        response_rx
     }
 }
 
-/// The driver's end: puts messages into the queues.
+/// The Raft driver's handle for queueing messages.
 pub struct Sender {
     links: Arc<Links>,
 }
@@ -287,13 +286,12 @@ impl Sender {
 }
 
 impl Sender {
-    /// Sends a snapshot on a connection of its own; how that ends is reported to the group. False if the member
-    /// is not known.
+    /// Sends a snapshot on its own connection and reports the result to the group. False if the member is unknown.
     pub fn send_snapshot(&self, message: Message, snapshot: Snapshot) -> bool {
         self.links.send_snapshot(message, snapshot)
     }
 
-    /// Puts messages into the queues of their receivers; those of strangers are dropped.
+    /// Queues messages for their receivers. Messages to unknown members are dropped.
     pub fn send_all(&self, messages: Vec<Message>) {
         let entries = self.links.entries.lock();
         let bytes_max = self.links.settings.queue_bytes_max;
@@ -317,7 +315,7 @@ impl Sender {
         self.finish(&entries, group);
     }
 
-    /// Ends a group of messages to one receiver, some of which may be lost.
+    /// Wakes a receiver's link after a group of messages, and reports it unreachable if any were dropped.
     fn finish(&self, entries: &BTreeMap<u64, Entry>, group: Option<(u64, bool)>) {
         let Some((to, lost)) = group else { return };
         if let Some(entry) = entries.get(&to) {

@@ -1,10 +1,10 @@
-//! The connections between members: Raft messages, requests that one member makes of another, and joining.
+//! Connections between members: Raft messages, member-to-member requests, and joining.
 //!
-//! Owns sockets, the handshake and the bounds on what a peer may make this node keep. What a request means is
-//! the business of the [`Host`]; what a Raft message means that of `consensus`.
+//! Owns the sockets, the handshake and the per-peer resource limits. The [`Host`] interprets requests, and `consensus`
+//! interprets Raft messages.
 //!
-//! Plain frames on TCP instead of gRPC: the stream between two members is one direction of one kind of thing, and
-//! a frame here costs a fraction of what an HTTP/2 message does (docs/decisions/0004).
+//! Uses plain frames over TCP instead of gRPC: each stream carries one kind of data in one direction, and a frame costs
+//! a fraction of an HTTP/2 message (docs/decisions/0004).
 
 mod dial;
 mod dismissal;
@@ -17,7 +17,7 @@ mod introduction;
 mod join;
 mod link;
 mod links;
-mod pause;
+mod backoff;
 mod proof;
 mod refusals;
 mod requests;
@@ -48,43 +48,47 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Where the connections of members log.
+// The name of version 0.1.0.
+#[doc(hidden)]
+pub use HandshakeRejection as Unwelcome;
+
+/// The log target for peer connections.
 pub(crate) const LOG_TARGET: &str = "peer";
 
-/// An answer on its way.
+/// A future response to a peer request.
 pub type Answer = Pin<Box<dyn Future<Output = Bytes> + Send>>;
 
-/// Why a node is not talked to.
+/// Why a peer's handshake is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unwelcome {
+pub struct HandshakeRejection {
     /// For the logs of both sides.
     pub reason: String,
-    /// It is to end, and is told so with a proof; without one it may try again.
+    /// If set, the peer gets a signed notice to shut down; otherwise it may retry.
     pub dismissal: Option<Dismissal>,
 }
 
-impl From<String> for Unwelcome {
-    fn from(reason: String) -> Unwelcome {
-        Unwelcome {
+impl From<String> for HandshakeRejection {
+    fn from(reason: String) -> HandshakeRejection {
+        HandshakeRejection {
             reason,
             dismissal: None,
         }
     }
 }
 
-/// What the transport asks of the node above it.
+/// The transport's callbacks into the application.
 pub trait Host: Send + Sync + 'static {
-    /// Whether the node that says this hello may be talked to.
+    /// Decides whether to accept a peer.
     ///
     /// # Errors
-    /// Why not.
-    fn admit(&self, hello: &Hello) -> Result<(), Unwelcome>;
+    /// The reason for rejecting it.
+    fn admit(&self, hello: &Hello) -> Result<(), HandshakeRejection>;
 
-    /// A request of member `from`. Called in the order of arrival; what must keep that order is done before
-    /// this returns.
+    /// Handles a request from member `from`. Called in arrival order; work that depends on that order must be done
+    /// before returning.
     fn request(&self, from: u64, request: Bytes) -> Answer;
 
-    /// A node asks to join; both sides are encoded messages of the protocol.
+    /// Handles a join request. Request and response are encoded protobuf messages.
     fn join(&self, request: Bytes) -> Answer;
 }
 
@@ -141,9 +145,8 @@ impl Transport {
         Ok((transport, sender))
     }
 
-    /// The other members and where each is reached. Links to others end, and so do connections of those whom the
-    /// host does not admit any more; a changed address takes effect with the next connection, at once if there is
-    /// none.
+    /// Sets the other members and their addresses. Closes links to all others, and connections from peers that the host
+    /// no longer admits. A changed address applies to the next connection, or immediately if disconnected.
     pub fn set_members(&self, members: &BTreeMap<u64, String>) {
         self.links.set_members(members);
         self.members_changed.send_replace(());
@@ -156,14 +159,13 @@ impl Transport {
         self.links.set_fallbacks(own, configured);
     }
 
-    /// How each link is.
+    /// The status of each link.
     pub fn status(&self) -> Vec<LinkStatus> {
         self.links.status()
     }
 
-    /// Makes a request of a member. It is under way when this returns; requests to one member arrive in the
-    /// order of the calls. Never waits; give the answer a deadline. The priority decides who finds room when very
-    /// many wait.
+    /// Queues a request to a member without waiting. Requests to one member arrive in call order. The caller must apply
+    /// a timeout. `priority` decides which requests are accepted when the queue is nearly full.
     pub fn request(
         &self,
         to: u64,
@@ -173,14 +175,13 @@ impl Transport {
         self.links.request(to, priority, request)
     }
 
-    /// Resolves when the task of a link or of the listener has panicked: a bug, after which this node must not
-    /// go on half connected. Cancel-safe.
+    /// Resolves when a link or listener task has panicked. That is a bug, and the member must not continue partly
+    /// connected. Cancel-safe.
     pub async fn failed(&self) {
         self.links.failed().await;
     }
 
-    /// Resolves when a member has said, and proved, that this node is to end. Whoever is not convinced may wait for the
-    /// next time. Cancel-safe.
+    /// Resolves with the next verified dismissal. A caller that rejects it may wait again. Cancel-safe.
     pub async fn dismissed(&self) -> Dismissal {
         self.links.dismissed().await
     }

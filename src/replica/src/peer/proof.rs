@@ -1,6 +1,6 @@
-//! Proofs that a peer knows the cluster token. The token itself never travels; each proof answers a nonce of the
-//! other side, so that one that was overheard is worth nothing later. They say who is there, not that nobody listens
-//! or sits between: that takes TLS below, or a network of their own.
+//! HMAC proofs that a peer knows the cluster token. The token is never sent, and each proof covers the other side's
+//! nonce, so it cannot be replayed. Proofs do not prevent eavesdropping or a man in the middle; that needs TLS or a
+//! private network.
 
 use super::dismissal::Dismissal;
 use crate::ClusterToken;
@@ -10,14 +10,14 @@ use sha2::Sha256;
 /// Bytes of a nonce.
 pub(super) const NONCE_BYTES: usize = 32;
 
-/// Separate the proofs, so that none can be given back as another.
+/// Domain separators, so that one kind of proof cannot be reflected as another.
 const CONNECTING: &[u8] = b"placement-center peer v1: connecting";
 const ACCEPTING: &[u8] = b"placement-center peer v1: accepting";
 const REMOVED: &[u8] = b"placement-center peer v1: removed";
 const OTHER_INSTANCE: &[u8] = b"placement-center peer v1: other instance";
 const OLDER_INCARNATION: &[u8] = b"placement-center peer v1: older incarnation";
 
-/// What a proof is about: all that both sides have said so far.
+/// The input of a proof: the handshake transcript so far.
 pub(super) struct Proof<'a> {
     label: &'static [u8],
     nonce: &'a [u8],
@@ -26,7 +26,7 @@ pub(super) struct Proof<'a> {
 }
 
 impl<'a> Proof<'a> {
-    /// The connecting side's, of its encoded hello, against the nonce of the accepting side.
+    /// The connecting side's proof, over its encoded hello and the accepting side's nonce.
     pub(super) fn connecting(nonce: &'a [u8], hello: &'a [u8]) -> Proof<'a> {
         Proof {
             label: CONNECTING,
@@ -36,7 +36,7 @@ impl<'a> Proof<'a> {
         }
     }
 
-    /// The accepting side's, of the version it chose, against the nonce in the hello.
+    /// The accepting side's proof, over the chosen version and the hello with its nonce.
     pub(super) fn accepting(nonce: &'a [u8], hello: &'a [u8], protocol: u32) -> Proof<'a> {
         Proof {
             label: ACCEPTING,
@@ -46,7 +46,7 @@ impl<'a> Proof<'a> {
         }
     }
 
-    /// The accepting side's, that whoever said the hello is to end, and why; against the nonce in it.
+    /// The accepting side's proof of a dismissal, over the hello with its nonce.
     pub(super) fn dismissing(dismissal: Dismissal, nonce: &'a [u8], hello: &'a [u8]) -> Proof<'a> {
         let label = match dismissal {
             Dismissal::Removed => REMOVED,
@@ -61,26 +61,26 @@ impl<'a> Proof<'a> {
         }
     }
 
-    /// Makes it.
+    /// Computes the proof.
     pub(super) fn make(&self, token: &ClusterToken) -> Vec<u8> {
-        self.sum(token).finalize().into_bytes().to_vec()
+        self.mac(token).finalize().into_bytes().to_vec()
     }
 
-    /// Checks it, in constant time.
+    /// Verifies a proof in constant time.
     pub(super) fn holds(&self, token: &ClusterToken, proof: &[u8]) -> bool {
-        self.sum(token).verify_slice(proof).is_ok()
+        self.mac(token).verify_slice(proof).is_ok()
     }
 
-    fn sum(&self, token: &ClusterToken) -> Hmac<Sha256> {
+    fn mac(&self, token: &ClusterToken) -> Hmac<Sha256> {
         let key = token.expose().as_bytes();
-        let mut sum = Hmac::new_from_slice(key).expect("HMAC takes keys of every length");
+        let mut mac = Hmac::new_from_slice(key).expect("HMAC takes keys of every length");
         let protocol = self.protocol.to_le_bytes();
         for part in [self.label, self.nonce, self.hello, &protocol] {
-            // Behind its length, so that no two lists of parts are the same bytes.
-            sum.update(&(part.len() as u64).to_le_bytes());
-            sum.update(part);
+            // Length-prefixed, so that the input is unambiguous.
+            mac.update(&(part.len() as u64).to_le_bytes());
+            mac.update(part);
         }
-        sum
+        mac
     }
 }
 
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_holds_for_what_was_said_and_nothing_else() {
+    fn proof_is_bound_to_token_and_transcript() {
         let token = ClusterToken::new("the-token-of-these-tests").unwrap();
         let other = ClusterToken::new("another-token-than-theirs").unwrap();
         let proof = Proof::connecting(b"nonce", b"hello").make(&token);

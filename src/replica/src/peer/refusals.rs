@@ -1,5 +1,5 @@
-//! What the log says of refused connections: each peer and reason once, until the peer is let in, however often it
-//! tries; how often it did, when it is let in; and little, however many peers and reasons somebody makes up.
+//! Deduplicates log lines about refused connections. Each peer and reason is logged once, and the count when the peer
+//! is finally accepted. Output stays bounded even if peers and reasons are forged.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -7,19 +7,19 @@ use std::net::IpAddr;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Different refusals remembered: far more than a cluster with its mistakes ever has.
+/// Maximum distinct refusals remembered: far more than a misconfigured cluster produces.
 const REFUSALS_MAX: usize = 256;
-/// Beyond those, one line is logged in this time.
+/// Beyond that limit, one line is logged per period.
 const OVERFLOW_PERIOD: Duration = Duration::from_secs(60);
 
-/// Who was refused, as far as he says. Members of several clusters may share a machine.
+/// The claimed identity of a refused peer. Members of several clusters may share a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Caller {
-    /// Where he calls from.
+    /// Its source address.
     pub(super) address: IpAddr,
-    /// The node that he says he is; 0 if he has not come to say it.
+    /// Its claimed member id; 0 if the handshake failed earlier.
     pub(super) node: u64,
-    /// The cluster that he says he belongs to; 0 as well.
+    /// Its claimed cluster id; 0 likewise.
     pub(super) cluster: u64,
 }
 
@@ -29,15 +29,15 @@ pub(super) struct Refusals(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
-    /// By who and why: how often it came after the line about it.
+    /// Repetitions since the logged line, by peer and reason.
     logged: BTreeMap<(Caller, String), u64>,
-    /// Refusals since the last line, once there is no room to remember more.
+    /// Refusals since the last line, once `logged` is full.
     overflown: u64,
     overflow_logged: Option<Instant>,
 }
 
 impl Refusals {
-    /// A peer was refused; the line to log, if any.
+    /// Records a refusal. Returns the line to log, if any.
     pub(super) fn refused(&self, caller: Caller, reason: &str, now: Instant) -> Option<String> {
         let known = &mut *self.0.lock();
         let refusal = (caller, reason.to_owned());
@@ -64,8 +64,8 @@ impl Refusals {
         Some(format!("{line} ({count} such since the last line)"))
     }
 
-    /// A peer was let in: what is wrong with it later is news. The line that ends what was said of it, if
-    /// anything was.
+    /// Records that a peer was accepted, so that later refusals are logged again. Returns a summary line if it had been
+    /// refused.
     pub(super) fn admitted(&self, caller: Caller) -> Option<String> {
         let logged = &mut self.0.lock().logged;
         let mut count = 0;
@@ -78,7 +78,7 @@ impl Refusals {
         });
         let Caller { address, node, .. } = caller;
         (count > 0).then(|| {
-            format!("a connection of node {node} from {address} is let in after {count} refusals")
+            format!("a connection of node {node} from {address} was accepted after {count} refusals")
         })
     }
 }
@@ -98,14 +98,14 @@ mod tests {
     }
 
     #[test]
-    fn each_peer_and_reason_is_logged_once_until_the_peer_is_let_in() {
+    fn logs_each_peer_and_reason_once_until_accepted() {
         let (refusals, now) = (Refusals::default(), Instant::now());
         let refused = |node, reason: &str| refusals.refused(caller(node), reason, now);
         let line = refused(2, "another token").unwrap();
         assert!(line.contains("node 2") && line.contains("another token"));
         for _ in 0..3 {
             assert_eq!(refused(2, "another token"), None);
-            // Peers that are refused in turns are each logged once as well.
+            // Alternating peers are also logged once each.
             let is_first = refused(3, "removed").is_some();
             assert!(!is_first || refused(3, "removed").is_none());
         }
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn members_of_one_machine_are_told_apart_by_number_and_cluster() {
+    fn peers_on_one_host_are_distinguished() {
         let (refusals, now) = (Refusals::default(), Instant::now());
         let other_cluster = Caller {
             cluster: 8,
@@ -138,13 +138,13 @@ mod tests {
                 assert_eq!(line.is_some(), round == 0, "{caller:?}");
             }
         }
-        // One that belongs here does not make the others news again.
+        // Accepting one peer does not reset the others.
         refusals.admitted(caller(2));
         assert_eq!(refusals.refused(other_cluster, "another token", now), None);
     }
 
     #[test]
-    fn made_up_names_do_not_flood_the_log() {
+    fn forged_ids_do_not_flood_the_log() {
         let refusals = Refusals::default();
         let start = Instant::now();
         let lines = |names: std::ops::Range<u64>, now| {

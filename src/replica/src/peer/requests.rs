@@ -1,7 +1,7 @@
-//! Requests that this node makes of one member, over a connection of their own that is made when the first one
-//! comes. Many are in flight at once, told apart by number; the answers come in any order.
+//! Requests to one member, over a dedicated connection that opens on first use. Requests are numbered and pipelined;
+//! responses arrive in any order.
 
-use super::frame::{self, ANSWER, FRAME_BYTES_MAX, REQUEST};
+use super::frame::{self, RESPONSE, FRAME_BYTES_MAX, REQUEST};
 use super::handshake::Refused;
 use super::route::Destination;
 use super::settings::Settings;
@@ -15,38 +15,38 @@ use tokio::io::AsyncRead;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-/// Requests that wait for one member to be connected, or for room; clients in flight are bounded above this.
+/// Capacity of the queue of unsent requests. Client concurrency is limited by a higher layer.
 pub(super) const CALLS_MAX: usize = 16_384;
-/// Places of them that writes of clients leave to renewals, heartbeats and administrators.
+/// Queue slots that client writes leave free for renewals, heartbeats and administration.
 pub(super) const CALLS_RESERVED: usize = CALLS_MAX / 8;
-/// Requests written at once.
+/// Maximum requests per write.
 const BATCH_MAX: usize = 1024;
-/// Requests of one connection that are not answered; more wait.
+/// Maximum unanswered requests per connection.
 const IN_FLIGHT_MAX: usize = 16_384;
 
-/// Why a request has no answer.
+/// Why a request got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// It never left this node.
+    /// Not sent: there is no connection.
     #[error("the member cannot be reached")]
     NotSent,
-    /// It never left this node: too many wait already.
-    #[error("too many requests wait for the member")]
+    /// Not sent: the queue is full.
+    #[error("too many requests are queued for the member")]
     Overloaded,
     /// It may have arrived.
-    #[error("the connection broke before the answer")]
+    #[error("the connection broke before the response")]
     Unknown,
 }
 
-pub(super) type AnswerTx = oneshot::Sender<Result<Bytes, RequestError>>;
+pub(super) type ResponseTx = oneshot::Sender<Result<Bytes, RequestError>>;
 
 /// One request.
 pub(super) struct Call {
     pub(super) request: Bytes,
-    pub(super) answer_tx: AnswerTx,
+    pub(super) response_tx: ResponseTx,
 }
 
-/// What the task works with.
+/// The state of the request task.
 pub(super) struct Requests {
     pub(super) node_id: u64,
     pub(super) settings: Arc<Settings>,
@@ -56,12 +56,12 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    /// Works until told to stop.
+    /// Runs until stopped.
     pub(super) async fn run(mut self) {
         let stop = self.stop.clone();
         let mut calls = Vec::new();
         loop {
-            // Connecting is worth while once somebody asks.
+            // Connect only once there is a request.
             let count = tokio::select! {
                 () = stop.cancelled() => return,
                 count = self.calls_rx.recv_many(&mut calls, BATCH_MAX) => count,
@@ -83,8 +83,8 @@ impl Requests {
         }
     }
 
-    /// Connects and works until the connection ends. What was written and not answered is unknown then; what
-    /// is left in `calls` was not sent.
+    /// Connects and serves until the connection ends. Unanswered requests then have an unknown outcome; those left in
+    /// `calls` were not sent.
     async fn serve(&mut self, calls: &mut Vec<Call>) -> Refused {
         let connecting = self
             .destination
@@ -123,16 +123,16 @@ impl Requests {
             let is_gathering = !calls.is_empty();
             let has_room = is_sent && !is_gathering && in_flight.calls.len() < IN_FLIGHT_MAX;
             tokio::select! {
-                // Beside the answers: a member that cannot get rid of them takes no more requests.
+                // Write while reading: a member that cannot send its responses stops reading requests.
                 sent = frame::send_on(&mut outgoing, &mut buffer), if !is_sent => match sent {
                     Ok(()) => is_sent = true,
                     Err(error) => return error,
                 },
                 () = &mut revoked => {
-                    return io::Error::other("the member's certificate was taken back");
+                    return io::Error::other("the member's certificate was revoked");
                 }
-                answer = reader.answer(&mut incoming) => match answer {
-                    Ok(Some((number, answer))) => in_flight.answer(number, answer),
+                response = reader.response(&mut incoming) => match response {
+                    Ok(Some((number, response))) => in_flight.response(number, response),
                     Ok(None) => return io::ErrorKind::UnexpectedEof.into(),
                     Err(error) => return error,
                 },
@@ -142,7 +142,7 @@ impl Requests {
                     }
                     gathers = true;
                 }
-                // A woken task runs next. Those that are ready, too, may bring requests for the same write.
+                // Yield, so that other ready tasks can add requests to the same write.
                 () = tokio::task::yield_now(), if is_gathering => {}
             }
         }
@@ -151,56 +151,56 @@ impl Requests {
 
 fn refuse(calls: &mut Vec<Call>) {
     for call in calls.drain(..) {
-        let _ = call.answer_tx.send(Err(RequestError::NotSent));
+        let _ = call.response_tx.send(Err(RequestError::NotSent));
     }
 }
 
 #[derive(Default)]
 struct InFlight {
-    calls: HashMap<u64, AnswerTx>,
+    calls: HashMap<u64, ResponseTx>,
     last: u64,
 }
 
 impl InFlight {
     fn add(&mut self, call: Call, buffer: &mut BytesMut) {
-        if call.answer_tx.is_closed() {
+        if call.response_tx.is_closed() {
             return;
         }
         self.last += 1;
         frame::put_numbered(buffer, REQUEST, self.last, &call.request);
-        self.calls.insert(self.last, call.answer_tx);
+        self.calls.insert(self.last, call.response_tx);
     }
 
-    fn answer(&mut self, number: u64, answer: Bytes) {
-        if let Some(answer_tx) = self.calls.remove(&number) {
-            // Whoever asked may have given up.
-            let _ = answer_tx.send(Ok(answer));
+    fn response(&mut self, number: u64, response: Bytes) {
+        if let Some(response_tx) = self.calls.remove(&number) {
+            // The caller may have given up.
+            let _ = response_tx.send(Ok(response));
         }
     }
 
     fn fail(self) {
-        for (_, answer_tx) in self.calls {
-            let _ = answer_tx.send(Err(RequestError::Unknown));
+        for (_, response_tx) in self.calls {
+            let _ = response_tx.send(Err(RequestError::Unknown));
         }
     }
 }
 
-/// Reads answers; holds a frame that has arrived in part, so that waiting for more may be cancelled.
+/// Reads responses. Keeps a partial frame, so reading is cancel-safe.
 #[derive(Default)]
 struct Reader {
     partial: frame::Partial,
 }
 
 impl Reader {
-    async fn answer<R>(&mut self, stream: &mut R) -> io::Result<Option<(u64, Bytes)>>
+    async fn response<R>(&mut self, stream: &mut R) -> io::Result<Option<(u64, Bytes)>>
     where
         R: AsyncRead + Unpin,
     {
         let Some(frame) = self.partial.read(stream, FRAME_BYTES_MAX).await? else {
             return Ok(None);
         };
-        if frame.kind != ANSWER {
-            return Err(frame::malformed("a frame that is no answer"));
+        if frame.kind != RESPONSE {
+            return Err(frame::malformed("expected a response frame"));
         }
         frame::numbered(frame.body).map(Some)
     }

@@ -1,6 +1,6 @@
-//! The peer port: accepts, lets each peer prove itself, and takes what it came to bring.
+//! The peer port: accepts connections, authenticates them, and serves each according to its purpose.
 
-use super::frame::{self, ANSWER, FRAME_BYTES_MAX, JOIN, JOINED, MESSAGES, REQUEST};
+use super::frame::{self, RESPONSE, FRAME_BYTES_MAX, JOIN, JOINED, MESSAGES, REQUEST};
 use super::handshake::{self, Hello, Refused};
 use super::incoming::Incoming;
 use super::link::HANDSHAKE_TIME;
@@ -8,7 +8,7 @@ use super::links::Links;
 use super::refusals::{Caller, Refusals};
 use super::settings::Settings;
 use super::{Answer, Host, LOG_TARGET, snapshot};
-use crate::shortage::accept_failed;
+use crate::accept_errors::accept_failed;
 use crate::socket::{Socket, prepare};
 use bytes::{Bytes, BytesMut};
 use consensus::PeerHandle;
@@ -25,11 +25,11 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Requests of one member that are being answered; the next wait in its socket.
-const ANSWERING_MAX: usize = 16_384;
-/// Nodes that may ask to join at once; the group changes by one at a time.
+/// Maximum concurrent requests per member. Further ones wait in the socket.
+const REQUESTS_IN_FLIGHT_MAX: usize = 16_384;
+/// Maximum concurrent join requests. Membership changes one member at a time.
 const JOINING_MAX: usize = 8;
-/// Snapshots that may arrive at once: there is one state to put one in the place of.
+/// Maximum concurrent incoming snapshots. There is only one state to replace.
 const SNAPSHOTS_MAX: usize = 1;
 
 pub(super) struct Server {
@@ -58,7 +58,7 @@ struct Shared {
 }
 
 impl Server {
-    /// Accepts until told to stop.
+    /// Accepts connections until stopped.
     pub(super) async fn run(self, listener: TcpListener) {
         let shared = Arc::new(Shared {
             settings: self.settings,
@@ -96,19 +96,19 @@ impl Server {
 
 impl Shared {
     async fn serve(&self, stream: TcpStream, address: IpAddr) {
-        // From before the host is asked: a change meanwhile asks it again.
+        // Subscribe before admission, so that a concurrent membership change triggers another check.
         let mut members_changes = self.members_changes.clone();
         members_changes.mark_unchanged();
-        let Some((mut stream, hello, purpose)) = self.greet(stream, address).await else {
+        let Some((mut stream, hello, purpose)) = self.authenticate(stream, address).await else {
             return;
         };
         let mut revoked = self.settings.revocation(&stream);
         let ended = tokio::select! {
-            ended = self.take(purpose, &mut stream, &hello) => ended,
+            ended = self.dispatch(purpose, &mut stream, &hello) => ended,
             () = &mut revoked => {
                 return self.refused(self.member(address, hello.from), REVOKED);
             }
-            reason = self.unwanted(purpose, &hello, &mut members_changes) => {
+            reason = self.admission_revoked(purpose, &hello, &mut members_changes) => {
                 return self.refused(self.member(address, hello.from), &reason);
             }
         };
@@ -117,10 +117,10 @@ impl Shared {
         }
     }
 
-    /// Lets a peer say and prove who it is; `None` if it is not let in.
-    async fn greet(&self, stream: TcpStream, address: IpAddr) -> Option<(Socket, Hello, Purpose)> {
-        // Without a place the connection is closed at once: its owner tries again.
-        let _place = self.incoming.stranger(address)?;
+    /// Performs the handshake; `None` if the peer is rejected.
+    async fn authenticate(&self, stream: TcpStream, address: IpAddr) -> Option<(Socket, Hello, Purpose)> {
+        // At the limit, close the connection at once; the peer retries.
+        let _permit = self.incoming.unauthenticated(address)?;
         let greeting = async {
             prepare(&stream, self.settings.dead_after)?;
             let tls = self.settings.tls.as_ref();
@@ -134,7 +134,7 @@ impl Shared {
                     tls.check(certificate.as_ref(), hello.from)?;
                 }
                 match purpose {
-                    // A node that joins is no member yet.
+                    // A joining server is not a member yet.
                     Purpose::Join => Ok(()),
                     _ => self.host.admit(hello),
                 }
@@ -148,14 +148,14 @@ impl Shared {
         };
         let refused = match timeout(HANDSHAKE_TIME, greeting).await {
             Ok(Ok((stream, hello, purpose))) => {
-                // Who may ask to join is not admitted yet.
+                // Being allowed to request a join is not admission.
                 if purpose != Purpose::Join {
                     self.admitted(self.member(address, hello.from));
                 }
                 return Some((stream, hello, purpose));
             }
             Ok(Err(refused)) => refused,
-            Err(_) => Refused::ByUs("the handshake took too long".to_owned()),
+            Err(_) => Refused::ByUs("the handshake timed out".to_owned()),
         };
         let (node, cluster, reason) = match refused {
             Refused::Visitor {
@@ -174,7 +174,7 @@ impl Shared {
         None
     }
 
-    /// A caller who has proved that he is of this cluster.
+    /// An authenticated caller from this cluster.
     fn member(&self, address: IpAddr, node: u64) -> Caller {
         Caller {
             address,
@@ -195,31 +195,31 @@ impl Shared {
         }
     }
 
-    /// Takes what a member came to bring.
-    async fn take(&self, purpose: Purpose, stream: &mut Socket, hello: &Hello) -> io::Result<()> {
+    /// Serves an authenticated connection.
+    async fn dispatch(&self, purpose: Purpose, stream: &mut Socket, hello: &Hello) -> io::Result<()> {
         match purpose {
             Purpose::Messages => {
-                let place = self.incoming.member(hello.from, purpose);
+                let permit = self.incoming.member(hello.from, purpose);
                 tokio::select! {
                     ended = self.messages(stream, hello) => ended,
-                    () = place.replaced() => Ok(()),
+                    () = permit.replaced() => Ok(()),
                 }
             }
             Purpose::Requests => {
-                let place = self.incoming.member(hello.from, purpose);
+                let permit = self.incoming.member(hello.from, purpose);
                 tokio::select! {
                     ended = self.requests(stream, hello) => ended,
-                    () = place.replaced() => Ok(()),
+                    () = permit.replaced() => Ok(()),
                 }
             }
             Purpose::Join => {
-                let place = self.joining.try_acquire();
-                let _place = place.map_err(|_| io::Error::other("too many nodes ask to join"))?;
+                let permit = self.joining.try_acquire();
+                let _permit = permit.map_err(|_| io::Error::other("too many join requests"))?;
                 self.join(stream).await
             }
             Purpose::Snapshot => {
-                let Ok(_place) = self.snapshots.try_acquire() else {
-                    return snapshot::refuse(stream, "another snapshot is arriving").await;
+                let Ok(_permit) = self.snapshots.try_acquire() else {
+                    return snapshot::refuse(stream, "another snapshot is being received").await;
                 };
                 snapshot::receive(stream, hello.from, &self.state, &self.inbox).await
             }
@@ -228,15 +228,15 @@ impl Shared {
         }
     }
 
-    /// Waits until the host does not admit the member any more; says why.
-    async fn unwanted(
+    /// Waits until the host no longer admits the member, and returns the reason.
+    async fn admission_revoked(
         &self,
         purpose: Purpose,
         hello: &Hello,
         members_changes: &mut watch::Receiver<()>,
     ) -> String {
         if purpose == Purpose::Join {
-            // It was not asked: this node is no member yet.
+            // A joining server was never admitted.
             return std::future::pending().await;
         }
         loop {
@@ -254,7 +254,7 @@ impl Shared {
         let mut stream = frame::buffered(stream);
         while let Some(frame) = frame::read(&mut stream, FRAME_BYTES_MAX).await? {
             if frame.kind != MESSAGES {
-                return Err(frame::malformed("a frame that holds no messages"));
+                return Err(frame::malformed("expected a message frame"));
             }
             let messages = frame::messages(&frame.body, hello.from)?;
             if self.inbox.deliver(messages).await.is_err() {
@@ -268,24 +268,24 @@ impl Shared {
         let (incoming, mut outgoing) = stream.split();
         let mut incoming = frame::buffered(incoming);
         let mut partial = frame::Partial::default();
-        let mut answering = FuturesUnordered::new();
+        let mut in_flight = FuturesUnordered::new();
         let mut buffer = BytesMut::new();
         loop {
-            let has_room = answering.len() < ANSWERING_MAX;
+            let has_room = in_flight.len() < REQUESTS_IN_FLIGHT_MAX;
             tokio::select! {
                 frame = partial.read(&mut incoming, FRAME_BYTES_MAX), if has_room => {
                     let Some(frame) = frame? else { return Ok(()) };
                     if frame.kind != REQUEST {
-                        return Err(frame::malformed("a frame that is no request"));
+                        return Err(frame::malformed("expected a request frame"));
                     }
                     let (number, request) = frame::numbered(frame.body)?;
-                    answering.push(numbered(number, self.host.request(hello.from, request)));
+                    in_flight.push(numbered(number, self.host.request(hello.from, request)));
                 }
-                Some((number, answer)) = answering.next() => {
-                    frame::put_numbered(&mut buffer, ANSWER, number, &answer);
-                    // What else is ready leaves in the same write.
-                    while let Some(Some((number, answer))) = futures::FutureExt::now_or_never(answering.next()) {
-                        frame::put_numbered(&mut buffer, ANSWER, number, &answer);
+                Some((number, response)) = in_flight.next() => {
+                    frame::put_numbered(&mut buffer, RESPONSE, number, &response);
+                    // Send all other ready responses in the same write.
+                    while let Some(Some((number, response))) = futures::FutureExt::now_or_never(in_flight.next()) {
+                        frame::put_numbered(&mut buffer, RESPONSE, number, &response);
                     }
                     frame::send(&mut outgoing, &buffer).await?;
                     buffer.clear();
@@ -297,31 +297,31 @@ impl Shared {
     async fn join(&self, stream: &mut Socket) -> io::Result<()> {
         let read = timeout(
             HANDSHAKE_TIME,
-            frame::read(stream, frame::STRANGER_BYTES_MAX),
+            frame::read(stream, frame::HANDSHAKE_BYTES_MAX),
         );
         let frame = read
             .await
             .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
         let Some(frame) = frame.filter(|frame| frame.kind == JOIN) else {
-            return Err(frame::malformed("no request to join"));
+            return Err(frame::malformed("expected a join request"));
         };
-        let answer = self.host.join(frame.body).await;
+        let response = self.host.join(frame.body).await;
         let mut buffer = BytesMut::new();
-        frame::put(&mut buffer, JOINED, &answer);
+        frame::put(&mut buffer, JOINED, &response);
         frame::send(stream, &buffer).await
     }
 }
 
-/// Why a member is let go whose certificate was good when it came.
-const REVOKED: &str = "its certificate was taken back";
+/// The reason logged when a connected member's certificate is revoked.
+const REVOKED: &str = "its certificate was revoked";
 
-/// Waits for an answer. One that fits into no frame would end the connection, and with it whatever else is under way
-/// there, so it is left out: the member that asked reads that as "unknown".
-async fn numbered(number: u64, answer: Answer) -> (u64, Bytes) {
-    let answer = answer.await;
-    if answer.len() > frame::ANSWER_BYTES_MAX {
-        log::warn!(target: super::LOG_TARGET, "an answer of {} bytes is too long for a member", answer.len());
+/// Awaits a response. One that exceeds the frame limit would break the connection and all its requests, so it is
+/// replaced by an empty one, which the caller treats as an unknown outcome.
+async fn numbered(number: u64, response: Answer) -> (u64, Bytes) {
+    let response = response.await;
+    if response.len() > frame::RESPONSE_BYTES_MAX {
+        log::warn!(target: super::LOG_TARGET, "a response of {} bytes exceeds the peer frame limit", response.len());
         return (number, Bytes::new());
     }
-    (number, answer)
+    (number, response)
 }

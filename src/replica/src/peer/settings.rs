@@ -1,4 +1,4 @@
-//! What the transport is told, and the times it keeps.
+//! Transport settings.
 
 use crate::ClusterToken;
 use crate::encryption::{Encryption, Revocation};
@@ -6,33 +6,33 @@ use crate::socket::Socket;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Who this node is to its peers, and the bounds of its links.
+/// This member's identity and the limits of its links.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// This member.
+    /// This member's id.
     pub node_id: u64,
-    /// The cluster.
+    /// The cluster id.
     pub cluster_id: u64,
-    /// What members prove to each other.
+    /// The shared secret that authenticates members.
     pub token: ClusterToken,
-    /// The certificates of members; without them the links are plain.
+    /// TLS for the links; plain TCP if `None`.
     pub tls: Option<Arc<dyn Encryption>>,
-    /// The data directory.
+    /// The id of the data directory.
     pub instance: [u8; 16],
-    /// How often the directory was started.
+    /// How often the directory has been started.
     pub incarnation: u64,
-    /// Random number of this run.
+    /// The random id of this run.
     pub boot: u64,
-    /// Bytes of messages that wait for one member; more are dropped.
+    /// Maximum bytes queued for one member; further messages are dropped.
     pub queue_bytes_max: usize,
     /// Rate at which a snapshot is sent.
     pub snapshot_bytes_per_second: u64,
-    /// Silence of the network after which a connection is given up: about an election timeout.
+    /// How long a connection may be unresponsive before it is closed: about an election timeout.
     pub dead_after: Duration,
 }
 
 impl Settings {
-    /// Resolves when the certificate at the other end of a connection is taken back while it lasts. Cancel-safe.
+    /// Resolves when the peer's certificate is revoked. Cancel-safe.
     pub(super) fn revocation(&self, socket: &Socket) -> Revocation {
         match &self.tls {
             Some(tls) => tls.revocation(socket),
@@ -44,7 +44,7 @@ impl Settings {
 /// Random bytes of the operating system, for nonces and identities.
 ///
 /// # Errors
-/// When the system has none to give.
+/// If the system's random number generator fails.
 pub fn random<const N: usize>() -> std::io::Result<[u8; N]> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(std::io::Error::other)?;

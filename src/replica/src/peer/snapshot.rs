@@ -1,5 +1,5 @@
-//! Snapshots between members, each on a connection of its own, so that it does not stand in the way of the log.
-//! The sender keeps to a rate; the receiver writes to a place beside its state and answers when the whole is taken.
+//! Snapshot transfer between members, on a dedicated connection so that it does not delay log replication. The sender
+//! is rate-limited; the receiver stages the snapshot next to its state and responds once it is installed.
 
 use super::frame::{self, CHUNK, FRAME_BYTES_MAX, SNAPSHOT, TAKEN};
 use super::handshake::Refused;
@@ -23,16 +23,16 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
-/// Chunks read ahead of the network, and chunks that wait for the disk of the receiver.
+/// Chunks buffered between disk and network, on each side.
 const CHUNKS_AHEAD: usize = 4;
-/// A transfer in which nothing moves for this long is given up.
+/// A transfer without progress for this long is aborted.
 pub(super) const STALL_TIME: Duration = Duration::from_secs(30);
-/// What the receiver may take to verify, make durable and install the whole.
+/// Time for the receiver to verify, sync and install the snapshot.
 const INSTALL_TIME: Duration = Duration::from_secs(300);
-/// What a sender may take to see an answer that comes before it has sent all, and to close.
+/// Time for the sender to read an early response and close.
 const CLOSE_TIME: Duration = Duration::from_secs(5);
 
-/// How far the transfers under way are: bytes sent and bytes in all, by receiver.
+/// Progress of running transfers by receiver: bytes sent and total bytes.
 #[derive(Debug, Default)]
 pub(super) struct Transfers(Mutex<BTreeMap<u64, (u64, u64)>>);
 
@@ -42,12 +42,12 @@ impl Transfers {
     }
 
     fn set(&self, node_id: u64, sent: u64, total: u64) {
-        // The total is an estimate; a bar that goes beyond its end helps nobody.
+        // The total is an estimate; never report more than 100%.
         self.0.lock().insert(node_id, (sent, total.max(sent)));
     }
 }
 
-/// Why a snapshot did not arrive.
+/// Why a transfer failed.
 #[derive(Debug, thiserror::Error)]
 enum SendError {
     #[error("{0}")]
@@ -56,11 +56,11 @@ enum SendError {
     Io(#[from] io::Error),
     #[error("read the state: {0}")]
     Read(#[from] storage::Error),
-    #[error("the member did not take it: {0}")]
-    NotTaken(String),
+    #[error("the member rejected it: {0}")]
+    Rejected(String),
 }
 
-/// One snapshot on its way.
+/// One outgoing snapshot.
 pub(super) struct Outgoing {
     pub(super) node_id: u64,
     pub(super) destination: Destination,
@@ -72,8 +72,8 @@ pub(super) struct Outgoing {
 }
 
 impl Outgoing {
-    /// Sends it, and reports how that ended in any case: without a word the leader would send nothing more to
-    /// the member for a long time.
+    /// Sends the snapshot and always reports the result. Otherwise the leader would pause replication to the member for
+    /// a long time.
     pub(super) async fn run(self) {
         let (node_id, inbox) = (self.node_id, self.inbox.clone());
         let transfers = Arc::clone(&self.transfers);
@@ -106,26 +106,26 @@ impl Outgoing {
             .connect(&self.settings, self.node_id, purpose)
             .await?;
         let (mut incoming, mut outgoing) = stream.split();
-        let mut answer = pin!(frame::read(&mut incoming, FRAME_BYTES_MAX));
-        let (answer, bytes) = tokio::select! {
-            // The receiver may say no at any time, and says why.
-            answer = &mut answer => (answer?, 0),
+        let mut response = pin!(frame::read(&mut incoming, FRAME_BYTES_MAX));
+        let (response, bytes) = tokio::select! {
+            // The receiver may reject it at any time.
+            response = &mut response => (response?, 0),
             sent = self.send_chunks(&mut outgoing) => {
                 let bytes = sent?;
-                let answer = timeout(INSTALL_TIME, answer).await;
-                (answer.map_err(|_| stalled())??, bytes)
+                let response = timeout(INSTALL_TIME, response).await;
+                (response.map_err(|_| stalled())??, bytes)
             }
         };
-        let answer = answer.filter(|frame| frame.kind == TAKEN);
-        let answer = answer.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
-        let taken: SnapshotTaken = frame::decode(answer.body)?;
+        let response = response.filter(|frame| frame.kind == TAKEN);
+        let response = response.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
+        let taken: SnapshotTaken = frame::decode(response.body)?;
         match taken.refused.is_empty() {
             true => Ok(bytes),
-            false => Err(SendError::NotTaken(taken.refused)),
+            false => Err(SendError::Rejected(taken.refused)),
         }
     }
 
-    /// Sends the message and the chunks; returns the bytes of these.
+    /// Sends the Raft message and the chunks. Returns the chunks' total size.
     async fn send_chunks(self, outgoing: &mut WriteHalf<'_>) -> Result<u64, SendError> {
         let mut buffer = BytesMut::new();
         frame::put(&mut buffer, SNAPSHOT, &self.message.encode());
@@ -135,41 +135,41 @@ impl Outgoing {
         let snapshot = self.snapshot;
         let reading = tokio::task::spawn_blocking(move || {
             for chunk in snapshot.chunks() {
-                // The transfer has ended when nobody takes the chunk.
+                // The transfer has ended if the receiver is gone.
                 if chunks_tx.blocking_send(chunk).is_err() {
                     return;
                 }
             }
         });
-        let mut pace = Pace::new(self.settings.snapshot_bytes_per_second);
+        let mut limiter = RateLimiter::new(self.settings.snapshot_bytes_per_second);
         while let Some(chunk) = chunks_rx.recv().await {
             let chunk = chunk?;
-            pace.wait(chunk.len()).await;
+            limiter.wait(chunk.len()).await;
             buffer.clear();
             frame::put(&mut buffer, CHUNK, &chunk);
             let writing = timeout(STALL_TIME, frame::send(outgoing, &buffer));
             writing.await.map_err(|_| stalled())??;
-            self.transfers.set(self.node_id, pace.bytes, total);
+            self.transfers.set(self.node_id, limiter.bytes, total);
         }
         reading.await.map_err(io::Error::other)?;
-        Ok(pace.bytes)
+        Ok(limiter.bytes)
     }
 }
 
 fn stalled() -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, "nothing moved for too long")
+    io::Error::new(io::ErrorKind::TimedOut, "the transfer stalled")
 }
 
-/// Keeps a sender to a rate: sends ahead by one chunk, then waits until the time for what was sent is over.
-struct Pace {
+/// Limits the send rate, allowing a burst of one chunk.
+struct RateLimiter {
     started: Instant,
     bytes: u64,
     bytes_per_second: u64,
 }
 
-impl Pace {
-    fn new(bytes_per_second: u64) -> Pace {
-        Pace {
+impl RateLimiter {
+    fn new(bytes_per_second: u64) -> RateLimiter {
+        RateLimiter {
             started: Instant::now(),
             bytes: 0,
             bytes_per_second: bytes_per_second.max(1),
@@ -193,11 +193,11 @@ pub(super) async fn receive(
     let head = timeout(STALL_TIME, frame::read(stream, FRAME_BYTES_MAX));
     let head = head.await.map_err(|_| stalled())??;
     let Some(head) = head.filter(|frame| frame.kind == SNAPSHOT) else {
-        return Err(frame::malformed("no snapshot"));
+        return Err(frame::malformed("expected a snapshot frame"));
     };
     let message = Message::decode(&head.body).map_err(io::Error::other)?;
     if message.from() != from {
-        return Err(frame::malformed("a snapshot in the name of another member"));
+        return Err(frame::malformed("snapshot claims to be from another member"));
     }
     let refused = match stage(stream, state.clone()).await {
         Ok(staged) => match inbox.install(message, staged).await {
@@ -208,19 +208,19 @@ pub(super) async fn receive(
         Err(StageError::Refused(reason)) => reason,
     };
     if !refused.is_empty() {
-        log::warn!(target: super::LOG_TARGET, "a snapshot of node {from} was not taken: {refused}");
+        log::warn!(target: super::LOG_TARGET, "rejected a snapshot from node {from}: {refused}");
     }
-    answer(stream, refused).await
+    respond(stream, refused).await
 }
 
-/// Tells a sender that its snapshot is not wanted now.
+/// Rejects a snapshot without reading it.
 pub(super) async fn refuse(stream: &mut Socket, reason: &str) -> io::Result<()> {
-    answer(stream, reason.to_owned()).await
+    respond(stream, reason.to_owned()).await
 }
 
-/// Answers, and waits until the sender has closed: closed earlier, over chunks not read, the connection would be
-/// reset, and the answer lost.
-async fn answer(stream: &mut Socket, refused: String) -> io::Result<()> {
+/// Responds, then waits for the sender to close. Closing with unread chunks would reset the connection and lose the
+/// response.
+async fn respond(stream: &mut Socket, refused: String) -> io::Result<()> {
     frame::write(stream, TAKEN, &SnapshotTaken { refused }).await?;
     stream.shutdown().await?;
     let mut sink = tokio::io::sink();
@@ -239,7 +239,7 @@ impl From<io::Error> for StageError {
     }
 }
 
-/// Writes the chunks to a place beside the state, on a thread that may block on the disk.
+/// Stages the chunks next to the state, on a blocking thread.
 async fn stage(stream: &mut Socket, state: StateStore) -> Result<StagedSnapshot, StageError> {
     let (chunks_tx, mut chunks_rx) = mpsc::channel::<Bytes>(CHUNKS_AHEAD);
     let writing = tokio::task::spawn_blocking(move || {
@@ -253,10 +253,10 @@ async fn stage(stream: &mut Socket, state: StateStore) -> Result<StagedSnapshot,
         let read = timeout(STALL_TIME, frame::read(stream, FRAME_BYTES_MAX));
         let frame = read.await.map_err(|_| stalled())??;
         let Some(frame) = frame.filter(|frame| frame.kind == CHUNK) else {
-            return Err(frame::malformed("a snapshot that ends early").into());
+            return Err(frame::malformed("truncated snapshot").into());
         };
         let is_last = storage::is_last_chunk(&frame.body);
-        // When the writer has given up, its reason comes below.
+        // If the writer failed, its error is collected below.
         if chunks_tx.send(frame.body).await.is_err() || is_last {
             break;
         }
@@ -268,7 +268,7 @@ async fn stage(stream: &mut Socket, state: StateStore) -> Result<StagedSnapshot,
     }
 }
 
-/// An error and what is behind it, in one line.
+/// An error and its causes on one line.
 fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

@@ -1,4 +1,4 @@
-//! Two transports in one process, and strangers at the door.
+//! Two transports in one process, and unauthenticated peers.
 
 use super::frame;
 use super::*;
@@ -16,22 +16,22 @@ mod fuzz;
 mod hostile;
 mod slow;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Echoes requests behind the number of who asked; admits all but those that were removed.
+/// Echoes requests, prefixed with the sender's id. Admits all but removed members.
 #[derive(Default)]
 struct Echo {
     seen: Mutex<Vec<Bytes>>,
     removed: Mutex<BTreeSet<u64>>,
-    /// How often it was asked to admit somebody.
+    /// The number of admission checks.
     asked: AtomicU64,
 }
 
 impl Host for Echo {
-    fn admit(&self, hello: &Hello) -> Result<(), Unwelcome> {
+    fn admit(&self, hello: &Hello) -> Result<(), HandshakeRejection> {
         self.asked.fetch_add(1, Ordering::Relaxed);
         match self.removed.lock().contains(&hello.from) {
-            true => Err(Unwelcome {
+            true => Err(HandshakeRejection {
                 reason: format!("node {} was removed", hello.from),
                 dismissal: Some(Dismissal::Removed),
             }),
@@ -66,7 +66,7 @@ async fn until(what: &str, condition: impl Fn() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, waiting).await.expect(what);
+    timeout(TIMEOUT, waiting).await.expect(what);
 }
 
 fn settings(node_id: u64) -> Settings {
@@ -126,7 +126,7 @@ impl End {
         let answer = self
             .transport
             .request(to, Priority::Ordinary, Bytes::from(text));
-        timeout(PATIENCE, answer)
+        timeout(TIMEOUT, answer)
             .await
             .expect("in time")
             .expect("an answer")
@@ -141,7 +141,7 @@ fn heartbeat(from: u64, to: u64, term: u64) -> Message {
 }
 
 async fn received(end: &mut End) -> Vec<Message> {
-    let batch = timeout(PATIENCE, end.inbox.next_batch()).await;
+    let batch = timeout(TIMEOUT, end.inbox.next_batch()).await;
     batch.expect("in time").expect("the transport lives")
 }
 
@@ -163,7 +163,7 @@ async fn messages_arrive_in_order_and_in_batches() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_link_comes_back_when_the_member_does() {
+async fn link_reconnects_when_member_returns() {
     let (one, two) = (end(settings(1)), end(settings(2)));
     one.knows(2, &two);
     one.link_is(|state| *state == LinkState::Connected).await;
@@ -188,7 +188,7 @@ async fn a_link_comes_back_when_the_member_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_arrive_in_the_order_of_the_calls() {
+async fn requests_arrive_in_call_order() {
     let (one, two) = (end(settings(1)), end(settings(2)));
     one.knows(2, &two);
     let calls: Vec<_> = (0..500_u32)
@@ -201,7 +201,7 @@ async fn requests_arrive_in_the_order_of_the_calls() {
         })
         .collect();
     for (number, call) in calls.into_iter().enumerate() {
-        let answer = timeout(PATIENCE, call)
+        let answer = timeout(TIMEOUT, call)
             .await
             .expect("in time")
             .expect("an answer");
@@ -219,7 +219,7 @@ async fn requests_arrive_in_the_order_of_the_calls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_that_fits_into_no_frame_ends_only_its_request() {
+async fn oversized_response_fails_only_its_request() {
     let (one, other) = (end(settings(1)), end(settings(2)));
     one.knows(2, &other);
     let (long, short) = tokio::join!(one.request(2, "at length"), one.request(2, "short"));
@@ -228,9 +228,9 @@ async fn an_answer_that_fits_into_no_frame_ends_only_its_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_that_wait_for_a_member_leave_room_for_what_matters_more() {
+async fn full_queue_reserves_room_for_urgent_requests() {
     let one = end(settings(1));
-    // It accepts in the kernel alone, and says nothing.
+    // Only the kernel accepts the connection; nothing responds.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = silent.local_addr().expect("bound").to_string();
     one.transport.set_members(&BTreeMap::from([(2, address)]));
@@ -244,7 +244,7 @@ async fn writes_that_wait_for_a_member_leave_room_for_what_matters_more() {
     one.transport.shutdown().await;
 }
 
-/// How a link to node 2 fails when node 1 says this of itself.
+/// Why a link to member 2 fails when member 1 has these settings.
 async fn refusal(settings_of_one: Settings) -> String {
     let (one, mut two) = (end(settings_of_one), end(settings(2)));
     two.host.removed.lock().insert(9);
@@ -262,7 +262,7 @@ async fn refusal(settings_of_one: Settings) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_does_not_belong_is_refused_with_the_reason() {
+async fn foreign_peer_is_refused_with_reason() {
     let other_token = Settings {
         token: ClusterToken::new("another-token-than-theirs").expect("a token"),
         ..settings(1)
@@ -283,7 +283,7 @@ async fn who_does_not_belong_is_refused_with_the_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_other_end_must_be_the_member_that_was_meant() {
+async fn peer_must_be_the_expected_member() {
     let (one, two) = (end(settings(1)), end(settings(2)));
     one.knows(3, &two);
     one.link_is(|state| matches!(state, LinkState::Failed(_)))
@@ -298,15 +298,15 @@ async fn the_other_end_must_be_the_member_that_was_meant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strangers_are_let_go_and_members_served_meanwhile() {
+async fn garbage_connections_are_closed_while_members_are_served() {
     let (one, mut two) = (end(settings(1)), end(settings(2)));
-    let mut strangers = Vec::new();
+    let mut clients = Vec::new();
     for number in 0..20_u8 {
-        let mut stranger = TcpStream::connect(&two.address).await.expect("it listens");
+        let mut client = TcpStream::connect(&two.address).await.expect("it listens");
         let noise: Vec<u8> = (0..200).map(|at| number.wrapping_mul(31) ^ at).collect();
-        // A refused one is closed while it still speaks.
-        let _ = stranger.write_all(&noise).await;
-        strangers.push(stranger);
+        // A refused connection may be closed in the middle of the write.
+        let _ = client.write_all(&noise).await;
+        clients.push(client);
     }
     let mut huge = TcpStream::connect(&two.address).await.expect("it listens");
     huge.write_all(&[0xff; 8]).await.expect("sent");
@@ -314,18 +314,18 @@ async fn strangers_are_let_go_and_members_served_meanwhile() {
     one.link_is(|state| *state == LinkState::Connected).await;
     one.sender.send_all(vec![heartbeat(1, 2, 1)]);
     assert_eq!(received(&mut two).await.len(), 1);
-    for mut stranger in strangers.into_iter().chain([huge]) {
-        let mut said = Vec::new();
-        let end = timeout(PATIENCE, stranger.read_to_end(&mut said)).await;
-        assert!(end.is_ok(), "a stranger is still there");
-        assert!(said.len() < 200, "it is told little");
+    for mut client in clients.into_iter().chain([huge]) {
+        let mut output = Vec::new();
+        let end = timeout(TIMEOUT, client.read_to_end(&mut output)).await;
+        assert!(end.is_ok(), "the connection is still open");
+        assert!(output.len() < 200, "it is told little");
     }
     one.transport.shutdown().await;
     two.transport.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_speaks_only_for_itself() {
+async fn member_cannot_send_as_another() {
     let (one, mut two) = (end(settings(1)), end(settings(2)));
     one.knows(2, &two);
     one.link_is(|state| *state == LinkState::Connected).await;
@@ -358,12 +358,12 @@ async fn frames_are_read_whole_or_refused() {
         let bytes = [&length.to_le_bytes()[..], &[0; 200]].concat();
         let read = frame::read(&mut &bytes[..], 100).await;
         let error = read.expect_err("no frame").to_string();
-        assert!(error.contains("impossible length"), "{length}: {error}");
+        assert!(error.contains("invalid frame length"), "{length}: {error}");
     }
 }
 
 #[tokio::test]
-async fn a_damaged_frame_is_refused() {
+async fn corrupt_frame_is_refused() {
     let mut whole = bytes::BytesMut::new();
     frame::put_numbered(&mut whole, frame::REQUEST, 7, b"what was asked");
     for bit in 0..whole.len() * 8 {

@@ -38,17 +38,17 @@ pub(in crate::watch) fn puts(revisions: &[i64]) -> WatchResponse {
     }
 }
 
-/// Everything that is ready: the revision and how many changes it has.
-fn told(position: &mut Position) -> Vec<(i64, usize)> {
-    let count = |told| match told {
-        Told::Changes { revision, changes } => (revision, changes.len()),
-        Told::Compacted { from, until } => panic!("compacted from {from} to {until}"),
+/// Drains the buffered events as revision and number of changes.
+fn  match drain|event| match event(position: &mut Position) -> Vec<(i64, usize)> {
+    let count = |event| match event {
+        WatchEvent::Changes { revision, changes } => (revision, changes.len()),
+        WatchEvent::Compacted { from, until } => panic!("compacted from {from} to {until}"),
     };
     std::iter::from_fn(|| position.next()).map(count).collect()
 }
 
 #[test]
-fn a_watch_begins_behind_its_creation_or_where_it_was_told() {
+fn starts_after_creation_or_at_requested_revision() {
     let mut new = Position::new(0);
     assert!(!new.is_open());
     new.take(created(7)).expect("served");
@@ -59,24 +59,24 @@ fn a_watch_begins_behind_its_creation_or_where_it_was_told() {
     old.take(created(7)).expect("served");
     assert_eq!(old.first(), 3, "what is between has yet to come");
     old.take(puts(&[3, 5])).expect("served");
-    assert_eq!(told(&mut old), [(3, 1), (5, 1)]);
+    assert_eq!( match drain|event| match event(&mut old), [(3, 1), (5, 1)]);
     assert_eq!(old.first(), 6);
 }
 
 #[test]
-fn the_changes_of_a_revision_are_told_together_and_once() {
+fn revision_is_delivered_whole_and_once() {
     let mut position = Position::new(0);
     position.take(created(1)).expect("served");
     position.take(puts(&[2, 2, 3])).expect("served");
-    assert_eq!(told(&mut position), [(2, 2), (3, 1)]);
-    // Another stream, which begins too early.
+    assert_eq!( match drain|event| match event(&mut position), [(2, 2), (3, 1)]);
+    // A new stream that starts too early.
     position.take(created(9)).expect("served");
     position.take(puts(&[2, 2, 3, 4, 4])).expect("served");
-    assert_eq!(told(&mut position), [(4, 2)]);
+    assert_eq!( match drain|event| match event(&mut position), [(4, 2)]);
 }
 
 #[test]
-fn progress_moves_the_place_to_go_on_from() {
+fn progress_advances_resume_point() {
     let mut position = Position::new(0);
     position.take(created(1)).expect("served");
     position.take(at(90)).expect("served");
@@ -86,22 +86,22 @@ fn progress_moves_the_place_to_go_on_from() {
 }
 
 #[test]
-fn a_compaction_is_told_with_what_is_missing() {
+fn compaction_reports_missing_range() {
     let mut position = Position::new(3);
     let compacted = WatchResponse {
         canceled: true,
         compact_revision: 8,
         ..at(0)
     };
-    assert_eq!(position.take(compacted.clone()), Err(End::Again));
-    assert_eq!(position.next(), Some(Told::Compacted { from: 3, until: 8 }));
+    assert_eq!(position.take(compacted.clone()), Err(End::Retry));
+    assert_eq!(position.next(), Some(WatchEvent::Compacted { from: 3, until: 8 }));
     assert_eq!(position.first(), 8);
-    assert_eq!(position.take(compacted), Err(End::Again));
+    assert_eq!(position.take(compacted), Err(End::Retry));
     assert_eq!(position.next(), None, "nothing is missing any more");
 }
 
 #[test]
-fn a_watch_ends_for_good_only_when_the_center_says_so() {
+fn only_a_rejection_ends_the_watch() {
     let canceled = |reason: &str| WatchResponse {
         canceled: true,
         cancel_reason: reason.to_owned(),
@@ -116,11 +116,11 @@ fn a_watch_ends_for_good_only_when_the_center_says_so() {
         "rpc error: code = InvalidArgument desc = etcdserver: revision of auth store is old",
     ];
     for reason in passing {
-        assert_eq!(position.take(canceled(reason)), Err(End::Again), "{reason}");
+        assert_eq!(position.take(canceled(reason)), Err(End::Retry), "{reason}");
     }
     let denied = "etcdserver: permission denied".to_owned();
     assert_eq!(position.take(canceled(&denied)), Err(End::Refused(denied)));
     let mut garbled = puts(&[3]);
     garbled.events = vec![Bytes::from_static(b"\xff\xff")];
-    assert_eq!(position.take(garbled), Err(End::Again));
+    assert_eq!(position.take(garbled), Err(End::Retry));
 }

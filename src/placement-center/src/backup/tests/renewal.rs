@@ -1,4 +1,4 @@
-//! What a restored center gives out is beyond all that the old one gave out since the backup.
+//! A restored cluster's tokens and epochs exceed all that the old cluster issued after the backup.
 
 use super::*;
 use crate::machine::{Published, encode_placement, encode_registry};
@@ -11,10 +11,10 @@ const SCOPE: ConfigScope = ConfigScope {
     cluster: CLUSTER,
     node: None,
 };
-/// More than any center counts between a backup and its end.
+/// More than any cluster advances after a backup.
 const MANY: u64 = 1 << 39;
 
-/// A cluster with a broker that serves, two shards, a setting and a counter.
+/// A cluster with a serving broker, two shards, a setting and a counter.
 fn commands() -> Vec<Bytes> {
     let node = NodeKey {
         cluster: CLUSTER,
@@ -66,25 +66,25 @@ fn commands() -> Vec<Bytes> {
     commands.chain([encode_registry(&count)]).collect()
 }
 
-/// The least and the greatest of what a center counts by: epochs, versions and revisions.
-fn counted(published: &Published) -> (u64, u64) {
-    let mut counted = published.placement.read(|state| {
+/// The lowest and highest of the state's epochs, versions and revisions.
+fn counters(published: &Published) -> (u64, u64) {
+    let mut counters = published.placement.read(|state| {
         let shards = state.shards(GroupId(1)).iter();
         let epochs = shards.flat_map(|shard| [shard.leader_epoch, shard.shard_epoch]);
         let version = state.config(SCOPE).map(|config| config.version);
         epochs.chain(version).collect::<Vec<u64>>()
     });
-    assert_eq!(counted.len(), 5);
-    counted.extend([
+    assert_eq!(counters.len(), 5);
+    counters.extend([
         published.placement.revision(),
         published.coordination.revision(),
     ]);
-    counted.sort_unstable();
-    (counted[0], counted[6])
+    counters.sort_unstable();
+    (counters[0], counters[6])
 }
 
 #[test]
-fn tokens_and_epochs_of_before_a_restore_are_not_given_out_again() {
+fn restore_never_reissues_tokens_or_epochs() {
     let bytes = backup_of(commands());
     let parent = tempfile::tempdir().expect("a directory");
     let restored = |node_id, attempt| {
@@ -100,9 +100,9 @@ fn tokens_and_epochs_of_before_a_restore_are_not_given_out_again() {
         (restored.cluster_id, published)
     };
     let (cluster, first) = restored(2, 1);
-    let (least, greatest) = counted(&first);
+    let (least, greatest) = counters(&first);
     assert!(least > MANY, "{least}");
-    // Who followed the old center begins anew.
+    // Watchers of the old cluster restart from a snapshot.
     assert_eq!(first.coordination.since(MANY, CLUSTER, 1), None);
     let interest = Interest {
         cluster: CLUSTER,
@@ -110,15 +110,15 @@ fn tokens_and_epochs_of_before_a_restore_are_not_given_out_again() {
     };
     let since = first.placement.since(MANY, interest, 1);
     assert_eq!(since, None);
-    // Every founder has the same.
+    // Every initial member has the same state.
     let (same, other) = restored(3, 1);
     assert_eq!(same, cluster);
     let clusters = |published: &Published| published.placement.read(scheduler::State::clone);
     let registry = |published: &Published| published.coordination.read(registry::State::clone);
     assert_eq!(clusters(&first), clusters(&other));
     assert_eq!(registry(&first), registry(&other));
-    // The same backup once more.
+    // A second attempt with the same backup.
     let (another, second) = restored(2, 2);
     assert_ne!(another, cluster);
-    assert!(counted(&second).0 > greatest + MANY);
+    assert!(counters(&second).0 > greatest + MANY);
 }

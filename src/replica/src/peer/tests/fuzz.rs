@@ -1,20 +1,20 @@
-//! A member whose messages are forged or damaged: genuine ones changed at random, and ones made up, through the frames
-//! and the inbox into a group. Nothing panics, and nothing of term, log, commit index, membership or state changes.
+//! Feeds forged and corrupted messages from a member through the frames and the inbox into a group. Nothing may panic,
+//! and term, log, commit index, membership and state must not change.
 //!
-//! What is forged stays within the victim's term. A later term is a leader's word: a member that proves the token
-//! and speaks in the name of a leader of a later term is believed, in Raft as anywhere short of signatures.
+//! Forgeries stay within the victim's term. Raft trusts an authenticated member that claims to lead a later term; only
+//! signatures could prevent that.
 //!
-//! Run more with `PEER_FUZZ_MESSAGES`, others with `PEER_FUZZ_SEED`.
+//! `PEER_FUZZ_MESSAGES` sets the number of messages and `PEER_FUZZ_SEED` the seed.
 
 use super::super::frame;
-use super::{PATIENCE, until};
+use super::{TIMEOUT, until};
 use bytes::{BufMut, Bytes, BytesMut};
 use consensus::simulation::{HARD_STATE, glance, kind_name};
 use consensus::{
     ApplyContext, Config, Group, Handle, Links, MachineError, MemberChange, Membership, Message,
     PeerHandle, Peers, StateMachine, Status, Tuning, peer_channel,
 };
-use forge::{Dice, forge};
+use forge::{Rng, forge};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use tokio::time::{Instant, timeout};
 mod forge;
 
 const FAMILY: Family = Family("fuzz");
-/// Where the time stamp of the last command is.
+/// The key of the last command's timestamp.
 const STAMP: &[u8] = b"stamp";
 /// Longer than these tests take.
 const HOUR_MS: u64 = 3_600_000;
@@ -37,19 +37,19 @@ const HOUR_MS: u64 = 3_600_000;
 const VICTIM: u64 = 1;
 const LEADER: u64 = 2;
 const LIAR: u64 = 3;
-/// Messages for each of the two victims when nothing else is asked for.
+/// Default number of messages per victim.
 const MESSAGES: u64 = 250_000;
-/// Messages of one frame.
+/// Maximum messages per frame.
 const BATCH_MAX: u64 = 200;
-/// More batches than the inbox holds: when as many empty ones were taken, so were all before.
+/// More batches than the inbox holds: once this many empty ones are accepted, all earlier ones were processed.
 const INBOX_FILL: usize = 600;
-/// Messages kept to forge from; what a victim answers to a long attack is not.
+/// Maximum genuine messages kept as templates for forgeries.
 const SEEN_MAX: usize = 10_000;
 
-/// Stores what it is told, and when.
-struct Notes;
+/// Stores each command and its timestamp.
+struct Recorder;
 
-impl StateMachine for Notes {
+impl StateMachine for Recorder {
     type Reply = ();
 
     fn apply(
@@ -94,7 +94,7 @@ struct Wired {
 }
 
 impl Wires {
-    /// What was said to or by the victim since the last look.
+    /// Messages to or from the victim since the last call.
     fn seen(&self) -> Vec<Message> {
         std::mem::take(&mut self.0.lock().seen)
     }
@@ -151,33 +151,33 @@ fn start(id: u64, founders: &[u64], disk: &MemoryDisk, wires: &Wires, ticks: boo
         tuning: Tuning::default(),
     };
     let (directory, stores): (_, Stores) = disk.open(&[FAMILY]).expect("a memory disk");
-    let kept = (stores.log.clone(), stores.state.clone());
+    let persisted = (stores.log.clone(), stores.state.clone());
     let (inbox, peer_inbox) = peer_channel();
     wires.0.lock().ends.insert(id, inbox.clone());
     let links = Links {
         peers: Box::new(wires.clone()),
         inbox: peer_inbox,
     };
-    let (handle, group) = Group::start(config, directory, stores, Notes, links).expect("it starts");
+    let (handle, group) = Group::start(config, directory, stores, Recorder, links).expect("it starts");
     Node {
         handle,
         inbox,
         group,
-        stores: kept,
+        stores: persisted,
     }
 }
 
-/// All that must not change.
+/// The persistent state that must not change.
 #[derive(Debug, PartialEq)]
-struct Kept {
+struct Persisted {
     records: Vec<Record>,
-    ballot: Vec<u8>,
+    term_and_vote: Vec<u8>,
     /// With the hash over everything that was applied.
     applied: Applied,
     state: Vec<(Bytes, Bytes)>,
 }
 
-fn kept((log, state): &(LogStore, StateStore)) -> Kept {
+fn persisted((log, state): &(LogStore, StateStore)) -> Persisted {
     let range = log.first_index()..log.last_index() + 1;
     let hard_state = log.value(HARD_STATE).expect("a memory log");
     let view = state.view();
@@ -189,16 +189,16 @@ fn kept((log, state): &(LogStore, StateStore)) -> Kept {
         pairs.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
         cursor.advance().expect("a memory state");
     }
-    Kept {
+    Persisted {
         records: log.read(range, usize::MAX).expect("a memory log"),
-        ballot: ballot(&hard_state.expect("it took part in an election")).to_vec(),
+        term_and_vote: term_and_vote(&hard_state.expect("it took part in an election")).to_vec(),
         applied: state.applied(),
         state: pairs,
     }
 }
 
-/// The part of an encoded hard state before the commit index, which is written when there is time.
-fn ballot(hard_state: &[u8]) -> &[u8] {
+/// The part of an encoded hard state before the commit index, which is written lazily.
+fn term_and_vote(hard_state: &[u8]) -> &[u8] {
     let mut at = 0;
     while hard_state.get(at).is_some_and(|tag| tag >> 3 < 3) {
         let number = hard_state[at + 1..]
@@ -230,28 +230,28 @@ impl Node {
     }
 
     async fn stop(self) {
-        let stopped = self.group.shutdown(PATIENCE).await;
+        let stopped = self.group.shutdown(TIMEOUT).await;
         stopped.expect("nothing failed");
     }
 }
 
-/// How a heartbeat begins on the wire: its kind.
+/// The encoded message type at the start of a heartbeat.
 const HEARTBEAT: [u8; 2] = [8, 8];
 
-/// How far the forgeries came.
+/// Counts of forgeries by how far they got.
 #[derive(Debug, Default)]
-struct Tally {
+struct Stats {
     made: u64,
     undecodable: u64,
-    /// Not in the liar's name: the transport ends such a connection.
+    /// From another sender id; the transport closes such a connection.
     foreign: u64,
-    /// Of a later term, and left out.
+    /// From a later term; skipped.
     later: u64,
-    /// Handed to the group, by what they say they are.
+    /// Delivered to the group, by message type.
     stepped: BTreeMap<String, u64>,
 }
 
-impl Tally {
+impl Stats {
     /// Whether a forgery is handed to the group.
     fn takes(&mut self, forged: &[u8], term: u64) -> bool {
         self.made += 1;
@@ -281,7 +281,7 @@ impl Tally {
     }
 }
 
-/// Puts a message behind others, as a frame holds them.
+/// Appends a message to a frame body.
 fn put_message(mut body: BytesMut, message: &[u8]) -> BytesMut {
     body.put_u32_le(u32::try_from(message.len()).expect("forgeries are small"));
     body.put_slice(message);
@@ -294,54 +294,54 @@ fn messages() -> u64 {
 }
 
 /// Sends forged messages as the transport would hand them over.
-async fn attack(victim: &Node, seen: &[Message], mut dice: Dice) -> Tally {
+async fn attack(victim: &Node, seen: &[Message], mut rng: Rng) -> Stats {
     let (term, last_index) = (victim.handle.status().term, victim.stores.0.last_index());
     let seen: Vec<Vec<u8>> = seen
         .iter()
         .map(|message| message.encode().to_vec())
         .collect();
-    let mut tally = Tally::default();
-    while tally.made < messages() {
+    let mut stats = Stats::default();
+    while stats.made < messages() {
         let mut body = BytesMut::new();
-        for _ in 0..=dice.below(BATCH_MAX) {
-            let forged = forge(&seen, term, last_index, &mut dice);
-            if tally.takes(&forged, term) {
+        for _ in 0..=rng.below(BATCH_MAX) {
+            let forged = forge(&seen, term, last_index, &mut rng);
+            if stats.takes(&forged, term) {
                 body = put_message(body, &forged);
             }
         }
         let batch = frame::messages(&body, LIAR).expect("each was decoded before");
-        let delivered = timeout(PATIENCE, victim.inbox.deliver(batch)).await;
+        let delivered = timeout(TIMEOUT, victim.inbox.deliver(batch)).await;
         delivered.expect("in time").expect("the group lives");
     }
     for _ in 0..INBOX_FILL {
-        let taken = timeout(PATIENCE, victim.inbox.deliver(Vec::new())).await;
+        let taken = timeout(TIMEOUT, victim.inbox.deliver(Vec::new())).await;
         taken.expect("in time").expect("the group lives");
     }
-    tally
+    stats
 }
 
-fn dice() -> Dice {
+fn rng() -> Rng {
     let seed = std::env::var("PEER_FUZZ_SEED").ok();
     let seed = seed.map_or(1, |seed| seed.parse().expect("a number"));
     println!("PEER_FUZZ_SEED={seed}");
-    Dice(seed)
+    Rng(seed)
 }
 
-/// Attacks a victim and compares what it shows and keeps with what it did before.
+/// Attacks a victim and checks that its status and persistent state are unchanged.
 async fn survives(victim: &Node, seen: &[Message]) {
-    let (before, status) = (kept(&victim.stores), victim.handle.status());
+    let (before, status) = (persisted(&victim.stores), victim.handle.status());
     let begin = Instant::now();
-    let tally = attack(victim, seen, dice()).await;
+    let stats = attack(victim, seen, rng()).await;
     let refused = &victim.handle.counters().messages_refused;
     println!(
-        "{tally:?}, {} stepped in {:?}, {} of them refused by the core",
-        tally.stepped(),
+        "{stats:?}, {} stepped in {:?}, {} of them refused by the core",
+        stats.stepped(),
         begin.elapsed(),
         refused.load(Ordering::Relaxed),
     );
     assert!(
-        tally.stepped() > tally.made / 3,
-        "few forgeries are good enough to be looked at: {tally:?}"
+        stats.stepped() > stats.made / 3,
+        "few forgeries are good enough to be looked at: {stats:?}"
     );
     let after = victim.handle.status();
     let volatile = |status: &Status| (status.term, status.leader, status.role);
@@ -349,11 +349,11 @@ async fn survives(victim: &Node, seen: &[Message]) {
     let members = |status: &Status| (status.voters.clone(), status.learners.clone());
     assert_eq!(members(&after), members(&status));
     assert_eq!(after.committed_index, status.committed_index);
-    assert_eq!(kept(&victim.stores), before);
+    assert_eq!(persisted(&victim.stores), before);
 }
 
 async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {
-    timeout(PATIENCE, future).await.expect(what)
+    timeout(TIMEOUT, future).await.expect(what)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -397,35 +397,35 @@ async fn forged_messages_change_nothing_on_a_follower() {
     leader.write(50).await;
     let index = leader.applied_index();
     until("the victim follows", || victim.applied_index() >= index).await;
-    // The victim first, so that nobody hands over to it.
+    // Stop the victim first, so that leadership is not transferred to it.
     victim.stop().await;
     leader.stop().await;
     let seen = wires.seen();
     let wires = Wires::default();
     let victim = start(VICTIM, &founders, &disk, &wires, false);
-    // The last word of the leader, so that the victim knows it.
+    // Replay the last heartbeat, so that the victim knows the leader.
     let is_heartbeat = |message: &&Message| {
         (message.from(), message.to()) == (LEADER, VICTIM)
             && message.encode().starts_with(&HEARTBEAT)
     };
     let heartbeat = seen.iter().rfind(is_heartbeat);
     let heartbeat = heartbeat.expect("a leader sends heartbeats").clone();
-    let heard = victim.inbox.deliver(vec![heartbeat.clone()]).await;
-    heard.expect("it lives");
+    let delivered = victim.inbox.deliver(vec![heartbeat.clone()]).await;
+    delivered.expect("it lives");
     let led = in_time("a leader", victim.handle.leader_known()).await;
     assert_eq!(led, LEADER);
     survives(&victim, &seen).await;
     // It still answers its leader.
     drop(wires.seen());
-    let heard = victim.inbox.deliver(vec![heartbeat]).await;
-    heard.expect("it lives");
+    let delivered = victim.inbox.deliver(vec![heartbeat]).await;
+    delivered.expect("it lives");
     until("an answer", || {
         wires.seen().iter().any(|answer| answer.to() == LEADER)
     })
     .await;
     let index = victim.applied_index();
     victim.stop().await;
-    // And follows the next one, from the disk that it has kept.
+    // After a restart from its disk it follows the next leader.
     let victim = start(VICTIM, &founders, &disk, &wires, false);
     let leader = start(LEADER, &founders, &leaders_disk, &wires, true);
     in_time("a leader", leader.handle.leader_known()).await;

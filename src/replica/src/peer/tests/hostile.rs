@@ -1,5 +1,5 @@
-//! Peers that do what no member does: strangers that hold the door, recordings that are played again, members that
-//! were removed or speak nonsense. They are let go, and the others do not notice.
+//! Misbehaving peers: idle connections, replayed handshakes, removed members and malformed frames. They are
+//! disconnected without affecting others.
 
 use super::super::dial;
 use super::super::frame::{self, CHALLENGE, HELLO, MESSAGES, REFUSED, REQUEST, WELCOME};
@@ -23,23 +23,23 @@ async fn from_elsewhere(to: &str) -> TcpStream {
     socket.connect(to).await.expect("it listens")
 }
 
-/// Waits until the other side closes, and returns what it said until then.
+/// Waits until the other side closes, and returns what it sent.
 async fn closed(mut stream: impl AsyncRead + Unpin) -> Vec<u8> {
-    let mut said = Vec::new();
+    let mut output = Vec::new();
     // A reset is an end as well.
-    let read = timeout(PATIENCE, stream.read_to_end(&mut said)).await;
+    let read = timeout(TIMEOUT, stream.read_to_end(&mut output)).await;
     let _ = read.expect("the connection is still open");
-    said
+    output
 }
 
-/// A connection whose handshake is done, in the name of a member, for somebody who does not keep to the rules.
+/// An authenticated raw connection as member `id`.
 async fn member(id: u64, purpose: Purpose, to: &End) -> Socket {
     let connected = dial::connect(&to.address, &settings(id), 2, purpose).await;
     connected.expect("a member is let in")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn silent_strangers_leave_room_for_members_and_are_let_go() {
+async fn idle_connections_are_limited_and_time_out() {
     let (one, two) = (end(settings(1)), end(settings(2)));
     let mut silent = Vec::new();
     for _ in 0..50 {
@@ -48,8 +48,8 @@ async fn silent_strangers_leave_room_for_members_and_are_let_go() {
     one.knows(2, &two);
     one.link_is(|state| *state == LinkState::Connected).await;
     let mut greeted = 0;
-    for stranger in silent {
-        greeted += u32::from(!closed(stranger).await.is_empty());
+    for client in silent {
+        greeted += u32::from(!closed(client).await.is_empty());
     }
     assert_eq!(greeted, 16, "more wait than one address may have");
     one.transport.shutdown().await;
@@ -57,9 +57,9 @@ async fn silent_strangers_leave_room_for_members_and_are_let_go() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_overheard_hello_is_worth_nothing() {
+async fn replayed_hello_is_refused() {
     let two = end(settings(2));
-    // Somebody between two members hears what they say.
+    // A man in the middle records the handshake.
     let between = tokio::net::TcpListener::bind("127.0.0.1:0")
         .await
         .expect("a free port");
@@ -101,7 +101,7 @@ async fn an_overheard_hello_is_worth_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_answers_must_know_the_token_too() {
+async fn responder_must_prove_the_token() {
     let one = end(settings(1));
     let impostor = tokio::net::TcpListener::bind("127.0.0.1:0")
         .await
@@ -129,7 +129,7 @@ async fn whoever_answers_must_know_the_token_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_connections_of_a_removed_member_end() {
+async fn removed_member_is_disconnected() {
     let (one, two) = (end(settings(1)), end(settings(2)));
     one.knows(2, &two);
     one.link_is(|state| *state == LinkState::Connected).await;
@@ -150,7 +150,7 @@ async fn the_connections_of_a_removed_member_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_connects_again_replaces_its_connection() {
+async fn reconnect_replaces_old_connection() {
     let two = end(settings(2));
     let mut connections = Vec::new();
     for _ in 0..10 {
@@ -172,25 +172,25 @@ async fn a_member_that_connects_again_replaces_its_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_member_is_told_so() {
+async fn removed_member_is_dismissed() {
     let (one, two) = (end(settings(1)), end(settings(2)));
     one.knows(2, &two);
     one.link_is(|state| *state == LinkState::Connected).await;
     two.host.removed.lock().insert(1);
     two.transport.set_members(&BTreeMap::new());
-    let told = timeout(PATIENCE, one.transport.dismissed()).await;
-    assert_eq!(told, Ok(Dismissal::Removed));
+    let dismissal = timeout(TIMEOUT, one.transport.dismissed()).await;
+    assert_eq!(dismissal, Ok(Dismissal::Removed));
     one.transport.shutdown().await;
     two.transport.shutdown().await;
 }
 
-fn proof_of(said: Dismissal, token: &ClusterToken) -> impl Fn(&[u8], &[u8]) -> Vec<u8> {
-    move |nonce, hello| Proof::dismissing(said, nonce, hello).make(token)
+fn proof_of(claimed: Dismissal, token: &ClusterToken) -> impl Fn(&[u8], &[u8]) -> Vec<u8> {
+    move |nonce, hello| Proof::dismissing(claimed, nonce, hello).make(token)
 }
 
-/// Answers node 1 that it is to end, with the proof that `prove` makes of its nonce and its hello; returns whether it
-/// believes that.
-async fn believes(said: Dismissal, prove: impl Fn(&[u8], &[u8]) -> Vec<u8>) -> bool {
+/// Sends member 1 a dismissal with the proof that `prove` computes from its nonce and hello. Returns whether it is
+/// accepted.
+async fn accepts_dismissal(claimed: Dismissal, prove: impl Fn(&[u8], &[u8]) -> Vec<u8>) -> bool {
     let one = end(settings(1));
     let answering = tokio::net::TcpListener::bind("127.0.0.1:0")
         .await
@@ -206,7 +206,7 @@ async fn believes(said: Dismissal, prove: impl Fn(&[u8], &[u8]) -> Vec<u8>) -> b
     let proven: PeerProvenHello = frame::decode(frame.expect("a hello").body).expect("a hello");
     let hello = PeerHello::decode(proven.hello.clone()).expect("a hello");
     let proof = prove(&hello.nonce, &proven.hello);
-    let refused = said.refusal("you are no member".to_owned(), proof);
+    let refused = claimed.refusal("you are no member".to_owned(), proof);
     frame::write(&mut stream, REFUSED, &refused)
         .await
         .expect("sent");
@@ -216,12 +216,12 @@ async fn believes(said: Dismissal, prove: impl Fn(&[u8], &[u8]) -> Vec<u8>) -> b
     .await;
     let believed = one.transport.dismissed().now_or_never();
     one.transport.shutdown().await;
-    assert!(believed.is_none_or(|believed| believed == said));
+    assert!(believed.is_none_or(|believed| believed == claimed));
     believed.is_some()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_who_knows_the_token_can_tell_a_node_to_end() {
+async fn dismissal_requires_valid_proof() {
     let token = settings(1).token;
     let other = ClusterToken::new("another-token-than-theirs").expect("a token");
     let kinds = [
@@ -229,16 +229,16 @@ async fn only_who_knows_the_token_can_tell_a_node_to_end() {
         (Dismissal::OtherInstance, Dismissal::OlderIncarnation),
         (Dismissal::OlderIncarnation, Dismissal::Removed),
     ];
-    for (said, unsaid) in kinds {
-        assert!(believes(said, proof_of(said, &token)).await);
-        assert!(!believes(said, |_, _| Vec::new()).await);
-        assert!(!believes(said, proof_of(said, &other)).await);
-        // What a member proved in another handshake, or about something else.
-        let proof = proof_of(said, &token);
-        assert!(!believes(said, |_, hello| proof(&[7; 32], hello)).await);
-        assert!(!believes(said, proof_of(unsaid, &token)).await);
+    for (claimed, other_kind) in kinds {
+        assert!(accepts_dismissal(claimed, proof_of(claimed, &token)).await);
+        assert!(!accepts_dismissal(claimed, |_, _| Vec::new()).await);
+        assert!(!accepts_dismissal(claimed, proof_of(claimed, &other)).await);
+        // Valid proofs from another handshake, or of another statement.
+        let proof = proof_of(claimed, &token);
+        assert!(!accepts_dismissal(claimed, |_, hello| proof(&[7; 32], hello)).await);
+        assert!(!accepts_dismissal(claimed, proof_of(other_kind, &token)).await);
         let accepting = |nonce: &[u8], hello: &[u8]| Proof::accepting(nonce, hello, 1).make(&token);
-        assert!(!believes(said, accepting).await);
+        assert!(!accepts_dismissal(claimed, accepting).await);
     }
 }
 
@@ -250,16 +250,16 @@ fn frame_of(kind: u8, body: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nonsense_of_a_member_ends_its_connection_and_nothing_else() {
+async fn malformed_frame_closes_only_its_connection() {
     let (one, mut two) = (end(settings(1)), end(settings(2)));
     one.knows(2, &two);
     one.link_is(|state| *state == LinkState::Connected).await;
     let message = heartbeat(3, 2, 1).encode();
     let length = (message.len() as u32).to_le_bytes();
     let whole = frame_of(MESSAGES, &[&length[..], &message].concat());
-    let mut damaged = whole.clone();
-    *damaged.last_mut().expect("a frame") ^= 1;
-    let nonsense = [
+    let mut corrupt = whole.clone();
+    *corrupt.last_mut().expect("a frame") ^= 1;
+    let malformed = [
         frame_of(REQUEST, b"a request on the wrong connection"),
         frame_of(MESSAGES, &[1, 2]),
         frame_of(MESSAGES, &u32::MAX.to_le_bytes()),
@@ -267,10 +267,10 @@ async fn nonsense_of_a_member_ends_its_connection_and_nothing_else() {
         frame_of(99, b""),
         vec![0xff; 100],
         vec![0; 100],
-        damaged,
+        corrupt,
         whole[..whole.len() - 1].to_vec(),
     ];
-    for bytes in nonsense {
+    for bytes in malformed {
         let mut stream = member(3, Purpose::Messages, &two).await;
         stream.write_all(&bytes).await.expect("sent");
         stream.shutdown().await.expect("all was said");
@@ -293,10 +293,10 @@ async fn nonsense_of_a_member_ends_its_connection_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_member_costs_a_bounded_queue_and_is_reported() {
+async fn slow_member_queue_is_bounded() {
     let (one, two) = (end(settings(1)), end(settings(2)));
     one.knows(2, &two);
-    // Nobody takes from the inbox of two: it fills, then the sockets, then the queue of one.
+    // Nothing drains member 2's inbox: it fills, then the sockets, then member 1's queue.
     one.link_is(|state| *state == LinkState::Connected).await;
     let mut sent = 0;
     while one.transport.status()[0].dropped == 0 {

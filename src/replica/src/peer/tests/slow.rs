@@ -1,14 +1,14 @@
-//! Members that read slowly, or not for a while: what is on its way to them waits.
+//! Members that read slowly or stall: data waits instead of failing.
 
 use super::super::{dial, handshake};
 use super::*;
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use tokio::task::JoinSet;
 
-/// Of a snapshot: far more than the sockets hold.
+/// Snapshot size: far more than the socket buffers hold.
 const BYTES: usize = 8 << 20;
 
-/// A listener whose connections hold little that was not read.
+/// A listener with a small receive buffer.
 fn narrow() -> TcpListener {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let socket = socket2::SockRef::from(&listener);
@@ -17,7 +17,7 @@ fn narrow() -> TcpListener {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_waits_for_a_receiver_whose_disk_stalls() {
+async fn snapshot_survives_receiver_stall() {
     let listener = narrow();
     listener.set_nonblocking(true).expect("an option");
     let listener = tokio::net::TcpListener::from_std(listener).expect("it listens");
@@ -45,7 +45,7 @@ async fn a_snapshot_waits_for_a_receiver_whose_disk_stalls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_requests_and_large_answers_pass_each_other() {
+async fn large_requests_and_responses_do_not_deadlock() {
     let patient = |node_id| Settings {
         dead_after: Duration::from_secs(5),
         ..settings(node_id)
@@ -60,7 +60,7 @@ async fn large_requests_and_large_answers_pass_each_other() {
     };
     let calls: Vec<_> = std::iter::repeat_with(ask).take(12).collect();
     for call in calls {
-        let answer = timeout(PATIENCE, call).await.expect("in time");
+        let answer = timeout(TIMEOUT, call).await.expect("in time");
         let answer = answer.expect("an answer").map(|answer| answer.len());
         assert_eq!(answer, Ok(1 + request.len()));
     }
