@@ -208,9 +208,11 @@ impl StateMachine for Machine {
             command::Command::Placement(command) => {
                 Reply::Placed(self.apply_placement((&command, author.as_ref()), context, batch)?)
             }
-            command::Command::Registry(command) => {
-                Reply::Answered(self.apply_coordination((&command, author.as_ref()), context, batch)?)
-            }
+            command::Command::Registry(command) => Reply::Answered(self.apply_coordination(
+                (&command, author.as_ref()),
+                context,
+                batch,
+            )?),
             command::Command::Auth(change) => {
                 Reply::Auth(self.apply_auth_change(&change, context, batch))
             }

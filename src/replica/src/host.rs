@@ -1,7 +1,7 @@
 //! The [`Host`] of a [`Replica`](crate::Replica): admits the group's members and serves their forwarded commands.
 
-use crate::answer;
-use crate::peer::{Answer, Hello, Host, HandshakeRejection};
+use crate::outcome;
+use crate::peer::{Answer, HandshakeRejection, Hello, Host};
 use bytes::Bytes;
 use consensus::Handle;
 use prost::Message;

@@ -10,24 +10,24 @@
 
 mod replica;
 
-mod outcome;
 mod host;
 mod notifying;
+mod outcome;
 
 mod wire;
 
+mod accept_errors;
 mod encryption;
 pub mod guests;
 mod identity;
 pub mod peer;
-mod accept_errors;
 mod socket;
 mod token;
 
+pub use accept_errors::accept_failed;
 pub use encryption::{Encryption, Revocation, Securing};
 pub use identity::cluster_id;
 pub use replica::{Options, Replica, StartError};
-pub use accept_errors::accept_failed;
 pub use socket::{ReadHalf, Socket, WriteHalf, prepare};
 pub use token::ClusterToken;
 pub use wire::{Wire, wire};

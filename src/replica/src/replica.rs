@@ -2,9 +2,9 @@
 //! commands; `consensus` and `storage` provide ordering and durability.
 
 use crate::host::FixedMembership;
-use crate::peer::{RequestError, Settings, Transport, random};
 use crate::notifying::Notifying;
-use crate::{ClusterToken, answer, cluster_id, wire};
+use crate::peer::{RequestError, Settings, Transport, random};
+use crate::{ClusterToken, cluster_id, outcome, wire};
 use bytes::Bytes;
 use consensus::{
     Config, FatalError, Group, Handle, Links, Priority, ProposeError, ReadError, Role,

@@ -102,7 +102,9 @@ impl AsyncRead for Socket {
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Socket::Plain(stream) => Pin::new(stream).poll_read(task, buffer),
-            Socket::Tls(stream) => ignore_unclean_eof(Pin::new(stream.as_mut()).poll_read(task, buffer)),
+            Socket::Tls(stream) => {
+                ignore_unclean_eof(Pin::new(stream.as_mut()).poll_read(task, buffer))
+            }
         }
     }
 }

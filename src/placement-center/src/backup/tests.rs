@@ -104,7 +104,9 @@ fn backup_verifies_and_restores_as_new_cluster() {
     let parent = tempfile::tempdir().expect("a directory");
     let target = parent.path().join("data");
     let mut bytes_read = 0;
-    let restored = restore(Cursor::new(&bytes), &plan(&target), |read| bytes_read = read);
+    let restored = restore(Cursor::new(&bytes), &plan(&target), |read| {
+        bytes_read = read
+    });
     let restored = restored.expect("restored");
     assert_eq!(restored.backup, verified);
     assert!(bytes_read > 0 && bytes_read < bytes.len() as u64);

@@ -3,17 +3,17 @@
 //! applied.
 
 mod follow;
+mod health_checks;
 mod history;
 mod owners;
 mod published;
 mod store;
-mod health_checks;
 
 pub use follow::{Follower, Part, Sieve, Told};
+pub use health_checks::{Look, Trials};
 pub use history::Delta;
 pub use published::Published;
 pub use store::{Store, raise_revision};
-pub use health_checks::{Look, Trials};
 
 use crate::versioned::{decode, encode};
 use bytes::Bytes;

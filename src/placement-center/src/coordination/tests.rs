@@ -289,7 +289,10 @@ fn user_cannot_act_for_another_users_owner() {
     assert_eq!(apply_as(&mut rig, &release, None), Reply::Released(true));
 
     rig.turn(|store, _, batch| store.see_lease(3, Some("ann"), batch));
-    assert_eq!(apply_as(&mut rig, &bid(Owner::Lease(3)), Some("bob")), refused);
+    assert_eq!(
+        apply_as(&mut rig, &bid(Owner::Lease(3)), Some("bob")),
+        refused
+    );
     // A reused lease id does not inherit the old user.
     rig.turn(|store, turn, batch| {
         let context = consensus::ApplyContext {
@@ -299,7 +302,10 @@ fn user_cannot_act_for_another_users_owner() {
         };
         store.end_leases(context, &[3], batch);
     });
-    assert_ne!(apply_as(&mut rig, &bid(Owner::Lease(3)), Some("bob")), refused);
+    assert_ne!(
+        apply_as(&mut rig, &bid(Owner::Lease(3)), Some("bob")),
+        refused
+    );
 }
 
 /// Rows written before and after process identities were added.

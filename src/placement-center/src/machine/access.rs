@@ -25,7 +25,9 @@ impl Machine {
             Need::WriteLease(lease) => self.may_end_lease(*lease, author),
             _ => true,
         });
-        let lease_check = may_end_leases.then_some(()).ok_or(Refusal::PermissionDenied);
+        let lease_check = may_end_leases
+            .then_some(())
+            .ok_or(Refusal::PermissionDenied);
         Ok(permitted.and(lease_check))
     }
 

@@ -55,7 +55,8 @@ impl Machine {
     /// includes revoking it, and attaching a key that its owner may not write, which blocks renewal. Keys have their
     /// own permissions.
     pub(super) fn may_end_lease(&self, lease: i64, author: Option<&Author>) -> bool {
-        self.coordination.may_end(lease, self.restricted_user(author))
+        self.coordination
+            .may_end(lease, self.restricted_user(author))
     }
 
     /// The user whose commands are limited to their own owners. `None` for root, for commands of the members

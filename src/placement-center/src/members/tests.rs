@@ -156,7 +156,10 @@ fn alias_is_unique() {
     let members = rig.members();
     assert_eq!(members.get(2).map(|member| member.alias.as_str()), Some(""));
     assert_eq!(members.named("node-1").map(|member| member.id), Some(1));
-    assert!(members.named("").is_none(), "an empty alias matches no member");
+    assert!(
+        members.named("").is_none(),
+        "an empty alias matches no member"
+    );
 }
 
 #[test]

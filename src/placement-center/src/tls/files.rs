@@ -113,7 +113,9 @@ impl Material {
                 material.validity.lists_until = Some(until);
             }
             let verifier = Verifier::of_clients(&authorities, &material.revoked);
-            material.verifier = Some(Arc::new(verifier.map_err(|error| Error::content(ca, error))?));
+            material.verifier = Some(Arc::new(
+                verifier.map_err(|error| Error::content(ca, error))?,
+            ));
             material.authorities = authorities;
         }
         Ok(material)

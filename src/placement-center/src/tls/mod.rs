@@ -3,15 +3,15 @@
 //! Owns the `[tls]` files, the handshakes and the resulting identities. Plain connections pass through. Authorization
 //! and cluster membership are decided elsewhere.
 
-mod server_config;
 mod acceptor;
 mod error;
 mod files;
-mod reloadable;
 mod names;
 mod peers;
+mod reloadable;
 mod renewal;
 mod revocation;
+mod server_config;
 mod validity;
 mod waiting;
 mod warnings;
@@ -27,7 +27,7 @@ pub use revocation::Standing;
 pub use validity::Validity;
 
 use crate::config::TlsConfig;
-use acceptor::{Clients, TlsState, Port};
+use acceptor::{Clients, Port, TlsState};
 use network::tls::provider;
 use replica::Encryption;
 use rustls::crypto::CryptoProvider;
@@ -79,7 +79,10 @@ impl Tls {
     /// # Errors
     /// The first unusable file.
     pub fn open(config: &TlsConfig, handshakes_max: usize) -> Result<Tls, Error> {
-        let clients = config.client.is_set().then(|| acceptor::open(&config.client));
+        let clients = config
+            .client
+            .is_set()
+            .then(|| acceptor::open(&config.client));
         let names = || MemberNames::new(&config.peer_name).map_err(Error::Names);
         let peers = config.peer.is_set();
         let peers = peers.then(|| Peers::open(&config.peer, names()?));

@@ -33,10 +33,7 @@ impl PendingHandshakes {
     }
 
     /// Waits for `client` unless evicted. If both happen, the completed future wins.
-    pub(super) async fn wait<F: Future>(
-        self: &Arc<Self>,
-        client: F,
-    ) -> Result<F::Output, Evicted> {
+    pub(super) async fn wait<F: Future>(self: &Arc<Self>, client: F) -> Result<F::Output, Evicted> {
         let slot = self.enter();
         let mut client = pin!(client);
         tokio::select! {

@@ -1,7 +1,7 @@
 //! Fuzzes peer connections. The fuzzer gets valid checksums but does not know the token. Compiled for the targets in
 //! `fuzz/` and for the tests, which replay the corpus; not part of the product.
 
-use super::frame::{self, RESPONSE, MESSAGES, REQUEST, HANDSHAKE_BYTES_MAX};
+use super::frame::{self, HANDSHAKE_BYTES_MAX, MESSAGES, REQUEST, RESPONSE};
 use super::handshake;
 use super::settings::Settings;
 use crate::ClusterToken;

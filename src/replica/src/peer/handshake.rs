@@ -2,7 +2,7 @@
 
 use super::HandshakeRejection;
 use super::dismissal::Dismissal;
-use super::frame::{self, CHALLENGE, HELLO, REFUSED, HANDSHAKE_BYTES_MAX, WELCOME};
+use super::frame::{self, CHALLENGE, HANDSHAKE_BYTES_MAX, HELLO, REFUSED, WELCOME};
 use super::proof::{NONCE_BYTES, Proof};
 use super::settings::{Settings, random};
 use prost::Message;

@@ -1,6 +1,6 @@
 //! Tracks incoming connections: limits unauthenticated ones, and allows each member one per purpose.
 
-use crate::guests::{ConnectionPermit, ConnectionLimiter};
+use crate::guests::{ConnectionLimiter, ConnectionPermit};
 use parking_lot::Mutex;
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use std::collections::BTreeMap;

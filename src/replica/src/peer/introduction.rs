@@ -59,7 +59,10 @@ pub async fn introduce(
 async fn contact(settings: &Settings, to: u64, address: &str) -> Option<Dismissal> {
     let sockets = network::lookup(address).await.ok()?;
     let call = Call::new(settings, to, Purpose::Messages);
-    match timeout(RESPONSE_TIMEOUT, call.connect(&sockets)).await.ok()? {
+    match timeout(RESPONSE_TIMEOUT, call.connect(&sockets))
+        .await
+        .ok()?
+    {
         Err(Refused::Dismissed { dismissal, .. }) => Some(dismissal),
         Ok(_) | Err(_) => None,
     }

@@ -64,6 +64,5 @@ async fn exchange(
     if frame.kind != JOINED {
         return Err(frame::malformed("unexpected frame").into());
     }
-    JoinReply::decode(frame.body)
-        .map_err(|_| frame::malformed("undecodable join reply").into())
+    JoinReply::decode(frame.body).map_err(|_| frame::malformed("undecodable join reply").into())
 }

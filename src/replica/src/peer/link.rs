@@ -2,12 +2,12 @@
 //! disconnected are dropped, since Raft retransmits.
 
 use super::LOG_TARGET;
+use super::backoff::Backoff;
 use super::dial::Call;
 use super::dismissal::Dismissals;
 use super::frame::{self, BATCH_BYTES};
 use super::handshake::Refused;
 use super::links::LinkState;
-use super::backoff::Backoff;
 use super::route::{Reached, Route};
 use super::settings::Settings;
 use crate::socket::Socket;
@@ -234,7 +234,9 @@ impl Link {
                     self.dismissals.notify(*dismissal);
                     backoff.refused()
                 }
-                Refused::ByPeer(_) | Refused::ByUs(_) | Refused::Visitor { .. } => backoff.refused(),
+                Refused::ByPeer(_) | Refused::ByUs(_) | Refused::Visitor { .. } => {
+                    backoff.refused()
+                }
             };
             let reason = refused.to_string();
             self.warn(address, &reason);

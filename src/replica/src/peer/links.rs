@@ -249,7 +249,10 @@ impl Links {
         request: Bytes,
     ) -> oneshot::Receiver<Result<Bytes, RequestError>> {
         let (response_tx, response_rx) = oneshot::channel();
-        let call = Call { request, response_tx };
+        let call = Call {
+            request,
+            response_tx,
+        };
         let entries = self.entries.lock();
         let is_crowded = |entry: &Entry| {
             priority == Priority::Ordinary && entry.calls_tx.capacity() <= CALLS_RESERVED

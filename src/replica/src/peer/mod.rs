@@ -6,6 +6,7 @@
 //! Uses plain frames over TCP instead of gRPC: each stream carries one kind of data in one direction, and a frame costs
 //! a fraction of an HTTP/2 message (docs/decisions/0004).
 
+mod backoff;
 mod dial;
 mod dismissal;
 mod frame;
@@ -17,7 +18,6 @@ mod introduction;
 mod join;
 mod link;
 mod links;
-mod backoff;
 mod proof;
 mod refusals;
 mod requests;

@@ -78,7 +78,9 @@ impl Refusals {
         });
         let Caller { address, node, .. } = caller;
         (count > 0).then(|| {
-            format!("a connection of node {node} from {address} was accepted after {count} refusals")
+            format!(
+                "a connection of node {node} from {address} was accepted after {count} refusals"
+            )
         })
     }
 }

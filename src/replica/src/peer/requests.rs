@@ -1,7 +1,7 @@
 //! Requests to one member, over a dedicated connection that opens on first use. Requests are numbered and pipelined;
 //! responses arrive in any order.
 
-use super::frame::{self, RESPONSE, FRAME_BYTES_MAX, REQUEST};
+use super::frame::{self, FRAME_BYTES_MAX, REQUEST, RESPONSE};
 use super::handshake::Refused;
 use super::route::Destination;
 use super::settings::Settings;

@@ -1,6 +1,6 @@
 //! The peer port: accepts connections, authenticates them, and serves each according to its purpose.
 
-use super::frame::{self, RESPONSE, FRAME_BYTES_MAX, JOIN, JOINED, MESSAGES, REQUEST};
+use super::frame::{self, FRAME_BYTES_MAX, JOIN, JOINED, MESSAGES, REQUEST, RESPONSE};
 use super::handshake::{self, Hello, Refused};
 use super::incoming::Incoming;
 use super::link::HANDSHAKE_TIME;
@@ -118,7 +118,11 @@ impl Shared {
     }
 
     /// Performs the handshake; `None` if the peer is rejected.
-    async fn authenticate(&self, stream: TcpStream, address: IpAddr) -> Option<(Socket, Hello, Purpose)> {
+    async fn authenticate(
+        &self,
+        stream: TcpStream,
+        address: IpAddr,
+    ) -> Option<(Socket, Hello, Purpose)> {
         // At the limit, close the connection at once; the peer retries.
         let _permit = self.incoming.unauthenticated(address)?;
         let greeting = async {
@@ -196,7 +200,12 @@ impl Shared {
     }
 
     /// Serves an authenticated connection.
-    async fn dispatch(&self, purpose: Purpose, stream: &mut Socket, hello: &Hello) -> io::Result<()> {
+    async fn dispatch(
+        &self,
+        purpose: Purpose,
+        stream: &mut Socket,
+        hello: &Hello,
+    ) -> io::Result<()> {
         match purpose {
             Purpose::Messages => {
                 let permit = self.incoming.member(hello.from, purpose);

@@ -197,7 +197,9 @@ pub(super) async fn receive(
     };
     let message = Message::decode(&head.body).map_err(io::Error::other)?;
     if message.from() != from {
-        return Err(frame::malformed("snapshot claims to be from another member"));
+        return Err(frame::malformed(
+            "snapshot claims to be from another member",
+        ));
     }
     let refused = match stage(stream, state.clone()).await {
         Ok(staged) => match inbox.install(message, staged).await {

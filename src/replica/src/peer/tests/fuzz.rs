@@ -158,7 +158,8 @@ fn start(id: u64, founders: &[u64], disk: &MemoryDisk, wires: &Wires, ticks: boo
         peers: Box::new(wires.clone()),
         inbox: peer_inbox,
     };
-    let (handle, group) = Group::start(config, directory, stores, Recorder, links).expect("it starts");
+    let (handle, group) =
+        Group::start(config, directory, stores, Recorder, links).expect("it starts");
     Node {
         handle,
         inbox,

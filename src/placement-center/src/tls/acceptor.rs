@@ -3,7 +3,7 @@
 use super::reloadable::Reloadable;
 use super::waiting::{Evicted, PendingHandshakes};
 use super::warnings::Warnings;
-use super::{ClientName, Error, Figures, LOG_TARGET, Socket, Standing, accepting};
+use super::{ClientName, Error, Figures, LOG_TARGET, Socket, Standing, server_config};
 use crate::config::TlsFiles;
 use rustls::ServerConfig;
 use rustls::server::Acceptor;

@@ -73,14 +73,18 @@ impl Trials {
         seen: String,
     ) -> Option<Command> {
         let scheduled = self.entries.get_mut(&probe.place);
-        let is_same = |scheduled: &&mut Scheduled| scheduled.epoch == probe.epoch && scheduled.check == probe.check;
+        let is_same = |scheduled: &&mut Scheduled| {
+            scheduled.epoch == probe.epoch && scheduled.check == probe.check
+        };
         let scheduled = scheduled.filter(is_same)?;
         let instance = instance(state, &probe.place)?;
         let Key::Instance(service, _) = &probe.place.key else {
             return None;
         };
         // Meanwhile the instance may have registered again, or its check may have changed.
-        if instance.epoch != probe.epoch || check(state, &probe.place, service) != Some(&probe.check) {
+        if instance.epoch != probe.epoch
+            || check(state, &probe.place, service) != Some(&probe.check)
+        {
             return None;
         }
         let is_healthy = scheduled.streak.see(&probe.check, instance, is_good)?;
@@ -114,8 +118,9 @@ impl Trials {
         });
         let entries = checked.flatten().map(|((place, instance), check)| {
             let known = old.remove_entry(place);
-            let known =
-                known.filter(|(_, scheduled)| scheduled.epoch == instance.epoch && scheduled.check == *check);
+            let known = known.filter(|(_, scheduled)| {
+                scheduled.epoch == instance.epoch && scheduled.check == *check
+            });
             known.unwrap_or_else(|| {
                 let scheduled = Scheduled {
                     epoch: instance.epoch,

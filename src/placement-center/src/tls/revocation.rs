@@ -51,7 +51,8 @@ impl Standing {
 impl Presented {
     fn is_revoked(&mut self) -> bool {
         let verifier = self.verifier.borrow_and_update().clone();
-        let (Some(verifier), Some((leaf, intermediates))) = (verifier, self.chain.split_first()) else {
+        let (Some(verifier), Some((leaf, intermediates))) = (verifier, self.chain.split_first())
+        else {
             return false;
         };
         let result = verifier.verify_client_cert(leaf, intermediates, self.at);
