@@ -1,8 +1,8 @@
 //! The client and its request loop: member selection, deadlines, retries and login.
 
-use crate::login::{Login, Token};
-use crate::members::{Members, MemberCursor};
 use crate::backoff::{Backoff, after, share};
+use crate::login::{Login, Token};
+use crate::members::{MemberCursor, Members};
 use crate::retry::{self, RetryDecision, classify};
 use crate::{Error, Options};
 use protocol::etcdserverpb::AuthenticateRequest;
@@ -237,7 +237,10 @@ impl Client {
         loop {
             let (cursor, member) = members.current();
             let left = end.saturating_duration_since(Instant::now());
-            let time = share(left, options.idempotent && !options.waits && members.len() > 1);
+            let time = share(
+                left,
+                options.idempotent && !options.waits && members.len() > 1,
+            );
             let request = request(message.clone(), options, token, time);
             let status = match timeout(time, call(member.channel(), request)).await {
                 Ok(Ok(response)) => return Ok((cursor, response.into_inner())),
@@ -293,9 +296,7 @@ impl Client {
         });
         match timeout_at(end, response).await {
             Ok(Ok(done)) => done,
-            Ok(Err(_)) => Err(Error::Lost(
-                "the login task has stopped".to_owned(),
-            )),
+            Ok(Err(_)) => Err(Error::Lost("the login task has stopped".to_owned())),
             Err(_) => Err(Error::Unavailable {
                 message: "login timed out".to_owned(),
                 leader: None,

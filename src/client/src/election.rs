@@ -1,9 +1,9 @@
 //! Leader election. A candidate leads for as long as its lease is alive.
 
-use crate::client::{RESPONSE_BYTES_MAX, CallOptions, Client};
+use crate::backoff::{Backoff, FOREVER};
+use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
 use crate::lock::lost;
 use crate::members::MemberCursor;
-use crate::backoff::{FOREVER, Backoff};
 use crate::{Condition, Error, Item, Lease};
 use bytes::Bytes;
 use protocol::v3electionpb::election_client::ElectionClient;
@@ -85,7 +85,9 @@ impl Client {
         Ok(Leadership {
             client: self.clone(),
             lease,
-            key: response.leader.ok_or_else(|| Error::missing_field("leadership"))?,
+            key: response
+                .leader
+                .ok_or_else(|| Error::missing_field("leadership"))?,
             token: self.observe_header(response.header)?,
         })
     }
@@ -96,9 +98,11 @@ impl Client {
     /// [`Error::Refused`] and [`Error::Unavailable`].
     pub async fn leader(&self, name: impl Into<Bytes>) -> Result<Option<Item>, Error> {
         let question = LeaderRequest { name: name.into() };
-        let pending = self.call(CallOptions::IDEMPOTENT, question, |channel, request| async move {
-            election(channel).leader(request).await
-        });
+        let pending = self.call(
+            CallOptions::IDEMPOTENT,
+            question,
+            |channel, request| async move { election(channel).leader(request).await },
+        );
         match pending.await {
             Ok(response) => {
                 self.observe_header(response.header)?;
@@ -154,11 +158,11 @@ impl Leadership {
             value: value.into(),
         };
         // Idempotent.
-        let pending = self
-            .client
-            .call(CallOptions::IDEMPOTENT, message, |channel, request| async move {
-                election(channel).proclaim(request).await
-            });
+        let pending = self.client.call(
+            CallOptions::IDEMPOTENT,
+            message,
+            |channel, request| async move { election(channel).proclaim(request).await },
+        );
         self.client.observe_header(pending.await?.header).map(drop)
     }
 
@@ -192,7 +196,9 @@ impl Observer {
                     // A new stream starts with the current leader, which may be a duplicate. Revisions cannot detect
                     // that: a queued candidate wrote its key before its predecessor's last update.
                     let current = response.kv.map(Item::from);
-                    if let Some(item) = current.filter(|current| self.last.as_ref() != Some(current)) {
+                    if let Some(item) =
+                        current.filter(|current| self.last.as_ref() != Some(current))
+                    {
                         self.last = Some(item.clone());
                         return Ok(item);
                     }

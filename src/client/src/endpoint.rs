@@ -29,7 +29,9 @@ impl Address {
         let port = uri.port_u16().filter(|port| *port != 0);
         let port = port.ok_or_else(|| invalid("it has no port"))?;
         let host = uri.host().filter(|host| !host.is_empty());
-        let host = host.ok_or_else(|| invalid("it has no host"))?.to_lowercase();
+        let host = host
+            .ok_or_else(|| invalid("it has no host"))?
+            .to_lowercase();
         match (scheme.as_str(), encrypted) {
             ("http", false) | ("https", true) => Ok(Address(format!("{scheme}://{host}:{port}"))),
             ("http", true) => Err(invalid("TLS is set up, and the scheme says http")),

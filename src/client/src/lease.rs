@@ -1,8 +1,8 @@
 //! Leases, kept alive in the background while their handle exists.
 
 use crate::Error;
-use crate::client::{CallOptions, Client};
 use crate::backoff::after;
+use crate::client::{CallOptions, Client};
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest};
 use std::time::Duration;
@@ -155,7 +155,8 @@ impl KeepAlive {
             match self.renew(until).await {
                 Some(renewed) => {
                     sent = renewed;
-                    self.valid_until.send_replace(Some(sent + safe_ttl(self.ttl)));
+                    self.valid_until
+                        .send_replace(Some(sent + safe_ttl(self.ttl)));
                 }
                 None => {
                     self.valid_until.send_replace(None);
@@ -179,7 +180,9 @@ impl KeepAlive {
         while Instant::now() < until {
             let left = until.saturating_duration_since(Instant::now());
             let message = LeaseKeepAliveRequest { id: self.id };
-            let pending = self.client.call(CallOptions::IDEMPOTENT.within(left), message, call);
+            let pending = self
+                .client
+                .call(CallOptions::IDEMPOTENT.within(left), message, call);
             match pending.await {
                 Ok((_, 0)) => return None,
                 Ok((sent, _)) => return Some(sent),

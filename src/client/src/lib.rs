@@ -2,9 +2,9 @@
 //!
 #![doc = include_str!("../README.md")]
 
+mod backoff;
 pub mod balance;
 pub mod broker;
-mod random;
 mod client;
 pub mod cluster;
 mod election;
@@ -17,7 +17,7 @@ mod lock;
 mod login;
 mod members;
 mod options;
-mod backoff;
+mod random;
 pub mod registry;
 mod retry;
 mod watch;
@@ -26,8 +26,8 @@ pub use client::Client;
 pub use election::{Leadership, Observer};
 pub use error::{Error, Outcome};
 pub use kv::{
-    OperationResult, ResponseFuture, Condition, Consistency, Item, Operation, Pages, Pipeline, Read, Txn,
-    TxnResult,
+    Condition, Consistency, Item, Operation, OperationResult, Pages, Pipeline, Read,
+    ResponseFuture, Txn, TxnResult,
 };
 pub use lease::Lease;
 pub use lock::Lock;
@@ -37,7 +37,10 @@ pub use watch::{Change, Watch, WatchEvent, Watcher};
 
 // The names of version 0.1.0.
 #[doc(hidden)]
-pub use {OperationResult as Answer, ResponseFuture as Answered, TxnResult as TxnAnswer, WatchEvent as Told};
+pub use {
+    OperationResult as Answer, ResponseFuture as Answered, TxnResult as TxnAnswer,
+    WatchEvent as Told,
+};
 
 /// Compiles the examples in `docs/client.md`.
 #[cfg(doctest)]

@@ -1,7 +1,7 @@
 //! Distributed locks, held by one client at a time while its lease is alive.
 
-use crate::client::{CallOptions, Client};
 use crate::backoff::FOREVER;
+use crate::client::{CallOptions, Client};
 use crate::{Condition, Error, Lease};
 use bytes::Bytes;
 use protocol::v3lockpb::LockRequest;

@@ -149,7 +149,11 @@ mod tests {
             ),
             (Code::Aborted, "stale", RetryDecision::Refused),
             (Code::Unimplemented, "not served", RetryDecision::Refused),
-            (Code::Unknown, "mutex: session is expired", RetryDecision::Refused),
+            (
+                Code::Unknown,
+                "mutex: session is expired",
+                RetryDecision::Refused,
+            ),
         ];
         for (code, message, decision) in cases {
             assert_eq!(
@@ -157,7 +161,10 @@ mod tests {
                 decision,
                 "{message}"
             );
-            assert_eq!(classify(&status(code, message, "unknown")), RetryDecision::Unknown);
+            assert_eq!(
+                classify(&status(code, message, "unknown")),
+                RetryDecision::Unknown
+            );
         }
     }
 
@@ -184,7 +191,11 @@ mod tests {
             Code::Unknown,
             Code::OutOfRange,
         ] {
-            assert_eq!(classify(&Status::new(code, "")), RetryDecision::Unknown, "{code:?}");
+            assert_eq!(
+                classify(&Status::new(code, "")),
+                RetryDecision::Unknown,
+                "{code:?}"
+            );
         }
         let refused = std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
         let never_sent = Status::from_error(Box::new(ConnectError(refused.into())));

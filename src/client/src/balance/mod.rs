@@ -15,8 +15,8 @@
 
 mod least;
 mod ring;
-mod sticky;
 mod round_robin;
+mod sticky;
 
 use crate::random;
 use ring::Ring;
@@ -196,7 +196,9 @@ impl<T> Balancer<T> {
         let instances: Vec<Arc<Instance<T>>> = instances.into_values().collect();
         let weights = instances.iter().map(|instance| instance.target.weight);
         let order = match self.policy {
-            Policy::WeightedRoundRobin => Order::Turns(round_robin::round(&weights.collect::<Vec<_>>())),
+            Policy::WeightedRoundRobin => {
+                Order::Turns(round_robin::round(&weights.collect::<Vec<_>>()))
+            }
             Policy::ConsistentHash { .. } => {
                 let hashes = instances.iter().map(|instance| instance.hash);
                 Order::Ring(Ring::new(hashes.zip(weights)))

@@ -21,7 +21,8 @@ impl Ring {
         let mut weights = 0;
         for (instance, (hash, weight)) in (0..).zip(instances) {
             weights += u64::from(weight);
-            let copies = (0..u64::from(weight * POINTS_PER_WEIGHT)).map(|copy| mixed(hash ^ mixed(copy)));
+            let copies =
+                (0..u64::from(weight * POINTS_PER_WEIGHT)).map(|copy| mixed(hash ^ mixed(copy)));
             points.extend(copies.map(|point| (point, instance)));
         }
         points.sort_unstable();

@@ -1,9 +1,9 @@
 //! A broker's heartbeat stream, reopened on another member when it ends or times out.
 
 use super::LeadershipLease;
+use crate::backoff::Backoff;
 use crate::client::{CallOptions, Client, refused};
 use crate::cluster::{Load, NodeState, placement};
-use crate::backoff::Backoff;
 use crate::retry::{RetryDecision, classify};
 use crate::{Code, Error};
 use protocol::placement::v1::{HeartbeatRequest, HeartbeatResponse, Session};

@@ -28,8 +28,8 @@
 //! ```
 
 mod directory;
-mod lease;
 mod heartbeat;
+mod lease;
 mod registration;
 mod reports;
 mod shutdown;
@@ -39,12 +39,12 @@ pub use lease::LeadershipLease;
 pub use registration::Registration;
 pub use shutdown::{Shutdown, ShutdownEnd};
 
+use crate::backoff::Backoff;
 use crate::client::{CallOptions, Client};
 use crate::cluster::{ClusterName, ClusterView, IsrMember, Load, NodeState, placement};
-use crate::backoff::Backoff;
 use crate::{Code, Error};
-use protocol::placement::v1::{RegisterNodeResponse, Session};
 use heartbeat::{Heartbeater, Report};
+use protocol::placement::v1::{RegisterNodeResponse, Session};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
@@ -110,9 +110,11 @@ impl Client {
     async fn register_once(&self, run: &Registration) -> Result<RegisterNodeResponse, Error> {
         let request = run.request();
         let presented = request.directory.clone().unwrap_or_default().cluster_uuid;
-        let pending = self.call(CallOptions::IDEMPOTENT, request, |channel, request| async move {
-            placement(channel).register_node(request).await
-        });
+        let pending = self.call(
+            CallOptions::IDEMPOTENT,
+            request,
+            |channel, request| async move { placement(channel).register_node(request).await },
+        );
         let response = pending.await?;
         if !presented.is_empty() && presented != response.cluster_uuid {
             return Err(Error::Refused {

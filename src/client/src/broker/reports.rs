@@ -40,11 +40,11 @@ impl Broker {
             shard_epoch,
             isr,
         };
-        let pending = self
-            .client
-            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
-                placement(channel).report_isr(request).await
-            });
+        let pending = self.client.call(
+            CallOptions::AT_MOST_ONCE,
+            message,
+            |channel, request| async move { placement(channel).report_isr(request).await },
+        );
         Ok(pending.await?.shard_epoch)
     }
 
@@ -64,11 +64,11 @@ impl Broker {
             leader_epoch,
             replica: Some(replica),
         };
-        let pending = self
-            .client
-            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
-                placement(channel).report_replica(request).await
-            });
+        let pending = self.client.call(
+            CallOptions::AT_MOST_ONCE,
+            message,
+            |channel, request| async move { placement(channel).report_replica(request).await },
+        );
         pending.await.map(drop)
     }
 
@@ -84,11 +84,11 @@ impl Broker {
                 node: Some(self.session.clone()),
                 logs: logs.to_vec(),
             };
-            let pending = self
-                .client
-                .call(CallOptions::IDEMPOTENT, message, |channel, request| async move {
-                    placement(channel).report_log_ends(request).await
-                });
+            let pending = self.client.call(
+                CallOptions::IDEMPOTENT,
+                message,
+                |channel, request| async move { placement(channel).report_log_ends(request).await },
+            );
             pending.await?;
         }
         Ok(())
@@ -104,11 +104,11 @@ impl Broker {
             shard: Some(shard),
             leader_epoch,
         };
-        let pending = self
-            .client
-            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
-                placement(channel).report_recovered(request).await
-            });
+        let pending = self.client.call(
+            CallOptions::AT_MOST_ONCE,
+            message,
+            |channel, request| async move { placement(channel).report_recovered(request).await },
+        );
         pending.await.map(drop)
     }
 
@@ -129,11 +129,13 @@ impl Broker {
                 cluster_uuid: self.cluster_uuid.clone(),
                 logs: logs.to_vec(),
             };
-            let pending = self
-                .client
-                .call(CallOptions::IDEMPOTENT, request, |channel, request| async move {
+            let pending = self.client.call(
+                CallOptions::IDEMPOTENT,
+                request,
+                |channel, request| async move {
                     placement(channel).report_stray_replicas(request).await
-                });
+                },
+            );
             removed.extend(pending.await?.removed);
         }
         Ok(removed)
@@ -152,14 +154,16 @@ impl Broker {
             expected_mod_revision: None,
         };
         let fence = self.fence()?;
-        let pending = self
-            .client
-            .call(CallOptions::AT_MOST_ONCE, message, |channel, mut request| {
+        let pending = self.client.call(
+            CallOptions::AT_MOST_ONCE,
+            message,
+            |channel, mut request| {
                 request
                     .metadata_mut()
                     .insert("placement-session", fence.clone());
                 async move { KvServiceClient::new(channel).set(request).await }
-            });
+            },
+        );
         let revision = pending.await?.revision;
         self.client.saw(revision);
         Ok(revision)

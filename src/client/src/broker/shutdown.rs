@@ -2,9 +2,9 @@
 
 use super::Broker;
 use crate::Error;
+use crate::backoff::Backoff;
 use crate::client::CallOptions;
 use crate::cluster::placement;
-use crate::backoff::Backoff;
 use protocol::placement::v1::RequestShutdownRequest;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -54,7 +54,11 @@ impl Broker {
         limit: Duration,
         progress: impl FnMut(Shutdown),
     ) -> Result<ShutdownEnd, Error> {
-        let ended = timeout(limit, self.request_shutdown(|| !self.lease.holds(), progress)).await;
+        let ended = timeout(
+            limit,
+            self.request_shutdown(|| !self.lease.holds(), progress),
+        )
+        .await;
         ended.unwrap_or(Ok(ShutdownEnd::TimedOut))
     }
 

@@ -54,11 +54,15 @@ async fn write_with_unknown_outcome_is_not_retried() {
         Status::deadline_exceeded("no answer"),
     ];
     for status in lost {
-        let (response, attempts) = run_script(CallOptions::AT_MOST_ONCE, vec![status.clone()]).await;
+        let (response, attempts) =
+            run_script(CallOptions::AT_MOST_ONCE, vec![status.clone()]).await;
         let error = response.expect_err("unknown outcome");
         assert_eq!((error.outcome(), attempts), (Outcome::Unknown, 1));
         assert!(!error.may_retry() && error.to_string().contains(status.message()));
-        assert_eq!(run_script(CallOptions::IDEMPOTENT, vec![status]).await, (Ok(7), 2));
+        assert_eq!(
+            run_script(CallOptions::IDEMPOTENT, vec![status]).await,
+            (Ok(7), 2)
+        );
     }
 }
 

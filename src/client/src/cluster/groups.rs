@@ -14,9 +14,11 @@ impl Client {
         let message = CreateClusterRequest {
             cluster: Some(cluster.clone()),
         };
-        let pending = self.call(CallOptions::IDEMPOTENT, message, |channel, request| async move {
-            placement(channel).create_cluster(request).await
-        });
+        let pending = self.call(
+            CallOptions::IDEMPOTENT,
+            message,
+            |channel, request| async move { placement(channel).create_cluster(request).await },
+        );
         match pending.await {
             Err(error) if error.code() == Some(Code::AlreadyExists) => Ok(()),
             response => response.map(drop),
@@ -43,10 +45,15 @@ impl Client {
             shards,
             assignment: Vec::new(),
         };
-        let pending = self.call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
-            placement(channel).create_group(request).await
-        });
-        pending.await?.group.ok_or_else(|| Error::missing_field("group"))
+        let pending = self.call(
+            CallOptions::AT_MOST_ONCE,
+            message,
+            |channel, request| async move { placement(channel).create_group(request).await },
+        );
+        pending
+            .await?
+            .group
+            .ok_or_else(|| Error::missing_field("group"))
     }
 
     /// Removes a group and its shards.
@@ -58,9 +65,11 @@ impl Client {
             cluster: Some(cluster.clone()),
             name: name.to_owned(),
         };
-        let pending = self.call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
-            placement(channel).delete_group(request).await
-        });
+        let pending = self.call(
+            CallOptions::AT_MOST_ONCE,
+            message,
+            |channel, request| async move { placement(channel).delete_group(request).await },
+        );
         pending.await.map(drop)
     }
 }

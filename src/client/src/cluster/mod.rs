@@ -11,8 +11,8 @@ pub use protocol::placement::v1::{
 };
 
 use crate::Error;
-use crate::client::{RESPONSE_BYTES_MAX, CallOptions, Client};
 use crate::backoff::Backoff;
+use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
 use layout::PendingUpdate;
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use protocol::placement::v1::{WatchClusterRequest, WatchClusterResponse};
@@ -144,7 +144,11 @@ impl Follower {
             };
             let call =
                 |channel, request| async move { placement(channel).watch_cluster(request).await };
-            match self.client.call_member(CallOptions::STREAM, message, call).await {
+            match self
+                .client
+                .call_member(CallOptions::STREAM, message, call)
+                .await
+            {
                 Ok((cursor, stream)) => {
                     self.trouble.send_replace(None);
                     if self.read(stream).await {

@@ -2,7 +2,7 @@
 
 use super::{Item, Read};
 use crate::Error;
-use crate::client::{RESPONSE_BYTES_MAX, Client};
+use crate::client::{Client, RESPONSE_BYTES_MAX};
 use bytes::Bytes;
 use protocol::placement::v1::kv_service_client::KvServiceClient;
 use protocol::placement::v1::{Consistency, ListPrefixRequest};

@@ -6,12 +6,12 @@ mod range;
 mod txn;
 
 pub use list::Pages;
-pub use pipeline::{ResponseFuture, Pipeline};
-pub use txn::{OperationResult, Condition, Operation, Txn, TxnResult};
+pub use pipeline::{Pipeline, ResponseFuture};
+pub use txn::{Condition, Operation, OperationResult, Txn, TxnResult};
 
 pub(crate) use range::prefix_end;
 
-use crate::client::{RESPONSE_BYTES_MAX, CallOptions, Client};
+use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
 use crate::{Error, Lease};
 use bytes::Bytes;
 use protocol::etcdserverpb::kv_client::KvClient;
@@ -100,7 +100,9 @@ impl Read {
         match self.consistency {
             // A session's first read must be linearizable, and so must a read at a revision that the session has not
             // seen.
-            Consistency::Session if seen >= self.revision.max(1) => (CallOptions::IDEMPOTENT.since(seen), true),
+            Consistency::Session if seen >= self.revision.max(1) => {
+                (CallOptions::IDEMPOTENT.since(seen), true)
+            }
             Consistency::Session | Consistency::Linearizable => (CallOptions::IDEMPOTENT, false),
             Consistency::Local => (CallOptions::IDEMPOTENT.since(self.revision), true),
         }
@@ -114,7 +116,9 @@ pub(crate) fn kv(channel: Channel) -> KvClient<Channel> {
 impl Client {
     /// Records the revision of a response and returns it.
     pub(crate) fn observe_header(&self, header: Option<ResponseHeader>) -> Result<i64, Error> {
-        let revision = header.ok_or_else(|| Error::missing_field("header"))?.revision;
+        let revision = header
+            .ok_or_else(|| Error::missing_field("header"))?
+            .revision;
         self.saw(revision);
         Ok(revision)
     }
@@ -255,7 +259,10 @@ mod tests {
     fn session_starts_linearizable_then_reads_locally() {
         let options_for = |read: Read, seen| {
             let (options, serializable) = read.call_options(seen);
-            (format!("{options:?}").contains("min_revision: 7"), serializable)
+            (
+                format!("{options:?}").contains("min_revision: 7"),
+                serializable,
+            )
         };
         assert_eq!(options_for(Read::default(), 0), (false, false));
         assert_eq!(options_for(Read::default(), 7), (true, true));
@@ -263,9 +270,15 @@ mod tests {
             options_for(Read::with(Consistency::Linearizable), 7),
             (false, false)
         );
-        assert_eq!(options_for(Read::with(Consistency::Local), 7), (false, true));
+        assert_eq!(
+            options_for(Read::with(Consistency::Local), 7),
+            (false, true)
+        );
         // A lagging member waits for an explicitly requested revision.
-        assert_eq!(options_for(Read::with(Consistency::Local).at(7), 9), (true, true));
+        assert_eq!(
+            options_for(Read::with(Consistency::Local).at(7), 9),
+            (true, true)
+        );
         // Only a linearizable read can tell whether an unseen revision exists.
         assert_eq!(options_for(Read::default().at(7), 5), (false, false));
     }

@@ -2,7 +2,7 @@
 
 use super::Item;
 use crate::Error;
-use crate::client::{RESPONSE_BYTES_MAX, CallOptions, Client, refused};
+use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX, refused};
 use crate::members::MemberCursor;
 use crate::retry::{self, RetryDecision};
 use bytes::Bytes;
@@ -74,7 +74,9 @@ impl<T> Future for ResponseFuture<T> {
         let response = ready!(Pin::new(&mut self.answer).poll(task));
         let response = response.unwrap_or_else(|_| Err(unknown("the pipeline has ended")));
         let read = self.read;
-        Poll::Ready(response.and_then(|reply| read(reply).ok_or_else(|| Error::missing_field("result"))))
+        Poll::Ready(
+            response.and_then(|reply| read(reply).ok_or_else(|| Error::missing_field("result"))),
+        )
     }
 }
 
@@ -163,7 +165,10 @@ impl Pipeline {
         read: fn(Reply) -> Option<T>,
     ) -> Result<ResponseFuture<T>, Error> {
         let (response, receiver) = oneshot::channel();
-        let job = Job { operation, response };
+        let job = Job {
+            operation,
+            response,
+        };
         let added = self.jobs.send(job).await;
         added.map_err(|_| Error::Lost("the pipeline has ended".to_owned()))?;
         Ok(ResponseFuture {
@@ -253,7 +258,11 @@ impl InFlight<'_> {
     fn fill_batch(&mut self, first: Job, jobs: &mut mpsc::Receiver<Job>) {
         let mut operations = Vec::new();
         let mut job = Some(first);
-        while let Some(Job { operation, response }) = job {
+        while let Some(Job {
+            operation,
+            response,
+        }) = job
+        {
             let writes = matches!(operation, Kind::Set(_) | Kind::Delete(_));
             self.waiting.push_back(Waiting { writes, response });
             operations.push(Operation {

@@ -226,12 +226,12 @@ impl Client {
 fn read(operation: ResponseOp) -> Result<OperationResult, Error> {
     match operation.response {
         Some(Response::ResponsePut(_)) => Ok(OperationResult::Put),
-        Some(Response::ResponseRange(range)) => {
-            Ok(OperationResult::Got(range.kvs.into_iter().map(Item::from).collect()))
-        }
-        Some(Response::ResponseDeleteRange(delete)) => {
-            Ok(OperationResult::Deleted(u64::try_from(delete.deleted).unwrap_or(0)))
-        }
+        Some(Response::ResponseRange(range)) => Ok(OperationResult::Got(
+            range.kvs.into_iter().map(Item::from).collect(),
+        )),
+        Some(Response::ResponseDeleteRange(delete)) => Ok(OperationResult::Deleted(
+            u64::try_from(delete.deleted).unwrap_or(0),
+        )),
         Some(Response::ResponseTxn(_)) | None => Err(Error::missing_field("operation result")),
     }
 }

@@ -147,11 +147,11 @@ impl Registry {
             holder: Some(holder),
             token: 0,
         };
-        let pending = self
-            .client
-            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
-                coordination(channel).release(request).await
-            });
+        let pending = self.client.call(
+            CallOptions::AT_MOST_ONCE,
+            message,
+            |channel, request| async move { coordination(channel).release(request).await },
+        );
         Ok(pending.await?.released)
     }
 }

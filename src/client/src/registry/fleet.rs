@@ -34,11 +34,11 @@ impl Registry {
             add,
             expected,
         };
-        let pending = self
-            .client
-            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
-                coordination(channel).add_counter(request).await
-            });
+        let pending = self.client.call(
+            CallOptions::AT_MOST_ONCE,
+            message,
+            |channel, request| async move { coordination(channel).add_counter(request).await },
+        );
         Ok(pending.await?.value)
     }
 
@@ -59,11 +59,11 @@ impl Registry {
             payload: payload.to_owned(),
             timeout_ms: u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
         };
-        let pending = self
-            .client
-            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
-                coordination(channel).publish(request).await
-            });
+        let pending = self.client.call(
+            CallOptions::AT_MOST_ONCE,
+            message,
+            |channel, request| async move { coordination(channel).publish(request).await },
+        );
         Ok(pending.await?.id)
     }
 
@@ -100,11 +100,11 @@ impl Registry {
             error: done.err().unwrap_or_default(),
         };
         // Idempotent: the first acknowledgement wins.
-        let pending = self
-            .client
-            .call(CallOptions::IDEMPOTENT, message, |channel, request| async move {
-                coordination(channel).acknowledge(request).await
-            });
+        let pending = self.client.call(
+            CallOptions::IDEMPOTENT,
+            message,
+            |channel, request| async move { coordination(channel).acknowledge(request).await },
+        );
         pending.await.map(drop)
     }
 
@@ -119,11 +119,11 @@ impl Registry {
             nodes,
             node_timeout_ms: u64::try_from(node_time.as_millis()).unwrap_or(u64::MAX),
         };
-        let pending = self
-            .client
-            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
-                coordination(channel).start_restart(request).await
-            });
+        let pending = self.client.call(
+            CallOptions::AT_MOST_ONCE,
+            message,
+            |channel, request| async move { coordination(channel).start_restart(request).await },
+        );
         Ok(pending.await?.id)
     }
 
@@ -180,11 +180,11 @@ impl Registry {
             id,
             reason: reason.to_owned(),
         };
-        let pending = self
-            .client
-            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
-                coordination(channel).stop_restart(request).await
-            });
+        let pending = self.client.call(
+            CallOptions::AT_MOST_ONCE,
+            message,
+            |channel, request| async move { coordination(channel).stop_restart(request).await },
+        );
         pending.await.map(drop)
     }
 

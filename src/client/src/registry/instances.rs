@@ -105,11 +105,14 @@ impl Registry {
             id: id.to_owned(),
             epoch,
         };
-        let pending = self
-            .client
-            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
-                coordination(channel).unregister_instance(request).await
-            });
+        let pending =
+            self.client.call(
+                CallOptions::AT_MOST_ONCE,
+                message,
+                |channel, request| async move {
+                    coordination(channel).unregister_instance(request).await
+                },
+            );
         pending.await.map(drop)
     }
 
@@ -166,11 +169,11 @@ impl Registry {
             check,
             protect_percent,
         };
-        let pending = self
-            .client
-            .call(CallOptions::AT_MOST_ONCE, message, |channel, request| async move {
-                coordination(channel).set_service(request).await
-            });
+        let pending = self.client.call(
+            CallOptions::AT_MOST_ONCE,
+            message,
+            |channel, request| async move { coordination(channel).set_service(request).await },
+        );
         pending.await.map(drop)
     }
 }

@@ -50,7 +50,7 @@ pub use watch::{Event, RegistryWatcher, Update};
 pub use Update as Told;
 
 use crate::broker::Broker;
-use crate::client::{RESPONSE_BYTES_MAX, CallOptions, Client};
+use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
 use crate::cluster::ClusterName;
 use crate::identity::identity;
 use crate::{Error, Lease};

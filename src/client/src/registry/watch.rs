@@ -2,9 +2,9 @@
 
 use super::{Entry, EntryId, Filter, Registry, coordination};
 use crate::Error;
+use crate::backoff::Backoff;
 use crate::client::CallOptions;
 use crate::members::MemberCursor;
-use crate::backoff::Backoff;
 use protocol::placement::v1::registry_event::Event as Wire;
 use protocol::placement::v1::{WatchRegistryRequest, WatchRegistryResponse};
 use std::collections::VecDeque;
@@ -115,16 +115,20 @@ impl RegistryWatcher {
         }
     }
 
-    async fn open(&self) -> Result<Option<(MemberCursor, Streaming<WatchRegistryResponse>)>, Error> {
+    async fn open(
+        &self,
+    ) -> Result<Option<(MemberCursor, Streaming<WatchRegistryResponse>)>, Error> {
         let message = WatchRegistryRequest {
             cluster: self.registry.name(),
             filter: Some(self.filter.clone()),
             after_revision: self.assembler.revision,
         };
         let client = &self.registry.client;
-        let pending = client.call_member(CallOptions::STREAM, message, |channel, request| async move {
-            coordination(channel).watch_registry(request).await
-        });
+        let pending = client.call_member(
+            CallOptions::STREAM,
+            message,
+            |channel, request| async move { coordination(channel).watch_registry(request).await },
+        );
         match pending.await {
             Ok(stream) => Ok(Some(stream)),
             Err(error) if error.may_retry() => Ok(None),

@@ -2,10 +2,10 @@
 
 mod position;
 
-use crate::client::{RESPONSE_BYTES_MAX, CallOptions, Client};
+use crate::backoff::Backoff;
+use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
 use crate::kv::prefix_end;
 use crate::members::MemberCursor;
-use crate::backoff::Backoff;
 use crate::retry::{RetryDecision, classify};
 use crate::{Error, Item};
 use bytes::Bytes;

@@ -123,7 +123,9 @@ impl Position {
             return End::Retry;
         }
         let reason = message.cancel_reason;
-        let is_member_local = MEMBER_LOCAL_REASONS.iter().any(|text| reason.contains(text));
+        let is_member_local = MEMBER_LOCAL_REASONS
+            .iter()
+            .any(|text| reason.contains(text));
         // The next stream logs in again, which may restore access.
         match reason.is_empty() || is_member_local || wants_login(&reason) {
             true => End::Retry,

@@ -39,7 +39,7 @@ pub(in crate::watch) fn puts(revisions: &[i64]) -> WatchResponse {
 }
 
 /// Drains the buffered events as revision and number of changes.
-fn  match drain|event| match event(position: &mut Position) -> Vec<(i64, usize)> {
+fn drain(position: &mut Position) -> Vec<(i64, usize)> {
     let count = |event| match event {
         WatchEvent::Changes { revision, changes } => (revision, changes.len()),
         WatchEvent::Compacted { from, until } => panic!("compacted from {from} to {until}"),
@@ -59,7 +59,7 @@ fn starts_after_creation_or_at_requested_revision() {
     old.take(created(7)).expect("served");
     assert_eq!(old.first(), 3, "what is between has yet to come");
     old.take(puts(&[3, 5])).expect("served");
-    assert_eq!( match drain|event| match event(&mut old), [(3, 1), (5, 1)]);
+    assert_eq!(drain(&mut old), [(3, 1), (5, 1)]);
     assert_eq!(old.first(), 6);
 }
 
@@ -68,11 +68,11 @@ fn revision_is_delivered_whole_and_once() {
     let mut position = Position::new(0);
     position.take(created(1)).expect("served");
     position.take(puts(&[2, 2, 3])).expect("served");
-    assert_eq!( match drain|event| match event(&mut position), [(2, 2), (3, 1)]);
+    assert_eq!(drain(&mut position), [(2, 2), (3, 1)]);
     // A new stream that starts too early.
     position.take(created(9)).expect("served");
     position.take(puts(&[2, 2, 3, 4, 4])).expect("served");
-    assert_eq!( match drain|event| match event(&mut position), [(4, 2)]);
+    assert_eq!(drain(&mut position), [(4, 2)]);
 }
 
 #[test]
@@ -94,7 +94,10 @@ fn compaction_reports_missing_range() {
         ..at(0)
     };
     assert_eq!(position.take(compacted.clone()), Err(End::Retry));
-    assert_eq!(position.next(), Some(WatchEvent::Compacted { from: 3, until: 8 }));
+    assert_eq!(
+        position.next(),
+        Some(WatchEvent::Compacted { from: 3, until: 8 })
+    );
     assert_eq!(position.first(), 8);
     assert_eq!(position.take(compacted), Err(End::Retry));
     assert_eq!(position.next(), None, "nothing is missing any more");
