@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Starts, stops and shows three placement centers on this machine, one cluster.
-# Usage: bin/cluster.sh start|stop|status [N]    N: one node, by the number in its file name; without it, 1 to 3
-# RUN_DIR (default: run) receives a folder for each node, with its pid file and what it prints. Data and logs are where
-# the files of config/cluster say, or in a folder for each node below DATA_DIR and LOG_DIR. CONF_DIR names other files
-# node1.toml to node3.toml, BIN and CTL other binaries. TLS=1 encrypts every port, with certificates in RUN_DIR/certs
-# that are made when missing.
+# Starts, stops or shows the status of a local three-member cluster.
+# Usage: bin/cluster.sh start|stop|status [N]    N: only the member of nodeN.toml (default: 1 to 3)
+# RUN_DIR (default: run) gets a directory per member, with its pid file and output. Data and logs go where the files
+# in config/cluster say, or into a directory per member under DATA_DIR and LOG_DIR. CONF_DIR overrides the location of
+# node1.toml to node3.toml; BIN and CTL override the binaries. TLS=1 encrypts every port, with certificates in
+# RUN_DIR/certs that are generated if missing.
 set -euo pipefail
 caller=$PWD
 cd "$(dirname "$0")/.."
@@ -14,7 +14,7 @@ target=${CARGO_TARGET_DIR:-target}/release
 export BIN=${BIN:-$target/placement-center}
 ctl=${CTL:-$target/placement-ctl}
 
-# A path of the caller stays what the caller meant, although this script works elsewhere.
+# Resolves a path against the caller's working directory, since this script changes directory.
 from_caller() {
     case $1 in
         /*) echo "$1" ;;
@@ -39,7 +39,7 @@ usage() {
     exit 2
 }
 
-# The value of a key outside of all sections of a node's file.
+# The value of a top-level key in a member's configuration file.
 setting() {
     sed -n -e '/^\[/q' -e "s/^$2 *= *\"\{0,1\}\([^\"#]*[^\"# ]\).*/\1/p" "$conf_dir/node$1.toml"
 }
@@ -83,7 +83,7 @@ start_node() {
     RUN_DIR=$run_dir/node$1 bin/start.sh "${flags[@]}"
 }
 
-# The nodes start side by side: none serves before a majority of them runs.
+# Start the members in parallel: none serves until a majority is running.
 start() {
     local node jobs=() failed=0 shown=
     if [[ -n ${TLS:-} ]]; then
@@ -98,7 +98,7 @@ start() {
         wait "$job" || failed=1
     done
     if [[ $failed -ne 0 ]]; then
-        echo "cluster.sh: not every node serves; bin/cluster.sh stop ends those that run" >&2
+        echo "cluster.sh: not every node is serving; bin/cluster.sh stop stops the running ones" >&2
         exit 1
     fi
     [[ $# -eq ${#nodes[@]} ]] || return 0
@@ -123,7 +123,7 @@ stop() {
     return "$failed"
 }
 
-# Whether each node runs, then what the cluster says of itself.
+# Prints whether each member is running, then the cluster status.
 status() {
     local node pid running=0
     for node in "$@"; do

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Cluster control to be tried: three placement centers and six example brokers in three racks, on this machine.
+# Local placement demo: a three-member center and six example brokers in three racks.
 # Usage: bin/demo.sh start|stop | broker N RACK | stop N | kill N
-#   start: everything, from nothing   broker: the example broker N, for the first time or again
-#   stop N: asks it to stop, which first moves what it leads   kill N: kill -9
-# SHARDS (default: 1000) is the size of the group that start makes. Everything is kept below run/demo.
+#   start: start everything with empty data   broker: start or restart example broker N
+#   stop N: controlled shutdown, which first moves its leaderships   kill N: kill -9
+# SHARDS (default: 1000) is the size of the group that start creates. All files are kept under run/demo.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -24,7 +24,7 @@ pid_file() {
     echo "$demo/broker$1.pid"
 }
 
-# After a crash the number may belong to another process: only one that bears our name counts.
+# After a crash the pid may belong to another process, so check the process name.
 runs() {
     [[ -s $(pid_file "$1") && $(cat "/proc/$(<"$(pid_file "$1")")/comm" 2>/dev/null) == broker ]]
 }
@@ -32,7 +32,7 @@ runs() {
 start_broker() {
     local node=$1 rack=$2
     if runs "$node"; then
-        echo "demo.sh: broker $node runs already" >&2
+        echo "demo.sh: broker $node is already running" >&2
         return 1
     fi
     nohup "$broker" serve --node "$node" --rack "$rack" --listen "127.0.0.1:$((9200 + node))" \
@@ -43,13 +43,13 @@ start_broker() {
 
 start() {
     if [[ ! -x $broker ]]; then
-        echo "demo.sh: there is no $broker; make demo builds it" >&2
+        echo "demo.sh: $broker not found; make demo builds it" >&2
         exit 1
     fi
     local file
     for file in "$demo"/broker*.pid "$demo"/node*/placement-center.pid; do
         if [[ -e $file ]]; then
-            echo "demo.sh: there is $file: a demo runs, make demo-stop ends it" >&2
+            echo "demo.sh: $file exists: a demo is running; make demo-stop stops it" >&2
             exit 1
         fi
     done
@@ -67,17 +67,17 @@ start() {
     "$broker" create --group "$group" --shards "${SHARDS:-1000}" --brokers "${#racks[@]}"
     cat <<END
 
-Three placement centers and ${#racks[@]} brokers run. Write records, and note which were acknowledged, until Ctrl-C:
+Three placement centers and ${#racks[@]} brokers are running. Write records and track acknowledgements until Ctrl-C:
   $broker load --group $group --acknowledged $demo/acknowledged
 Meanwhile, in another terminal:
   $ctl node list
-  bin/demo.sh kill 3                       # after some 3 seconds its shards have other leaders
+  bin/demo.sh kill 3                       # its shards fail over after about 3 seconds
   $ctl shard explain $group/0
-  bin/demo.sh broker 3 c                   # it comes back, catches up, and counts again
-  bin/demo.sh broker 7 a; bin/demo.sh broker 8 b    # new ones: after 10 seconds they get their share
-  $ctl plan list                # with the number of copies that have to move at least
-  $ctl node drain 2             # everything moves away from it
-  $ctl leader transfer          # the center gets another leader, whatever goes on
+  bin/demo.sh broker 3 c                   # it restarts, catches up and rejoins the ISR
+  bin/demo.sh broker 7 a; bin/demo.sh broker 8 b    # new brokers get shards after 10 seconds
+  $ctl plan list                # shows the lower bound on replica moves
+  $ctl node drain 2             # moves all its replicas away
+  $ctl leader transfer          # changes the center's leader, even during moves
 Was anything lost?
   $broker check --acknowledged $demo/acknowledged
 
@@ -97,15 +97,15 @@ stop() {
         rm -f "$file"
     done
     bin/cluster.sh stop || failed=1
-    echo "The demo is stopped. What it wrote is in $demo until the next one begins."
+    echo "The demo is stopped. Its files stay in $demo until the next start."
     return "$failed"
 }
 
-# Sends a signal to a broker and waits for its end.
+# Sends a signal to a broker and waits for it to exit.
 end_broker() {
     local node=$1 signal=$2 pid tenths
     if ! runs "$node"; then
-        echo "demo.sh: broker $node does not run" >&2
+        echo "demo.sh: broker $node is not running" >&2
         exit 1
     fi
     pid=$(<"$(pid_file "$node")")
@@ -113,12 +113,12 @@ end_broker() {
     for ((tenths = 0; tenths < 600; tenths++)); do
         if ! runs "$node"; then
             rm -f "$(pid_file "$node")"
-            echo "broker $node has ended"
+            echo "broker $node has exited"
             return
         fi
         sleep 0.1
     done
-    echo "demo.sh: broker $node, pid $pid, still runs; see $demo/broker$node.out" >&2
+    echo "demo.sh: broker $node, pid $pid, is still running; see $demo/broker$node.out" >&2
     exit 1
 }
 

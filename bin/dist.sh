@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Packs what `make build` built: DIST/placement-center-VERSION-linux-ARCH.tar.gz, and a .deb where dpkg-deb is installed.
-# Usage: bin/dist.sh    DIST (default: target/dist) receives the packages; BIN and CTL name other binaries
+# Packages the build as DIST/placement-center-VERSION-linux-ARCH.tar.gz, and as a .deb if dpkg-deb is installed.
+# Usage: bin/dist.sh    DIST (default: target/dist) receives the packages; BIN and CTL override the binaries
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -18,7 +18,7 @@ if [[ $# -ne 0 ]]; then
 fi
 for program in "$bin" "$ctl"; do
     if [[ ! -x $program ]]; then
-        echo "dist.sh: there is no $program; build it first: make build" >&2
+        echo "dist.sh: $program not found; build it first: make build" >&2
         exit 1
     fi
 done
@@ -26,18 +26,18 @@ mkdir -p "$dist"
 work=$(mktemp -d "$dist/.packing.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 
-# copy FILE TARGET: readable by all, with the folders above it.
+# copy FILE TARGET: installs a world-readable file and its parent directories.
 copy() {
     install -D --mode=644 "$1" "$2"
 }
 
-# The programs without what only a debugger reads, which is most of them.
+# Installs the binaries without debug information, which is most of their size.
 programs() {
     install -D --mode=755 --strip "$bin" "$1/placement-center"
     install -D --mode=755 --strip "$ctl" "$1/placement-ctl"
 }
 
-# completions BASH ZSH FISH: the files of three shells.
+# completions BASH ZSH FISH: writes the completion files of these shells.
 completions() {
     local file shells=(bash zsh fish)
     for file in "$@"; do
@@ -55,7 +55,7 @@ documents() {
     done
 }
 
-# The configuration of an installed system: the same file with its own places. A key that is not found is a mistake.
+# The packaged configuration: the default file with system paths. Fails if a key is not found.
 installed_configuration() {
     local file=$1 change key
     copy config/placement-center.toml "$file"
@@ -83,7 +83,7 @@ pack_tar() {
     echo "$dist/$name.tar.gz"
 }
 
-# dependencies ROOT: the packages of the shared libraries that the programs need.
+# dependencies ROOT: the packages of the shared libraries that the binaries need.
 dependencies() {
     mkdir -p "$work/libraries/debian"
     touch "$work/libraries/debian/control"

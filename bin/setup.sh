@@ -1,7 +1,7 @@
 #!/bin/bash
-# Installs what the build needs and this machine lacks: a C and C++ compiler (RocksDB), libclang (its
-# bindings), protoc and the types it takes for known (the .proto files). Does nothing, quickly, when all of it
-# is present. With `test`, also what `make test` needs; with `browser`, also what the tests of the console need.
+# Installs missing build dependencies: a C and C++ compiler (RocksDB), libclang (its bindings), and protoc with the
+# well-known types (the .proto files). Returns quickly if all are present. `test` adds the dependencies of
+# `make test`, and `browser` those of the console tests.
 set -euo pipefail
 
 wanted=${1:-}
@@ -13,12 +13,12 @@ has_libclang() {
   local found
   found=$(compgen -G '/usr/lib/llvm-*/lib/libclang*.so*' || compgen -G '/usr/lib/*/libclang*.so*' || true)
   [ -n "$found" ] || return 1
-  # The library reads its own copy of stddef.h and the like, which Debian packs apart from it.
+  # libclang needs its own stddef.h and similar headers, which Debian packages separately.
   compgen -G '/usr/lib/llvm-*/lib/clang/*/include/stddef.h' >/dev/null ||
     compgen -G '/usr/lib/clang/*/include/stddef.h' >/dev/null
 }
 
-# protoc brings the well-known types (google/protobuf/*.proto) along on most systems; Debian packs them apart.
+# protoc usually ships with the well-known types (google/protobuf/*.proto); Debian packages them separately.
 has_well_known_types() {
   echo 'syntax = "proto3"; import "google/protobuf/descriptor.proto";' |
     "${PROTOC:-protoc}" --proto_path=/dev --descriptor_set_out=/dev/null /dev/stdin 2>/dev/null
@@ -62,7 +62,7 @@ if [ "${#packages[@]}" -eq 0 ]; then
 fi
 
 if ! command -v apt-get >/dev/null; then
-  say "this machine lacks: ${packages[*]} (Debian's names)"
+  say "missing packages: ${packages[*]} (Debian names)"
   say "install them with this system's package manager, then try again"
   exit 1
 fi
@@ -70,7 +70,7 @@ fi
 as_root=()
 if [ "$(id -u)" -ne 0 ]; then
   if ! command -v sudo >/dev/null; then
-    say "this machine lacks: ${packages[*]}"
+    say "missing packages: ${packages[*]}"
     say "run as root: apt-get install --yes ${packages[*]}"
     exit 1
   fi
@@ -82,7 +82,7 @@ say "installing ${packages[*]}"
 "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
   apt-get install --yes --quiet --quiet --no-install-recommends "${packages[@]}"
 
-# These packages start a server. The tests need only the programs.
+# These packages start a server. The tests need only the binaries.
 for service in nginx etcd; do
   if [[ " ${packages[*]} " =~ \ $service(-server)?\  ]] && [ -d /run/systemd/system ]; then
     "${as_root[@]}" systemctl disable --now "$service"

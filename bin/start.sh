@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Starts a placement center in the background, waits until it serves, and says where.
+# Starts a placement center in the background, waits until it serves, and prints its addresses.
 # Usage: bin/start.sh [FLAG...]    flags go to placement-center; without --conf, config/placement-center.toml
-# RUN_DIR (default: run/) receives the pid file and what the server prints. BIN names another binary.
+# RUN_DIR (default: run/) receives the pid file and the server's output. BIN overrides the binary.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -12,14 +12,14 @@ out=$run_dir/placement-center.out
 wait_seconds=60
 
 if [[ ! -x $bin ]]; then
-    echo "start.sh: there is no $bin; build it first: make build" >&2
+    echo "start.sh: $bin not found; build it first: make build" >&2
     exit 1
 fi
 if [[ $(basename "$bin") != placement-center* ]]; then
-    echo "start.sh: the name of $bin must begin with placement-center, or bin/stop.sh would not know it" >&2
+    echo "start.sh: the name of $bin must begin with placement-center, or bin/stop.sh would not recognize it" >&2
     exit 1
 fi
-# After a crash the number may belong to another process: only one that bears our name counts.
+# After a crash the pid may belong to another process, so check the process name.
 if [[ -s $pid_file && $(cat "/proc/$(<"$pid_file")/comm" 2>/dev/null) == placement-cent* ]]; then
     echo "start.sh: already running, pid $(<"$pid_file") ($pid_file); bin/stop.sh stops it" >&2
     exit 1
@@ -31,7 +31,7 @@ for argument in "$@"; do
 done
 
 mkdir -p "$run_dir"
-# Before the server is there to do it: what an earlier one said is not said by this one.
+# Truncate first, so that an earlier run's output is not mistaken for this one's.
 : >"$out"
 nohup "$bin" "${conf[@]}" "$@" >"$out" 2>&1 </dev/null &
 pid=$!
@@ -45,11 +45,11 @@ for ((tenths = 0; tenths < wait_seconds * 10; tenths++)); do
     fi
     if ! kill -0 "$pid" 2>/dev/null; then
         rm -f "$pid_file"
-        echo "start.sh: it did not start; it said:" >&2
+        echo "start.sh: the server did not start; its output:" >&2
         cat "$out" >&2
         exit 1
     fi
     sleep 0.1
 done
-echo "start.sh: pid $pid does not serve after $wait_seconds s; it keeps running, see $out" >&2
+echo "start.sh: pid $pid is not serving after $wait_seconds s; it keeps running, see $out" >&2
 exit 1

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Stops the placement center that bin/start.sh started: SIGTERM, then waits for its end.
+# Stops the placement center that bin/start.sh started: SIGTERM, then waits for it to exit.
 # Usage: bin/stop.sh    RUN_DIR as given to bin/start.sh
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -13,10 +13,10 @@ if [[ ! -s $pid_file ]]; then
     exit 1
 fi
 pid=$(<"$pid_file")
-# After a crash the number may belong to another process: only what bears our name is stopped.
+# After a crash the pid may belong to another process, so check the process name.
 if [[ $(cat "/proc/$pid/comm" 2>/dev/null) != placement-cent* ]]; then
     rm -f "$pid_file"
-    echo "stop.sh: pid $pid no longer runs" >&2
+    echo "stop.sh: pid $pid is no longer running" >&2
     exit 1
 fi
 
@@ -29,5 +29,5 @@ for ((tenths = 0; tenths < wait_seconds * 10; tenths++)); do
     fi
     sleep 0.1
 done
-echo "stop.sh: pid $pid still runs after $wait_seconds s; a second SIGTERM stops it at once: kill -TERM $pid" >&2
+echo "stop.sh: pid $pid is still running after $wait_seconds s; a second SIGTERM stops it at once: kill -TERM $pid" >&2
 exit 1

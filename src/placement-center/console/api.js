@@ -65,11 +65,11 @@ async function unbroken(answer, method = 'GET') {
     } catch (error) {
         if (error.name === 'AbortError') throw error;
         const next =
-            method === 'GET' ? 'The console goes on trying.' : 'It may have been done: look before you repeat it.';
+            method === 'GET' ? 'The console keeps retrying.' : 'It may have been applied: check before retrying.';
         throw new Refused(0, {
             code: 'unreachable',
-            message: 'This member of the placement center does not answer.',
-            hint: `${next} Other members have the same console on their HTTP port.`,
+            message: 'This member of the placement center is not responding.',
+            hint: `${next} Other members serve the same console on their HTTP port.`,
         });
     }
 }
@@ -86,7 +86,7 @@ async function ask(path, options) {
     try {
         body = text ? JSON.parse(text, /\d{16}/.test(text) ? exact : undefined) : {};
     } catch {
-        body = { code: 'not_understood', message: `The answer to ${path} is no JSON.` };
+        body = { code: 'not_understood', message: `The response to ${path} is not JSON.` };
     }
     if (!response.ok) throw new Refused(response.status, { message: `Status ${response.status}`, ...body });
     return body;

@@ -21,7 +21,7 @@ function lineEnds(text) {
 
 /** The button to a field with lines for a text. The browser keeps one way to end a line, and would damage others. */
 export function editing(text) {
-    const title = 'Its lines end in different ways, which would be lost here';
+    const title = 'Mixed line endings would be lost by editing here';
     return lineEnds(text).length > 1 ? { disabled: true, title } : {};
 }
 
@@ -56,7 +56,7 @@ export function number(name, label, value, others) {
 export function repeat(text) {
     // Each character by its number, so that none means anything in a pattern.
     const pattern = Array.from(text, (letter) => `\\u{${letter.codePointAt(0).toString(16)}}`).join('');
-    return { name: 'repeated', label: `Write ${text} to confirm`, required: true, autocomplete: 'off', pattern };
+    return { name: 'repeated', label: `Type ${text} to confirm`, required: true, autocomplete: 'off', pattern };
 }
 
 /** The fields above a list that say what it is to show. */
@@ -79,5 +79,5 @@ export function field(label, value, onchange, others) {
 /** The field for how the names in a list begin. */
 export function beginning(visit) {
     const { prefix = '' } = visit.values;
-    return field('Begins with', prefix, (value) => visit.filter({ prefix: value }), { placeholder: 'all' });
+    return field('Prefix', prefix, (value) => visit.filter({ prefix: value }), { placeholder: 'all' });
 }

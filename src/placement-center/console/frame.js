@@ -5,7 +5,7 @@ import { mark } from './parts.js';
 import * as pulse from './pulse.js';
 import { to } from './visit.js';
 
-const THEMES = { auto: 'System colours', light: 'Light', dark: 'Dark' };
+const THEMES = { auto: 'System theme', light: 'Light', dark: 'Dark' };
 /** Where the browser keeps the choice. */
 const THEME = 'placement-theme';
 
@@ -22,7 +22,7 @@ export function build() {
         title.focus();
     };
     document.body.append(
-        h('a', { class: 'skip', href: '#page', onclick: skip }, 'Skip to the page'),
+        h('a', { class: 'skip', href: '#page', onclick: skip }, 'Skip to content'),
         top,
         menu,
         h('main', null, h('header', { id: 'head' }, title, tools), place),
@@ -69,13 +69,13 @@ export function drawTop() {
 function health() {
     const members = pulse.newest()?.members;
     if (pulse.trouble?.asksWho) return mark('sign in', 'warn');
-    if (pulse.trouble) return mark('no answer', 'bad', pulse.trouble.message);
+    if (pulse.trouble) return mark('no response', 'bad', pulse.trouble.message);
     if (!members) return null;
     const leader = members.find(({ member }) => member.id === pulse.leader());
     const silent = members.filter(({ status }) => !status).length;
     return [
         leader ? mark(`${pulse.called(leader.member)} leads`, 'good') : mark('no leader', 'bad'),
-        silent > 0 && mark(`${silent} of ${members.length} silent`, 'warn'),
+        silent > 0 && mark(`${silent} of ${members.length} unreachable`, 'warn'),
     ];
 }
 
@@ -109,5 +109,5 @@ function theme() {
         theme();
     };
     const option = ([value, label]) => h('option', { value, selected: value === chosen }, label);
-    return h('select', { 'aria-label': 'Colours', onchange: change }, Object.entries(THEMES).map(option));
+    return h('select', { 'aria-label': 'Theme', onchange: change }, Object.entries(THEMES).map(option));
 }

@@ -35,9 +35,9 @@ export function pager(visit, next) {
     const behind = next && /[?&]after=([^&]*)/.exec(next)[1];
     return h(
         'nav',
-        { class: 'pager', 'data-key': 'pager', 'aria-label': 'Pages of the list' },
+        { class: 'pager', 'data-key': 'pager', 'aria-label': 'Pagination' },
         button('First page', go(undefined, []), { disabled: !after }),
-        button('Page before', go(before.at(-1), before.slice(0, -1)), { disabled: before.length === 0 }),
+        button('Previous page', go(before.at(-1), before.slice(0, -1)), { disabled: before.length === 0 }),
         button('Next page', go(behind, [...before, after]), { disabled: !next }),
     );
 }

@@ -23,7 +23,7 @@ export function trends(kept, draw) {
         chart({
             ...common,
             title: 'Writes per second',
-            hint: 'Entries of the log that were committed',
+            hint: 'Committed log entries',
             lines: [{ name: 'all', values: samples.map((sample, index) => writes(sample, samples[index - 1])) }],
             format: (value) => (value === null ? '–' : count(Math.round(value))),
             least: 10,
@@ -31,14 +31,14 @@ export function trends(kept, draw) {
         chart({
             ...common,
             title: 'Log sync',
-            hint: 'How long it took on average to make entries of the log durable',
+            hint: 'Average time to sync log entries to disk',
             lines: lines(syncTime),
             format: milliseconds,
             least: 1,
         }),
         chart({
             ...common,
-            title: 'Entries behind',
+            title: 'Apply lag',
             hint: 'Committed entries that a member has not applied yet',
             lines: lines((now, before, sample) => Math.max(committed(sample.members) - now.applied_index, 0)),
             format: count,
@@ -47,7 +47,7 @@ export function trends(kept, draw) {
         chart({
             ...common,
             title: 'Watch lag',
-            hint: 'Revisions that the slowest watcher of a member has not been told of',
+            hint: 'Revisions not yet delivered to a member’s slowest watcher',
             lines: lines((now) => now.figures?.watch_lag ?? null),
             format: count,
             least: 10,

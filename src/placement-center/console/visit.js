@@ -4,7 +4,7 @@ import { get, path, query } from './api.js';
 import { h, show } from './dom.js';
 import { problem } from './parts.js';
 
-export const NO_BROKERS = 'No broker has registered yet. docs/placement.md says how one does; make demo starts six.';
+export const NO_BROKERS = 'No broker has registered yet. See docs/placement.md, or run make demo to start six.';
 
 /** Reads `#/shards?only=unavailable`. */
 export function address() {

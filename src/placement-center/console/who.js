@@ -19,7 +19,7 @@ export function learn(isRestricted) {
 /** What the menu says of it. `wish` is called when somebody wants to sign in. */
 export function badge(wish) {
     if (restricted === undefined) return null;
-    if (!restricted) return h('p', { class: 'dim' }, 'Access is open to everybody.');
+    if (!restricted) return h('p', { class: 'dim' }, 'Authentication is disabled.');
     const name = api.user();
     if (!name) return button('Sign in', wish);
     const leave = () => {
@@ -41,8 +41,8 @@ export async function signIn(reason) {
     const name = await ask({
         title: 'Sign in',
         text: isOver
-            ? 'You were signed out. That happens after five minutes without a request, and when a member restarts.'
-            : 'Access to this placement center is restricted to users.',
+            ? 'You were signed out. Sessions end after five idle minutes, and when a member restarts.'
+            : 'This placement center requires authentication.',
         fields: [
             { name: 'name', label: 'User', value: api.user() ?? '', required: true, autocomplete: 'username' },
             { name: 'password', label: 'Password', kind: 'password', required: true, autocomplete: 'current-password' },

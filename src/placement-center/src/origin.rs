@@ -24,13 +24,13 @@ pub struct Origins {
 
 /// The CORS classification of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Visit {
+pub(crate) enum Cors {
     /// Needs no CORS headers.
-    Plain,
+    NotNeeded,
     /// A request from an allowed origin.
-    Guest(HeaderValue),
-    /// A preflight from an allowed origin. [`Visit::sign`] turns any response into a valid reply.
-    Question(HeaderValue),
+    Allowed(HeaderValue),
+    /// A preflight from an allowed origin. [`Cors::sign`] turns any response into a valid reply.
+    Preflight(HeaderValue),
 }
 
 /// Why a request is refused.
@@ -75,7 +75,7 @@ impl Origins {
         method: &Method,
         uri: &Uri,
         headers: &HeaderMap,
-    ) -> Result<Visit, Foreign> {
+    ) -> Result<Cors, Foreign> {
         let host = headers
             .get(header::HOST)
             .and_then(|host| host.to_str().ok());
@@ -93,14 +93,14 @@ impl Origins {
             let is_preflight = *method == Method::OPTIONS
                 && headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
             return Ok(match is_preflight {
-                true => Visit::Question(origin.clone()),
-                false => Visit::Guest(origin.clone()),
+                true => Cors::Preflight(origin.clone()),
+                false => Cors::Allowed(origin.clone()),
             });
         }
         // The browser hides the response to a cross-site read from the page.
         let only_reads = [Method::GET, Method::HEAD, Method::OPTIONS].contains(method);
         match only_reads || is_same_origin(headers, host) {
-            true => Ok(Visit::Plain),
+            true => Ok(Cors::NotNeeded),
             false => Err(Foreign::Page),
         }
     }
@@ -148,16 +148,16 @@ fn is_same_origin(headers: &HeaderMap, host: Option<&str>) -> bool {
     }
 }
 
-impl Visit {
-    /// Whether this is a preflight, whose response needs only the headers from [`Visit::sign`].
+impl Cors {
+    /// Whether this is a preflight, whose response needs only the headers from [`Cors::sign`].
     pub(crate) fn is_question(&self) -> bool {
-        matches!(self, Visit::Question(_))
+        matches!(self, Cors::Preflight(_))
     }
 
     /// Adds the CORS response headers.
     pub(crate) fn sign<B>(&self, response: &mut Response<B>) {
         let headers = response.headers_mut();
-        let (Visit::Guest(origin) | Visit::Question(origin)) = self else {
+        let (Cors::Allowed(origin) | Cors::Preflight(origin)) = self else {
             return;
         };
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());

@@ -27,25 +27,25 @@ export default {
         const { rows, next } = part(visit, found);
         const hint = { placeholder: 'user, address or change' };
         return [
-            filter(field('Holds the words', text, (value) => visit.filter({ text: value }), hint)),
-            missing.map(({ member, reason }) => notice('warn', `Without what member ${member} has logged: ${reason}`)),
+            filter(field('Search', text, (value) => visit.filter({ text: value }), hint)),
+            missing.map(({ member, reason }) => notice('warn', `Entries of member ${member} are missing: ${reason}`)),
             table({
-                label: 'Changes, the newest first',
+                label: 'Changes, newest first',
                 rows,
                 key: (entry) => `${entry.time} ${entry.member} ${entry.what}`,
-                none: text ? 'No entry holds these words.' : 'Nobody has changed anything yet.',
+                none: text ? 'No matching entries.' : 'No changes yet.',
                 columns: [
                     { name: 'Time', cell: (entry) => h('time', null, entry.time ? clock(Date.parse(entry.time)) : '') },
-                    { name: 'Who', cell: ({ who }) => h('b', null, who) },
-                    { name: 'From', cell: ({ address }) => h('small', null, address) },
-                    { name: 'What', cell: ({ what }) => what },
+                    { name: 'User', cell: ({ who }) => h('b', null, who) },
+                    { name: 'Address', cell: ({ address }) => h('small', null, address) },
+                    { name: 'Action', cell: ({ what }) => what },
                     { name: 'Result', cell: ({ done }) => (done ? mark('done', 'good') : mark('refused', 'bad')) },
-                    { name: 'By member', align: 'number', cell: ({ member }) => member },
+                    { name: 'Member', align: 'number', cell: ({ member }) => member },
                 ],
             }),
             pager(visit, next),
             entries.length >= KNOWN &&
-                h('p', { class: 'more' }, `Older than the last ${count(KNOWN)}: in audit.log of each member.`),
+                h('p', { class: 'more' }, `For entries before the last ${count(KNOWN)}, see each member’s audit.log.`),
         ];
     },
 };

@@ -27,8 +27,8 @@ export default {
         const chosen = broadcasts.find(({ id }) => String(id) === visit.values.broadcast);
         return [
             section(
-                'What the brokers were told',
-                acting(visit)('Tell all brokers', telling(visit), 'The brokers are being told.', { kind: 'primary' }),
+                'Recent broadcasts',
+                acting(visit)('New broadcast', telling(visit), 'Broadcast sent.', { kind: 'primary' }),
                 chosen && about(chosen, visit),
                 list(broadcasts, visit),
             ),
@@ -38,45 +38,45 @@ export default {
 
 function list(broadcasts, visit) {
     return table({
-        label: 'Broadcasts, the newest first',
+        label: 'Broadcasts, newest first',
         rows: broadcasts,
         key: ({ id }) => id,
-        none: 'Nothing was told to all of them.',
+        none: 'No broadcasts.',
         chosen: ({ id }) => String(id) === visit.values.broadcast,
         columns: [
-            { name: 'About', cell: ({ id, subject }) => choose(visit, 'broadcast', String(id), subject) },
-            { name: 'Told', cell: (told) => clock(told.published_ms) },
+            { name: 'Subject', cell: ({ id, subject }) => choose(visit, 'broadcast', String(id), subject) },
+            { name: 'Sent', cell: (told) => clock(told.published_ms) },
             { name: 'State', cell: state },
             { name: 'Applied', align: 'number', cell: ({ applied }) => count(applied.length) },
             { name: 'Failed', align: 'number', cell: ({ failed }) => count(failed.length) },
-            { name: 'Silent', align: 'number', cell: ({ pending }) => count(pending.length) },
+            { name: 'Pending', align: 'number', cell: ({ pending }) => count(pending.length) },
         ],
     });
 }
 
 function state({ closed, applied, failed, pending }) {
     if (applied.length + failed.length + pending.length === 0) return mark('no brokers');
-    if (!closed) return mark('under way', 'busy');
+    if (!closed) return mark('in progress', 'busy');
     if (failed.length + pending.length === 0) return mark('applied', 'good');
-    return mark('not by all', 'bad');
+    return mark('incomplete', 'bad');
 }
 
 function about(told, visit) {
     const { applied, failed, pending, closed } = told;
     const rows = [
         ...failed.map(({ node, error }) => ({ node, word: 'failed', kind: 'bad', error })),
-        ...pending.map((node) => ({ node, word: closed ? 'never answered' : 'has not answered', kind: 'warn' })),
+        ...pending.map((node) => ({ node, word: closed ? 'timed out' : 'no response yet', kind: 'warn' })),
         ...applied.map((node) => ({ node, word: 'applied', kind: 'good' })),
     ];
     const receipts = table({
-        label: 'What each broker has made of it',
+        label: 'Result per broker',
         small: true,
         rows,
         key: ({ node }) => node,
         none: 'There were no brokers.',
         columns: [
             { name: 'Broker', cell: ({ node }) => broker(node) },
-            { name: 'Answer', cell: ({ word, kind, error }) => [mark(word, kind), ' ', error] },
+            { name: 'Result', cell: ({ word, kind, error }) => [mark(word, kind), ' ', error] },
         ],
     });
     return detail(visit, {
@@ -85,8 +85,8 @@ function about(told, visit) {
         told,
         view: ({ payload, published_ms: published, until_ms: until }) => [
             facts([
-                ['Told', clock(published)],
-                [closed ? 'Time until' : 'Time is left until', clock(until)],
+                ['Sent', clock(published)],
+                [closed ? 'Deadline was' : 'Deadline', clock(until)],
             ]),
             payload && h('pre', { tabindex: 0, 'aria-label': 'Payload' }, payload),
             receipts,
@@ -96,14 +96,14 @@ function about(told, visit) {
 
 function telling(visit) {
     return {
-        title: 'Tell all brokers',
-        text: 'Each broker answers whether it could do it. What it means is for the brokers to know.',
+        title: 'New broadcast',
+        text: 'Each broker reports success or failure. The brokers define what a subject means.',
         fields: [
-            { name: 'subject', label: 'About', required: true },
-            { name: 'payload', label: 'What they need to know for it', lines: 4 },
-            number('seconds', 'Seconds to answer', 30, { max: 86_400 }),
+            { name: 'subject', label: 'Subject', required: true },
+            { name: 'payload', label: 'Payload', lines: 4 },
+            number('seconds', 'Timeout (seconds)', 30, { max: 86_400 }),
         ],
-        confirm: 'Tell them',
+        confirm: 'Send',
         run: ({ subject, payload, seconds }) =>
             post(`${visit.cluster}/broadcasts`, { subject, payload, timeout_ms: Number(seconds) * 1_000 }),
         goOn: ({ id }) => visit.set({ broadcast: String(id) }),

@@ -46,7 +46,7 @@ export function about(node, visit) {
         ...Object.entries(labels.others).map(([name, value]) => `${name} ${value}`),
     ].filter(Boolean);
     const limit = (value) => h('small', null, value === null ? 'no limit' : `at most ${count(value)}`);
-    const copies = link(count(node.replicas), to('shards', { node: node.id }), 'The shards with a copy here');
+    const copies = link(count(node.replicas), to('shards', { node: node.id }), 'Shards with a replica on this broker');
     return detail(visit, {
         name: 'node',
         title: called(node),
@@ -54,14 +54,14 @@ export function about(node, visit) {
         tools: () => actions(node, visit),
         view: () =>
             facts([
-                ['Number', String(node.id)],
+                ['ID', String(node.id)],
                 ['State', h('span', { class: 'marks' }, marks(node))],
                 node.intents.length > 0 && ['Work', node.intents.map(intentNotice)],
                 ['Addresses', node.addresses.join(', ') || '–'],
-                ['Stands in', labelled.join(', ') || 'no rack, zone or host'],
+                ['Location', labelled.join(', ') || 'no rack, zone or host'],
                 ['Weight', count(node.weight)],
-                ['Leads', plural(node.leaders, 'shard'), limit(node.caps.leaders)],
-                ['Copies', copies, limit(node.caps.replicas)],
+                ['Leader of', plural(node.leaders, 'shard'), limit(node.caps.leaders)],
+                ['Replicas', copies, limit(node.caps.replicas)],
                 ['In sync', count(node.in_sync)],
                 ['Epoch', count(node.epoch)],
                 ...(load ? busy(load) : []),
@@ -74,7 +74,7 @@ function busy(load) {
     const { bytes_in_per_second: received, bytes_out_per_second: sent } = load;
     return [
         load.disk_total_bytes > 0 && ['Disk', `${bytes(load.disk_used_bytes)} of ${bytes(load.disk_total_bytes)}`],
-        load.cpu_percent > 0 && ['Processors', `${load.cpu_percent} %`],
+        load.cpu_percent > 0 && ['CPU', `${load.cpu_percent} %`],
         received + sent > 0 && ['Traffic', `${bytes(received)}/s in, ${bytes(sent)}/s out`],
     ];
 }
@@ -87,18 +87,18 @@ function actions(node, visit) {
         const question = { title: `${label} ${name}?`, text, confirm: label, run: () => post(`${base}/${word}`) };
         return act(label, question, `${name} ${told}.`);
     };
-    const emptied = 'All that it leads and has moves to others, as fast as the limits allow.';
+    const emptied = 'Its leaderships and replicas move to other brokers, within the move limits.';
     return [
         node.cordoned
-            ? tell('uncordon', 'Uncordon', 'It gets new copies again.', 'gets new copies again')
-            : tell('cordon', 'Cordon', 'It gets no new copies, and keeps what it has.', 'gets no new copies'),
+            ? tell('uncordon', 'Uncordon', 'It can receive new replicas again.', 'is uncordoned')
+            : tell('cordon', 'Cordon', 'It keeps its replicas but receives no new ones.', 'is cordoned'),
         node.draining
-            ? tell('undrain', 'Stop draining', 'What it still has stays with it.', 'keeps what it has')
-            : tell('drain', 'Drain', emptied, 'is being emptied'),
+            ? tell('undrain', 'Stop draining', 'It keeps its remaining replicas.', 'is no longer draining')
+            : tell('drain', 'Drain', emptied, 'is draining'),
         node.maintenance_until_ms
-            ? act('End maintenance', endMaintenance(name, base), `The maintenance of ${name} has ended.`)
+            ? act('End maintenance', endMaintenance(name, base), `${name} is out of maintenance.`)
             : act('Maintenance', maintenance(name, base), `${name} is under maintenance.`),
-        act('Weight', weight(node, base), `${name} has another weight. A plan has the shards follow it.`),
+        act('Weight', weight(node, base), `The weight of ${name} was changed. A plan rebalances the shards.`),
         act('Remove', removal(node, base), `${name} was removed.`, { kind: 'danger' }),
     ];
 }
@@ -106,9 +106,9 @@ function actions(node, visit) {
 function maintenance(name, base) {
     return {
         title: `Maintenance of ${name}`,
-        text: 'It leads nothing meanwhile, and its copies stay where they are.',
+        text: 'Its leaderships move away; its replicas stay in place.',
         fields: [number('minutes', 'Minutes', 30, { max: 44_640 })],
-        confirm: 'Begin',
+        confirm: 'Start',
         run: ({ minutes }) => post(`${base}/maintenance`, { minutes: Number(minutes) }),
     };
 }
@@ -117,7 +117,7 @@ function endMaintenance(name, base) {
     return {
         title: `End the maintenance of ${name}?`,
         text: 'It may lead again.',
-        confirm: 'End it',
+        confirm: 'End now',
         run: () => change('DELETE', `${base}/maintenance`),
     };
 }
@@ -125,7 +125,7 @@ function endMaintenance(name, base) {
 function weight(node, base) {
     return {
         title: `Weight of ${called(node)}`,
-        text: 'Its share of the load against that of the others; 100 is usual.',
+        text: 'Its relative share of the load. The default is 100.',
         fields: [number('weight', 'Weight', node.weight)],
         confirm: 'Set',
         run: (answers) => change('PATCH', base, { weight: Number(answers.weight) }),
@@ -133,11 +133,11 @@ function weight(node, base) {
 }
 
 function removal(node, base) {
-    const left = `It still has ${plural(node.replicas, 'copy', 'copies')}: drain it first. By force, they count as lost.`;
+    const left = `It still has ${plural(node.replicas, 'replica')}: drain it first. Forcing treats them as lost.`;
     return {
         title: `Remove ${called(node)}?`,
-        text: node.replicas > 0 ? left : 'It is forgotten. If it registers again, it counts as new.',
-        fields: node.replicas > 0 ? [{ name: 'force', label: 'By force', kind: 'checkbox' }] : [],
+        text: node.replicas > 0 ? left : 'If it registers again, it is treated as a new broker.',
+        fields: node.replicas > 0 ? [{ name: 'force', label: 'Force', kind: 'checkbox' }] : [],
         confirm: 'Remove',
         danger: true,
         run: ({ force }) => change('DELETE', force ? `${base}?force` : base),

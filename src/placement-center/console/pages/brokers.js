@@ -29,7 +29,7 @@ export default {
             racks(nodes).flatMap(([, inside]) => inside),
         );
         const rack = ([name, inside]) => {
-            const title = name ? `Rack ${name}` : 'Without a rack';
+            const title = name ? `Rack ${name}` : 'No rack';
             const tiles = inside.map((node) => tile(node, scale, node === chosen, visit));
             const properties = { class: 'rack', 'data-key': `rack ${name}`, 'aria-label': title };
             return h('section', properties, h('h2', null, title), tiles);
@@ -74,7 +74,7 @@ function tile(node, scale, chosen, visit) {
         h(
             'small',
             { class: silent ? 'late' : '' },
-            node.last_contact_ms === null ? 'not heard of' : `heard of ${span(node.last_contact_ms)} ago`,
+            node.last_contact_ms === null ? 'no heartbeat' : `last heartbeat ${span(node.last_contact_ms)} ago`,
         ),
     );
 }

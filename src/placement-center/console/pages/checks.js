@@ -4,10 +4,10 @@ import { change, path } from '../api.js';
 import { number } from '../form.js';
 
 const PROBES = [
-    ['', 'their owners being alive'],
-    ['tcp', 'connecting to them'],
-    ['http', 'asking for a page by HTTP'],
-    ['grpc', 'asking for their health by gRPC'],
+    ['', 'owner liveness'],
+    ['tcp', 'TCP connection'],
+    ['http', 'HTTP request'],
+    ['grpc', 'gRPC health check'],
 ];
 
 /** Which of the ways it is. */
@@ -21,20 +21,20 @@ export function checking({ name, check, protect_percent: percent }, visit) {
     const kind = check ? probeOf(check) : '';
     const asked = check?.probe[kind] ?? '';
     const seconds = (check?.interval_ms ?? 10_000) / 1_000;
-    const share = { min: 0, max: 100, hint: 'Clients then get all instances, well or not. 0: never' };
+    const share = { min: 0, max: 100, hint: 'Below this, clients get all instances. 0: disabled' };
     return {
-        title: `Checks of ${name}`,
-        text: 'The center itself asks each instance that has an address.',
+        title: `Health check of ${name}`,
+        text: 'The center checks each instance that has an address.',
         fields: [
-            { name: 'kind', label: 'Health is found out by', value: kind, options: PROBES },
+            { name: 'kind', label: 'Check type', value: kind, options: PROBES },
             {
                 name: 'what',
-                label: 'Path of the page, or name of the gRPC service',
+                label: 'HTTP path or gRPC service name',
                 value: asked,
                 placeholder: '/health',
             },
-            number('seconds', 'Seconds between', seconds, { min: 2, max: 60 }),
-            number('percent', 'Protect the rest when fewer are healthy than, in percent', percent ?? 0, share),
+            number('seconds', 'Interval (seconds)', seconds, { min: 2, max: 60 }),
+            number('percent', 'Protection threshold (percent healthy)', percent ?? 0, share),
         ],
         confirm: 'Set',
         run: (answers) => {

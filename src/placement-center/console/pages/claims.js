@@ -13,9 +13,9 @@ import { table } from '../table.js';
 import { clock, count } from '../words.js';
 
 const KINDS = {
-    names: { title: 'Names', holder: 'Belongs to', none: 'No process has registered a name.' },
-    locks: { title: 'Locks', holder: 'Held by', none: 'Nothing is locked.' },
-    elections: { title: 'Elections', holder: 'Led by', none: 'Nobody stands for election.' },
+    names: { title: 'Names', holder: 'Owner', none: 'No registered names.' },
+    locks: { title: 'Locks', holder: 'Holder', none: 'No locks.' },
+    elections: { title: 'Elections', holder: 'Leader', none: 'No elections.' },
 };
 
 export default Object.fromEntries(Object.keys(KINDS).map((kind) => [kind, page(kind)]));
@@ -52,7 +52,7 @@ function list(claims, kind, visit) {
         label: KINDS[kind].title,
         rows: claims,
         key: ({ name }) => name,
-        none: prefix ? 'Nothing begins with that.' : KINDS[kind].none,
+        none: prefix ? 'Nothing matches this prefix.' : KINDS[kind].none,
         chosen: ({ name }) => name === chosen,
         columns: [
             { name: 'Name', cell: ({ name }) => choose(visit, 'name', name) },
@@ -80,7 +80,7 @@ function about(told, kind, visit) {
                 [KINDS[kind].holder, holding(holder)],
                 holder.value && ['Value', holder.value],
                 ['Fencing token', String(token)],
-                ['Until', until ? clock(until) : 'its owner ends'],
+                ['Expires', until ? clock(until) : 'with its owner'],
             ]),
             waiting.length > 0 && queue(waiting),
         ],
@@ -89,24 +89,24 @@ function about(told, kind, visit) {
 
 function queue(waiting) {
     return table({
-        label: 'Who has it next',
+        label: 'Queue',
         small: true,
         rows: waiting.map((holder, place) => ({ ...holder, place: place + 1 })),
         key: ({ place }) => place,
         columns: [
-            { name: 'Turn', align: 'number', cell: ({ place }) => place },
-            { name: 'Waiting', cell: holding },
+            { name: 'Position', align: 'number', cell: ({ place }) => place },
+            { name: 'Waiter', cell: holding },
             { name: 'Value', cell: ({ value }) => value },
         ],
     });
 }
 
 function takeAway({ name, token, waiting }, kind, visit) {
-    const heir = waiting.length > 0 ? 'The next who waits has it at once.' : 'It is free then.';
+    const heir = waiting.length > 0 ? 'The next waiter acquires it immediately.' : 'It becomes free.';
     const question = {
-        title: `Take ${name} away?`,
-        text: [heir, 'Whoever has it now may go on for a while without knowing. Only the fencing token stops that.'],
-        confirm: 'Take it away',
+        title: `Force release of ${name}?`,
+        text: [heir, 'The current holder may keep working until it notices. Only the fencing token prevents that.'],
+        confirm: 'Force release',
         danger: true,
         // From whom it is seen with, and not from the next who has got it meanwhile.
         run: () =>
@@ -114,5 +114,5 @@ function takeAway({ name, token, waiting }, kind, visit) {
         // What nobody has is not there any more.
         goOn: () => visit.set(name === visit.values.name && waiting.length === 0 ? { name: undefined } : {}),
     };
-    return acting(visit)('Take away', question, `${name} was taken away.`, { kind: 'danger' });
+    return acting(visit)('Release', question, `${name} was released.`, { kind: 'danger' });
 }

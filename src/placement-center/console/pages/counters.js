@@ -42,7 +42,7 @@ function counterTable(counters, visit) {
         small: true,
         rows: counters,
         key: ({ name }) => name,
-        none: visit.values.prefix ? 'Nothing begins with that.' : 'Nothing is counted.',
+        none: visit.values.prefix ? 'Nothing matches this prefix.' : 'No counters.',
         columns: [
             { name: 'Counter', cell: ({ name }) => h('b', null, name) },
             { name: 'Value', align: 'number', cell: ({ value }) => count(value) },
@@ -52,7 +52,7 @@ function counterTable(counters, visit) {
 }
 
 function counted({ value }) {
-    return `The counter is at ${count(value)}.`;
+    return `The counter is now ${count(value)}.`;
 }
 
 /** Adds to a counter. One that nobody has added to is at 0, so this is how one begins. */
@@ -76,11 +76,11 @@ function barrierTable(barriers) {
         small: true,
         rows: barriers,
         key: ({ name }) => name,
-        none: 'Nobody has met at a barrier. One that is not full yet is among the services.',
+        none: 'No completed barriers. Incomplete ones are listed under services.',
         columns: [
             { name: 'Barrier', cell: ({ name }) => link(name, to('services', { service: name })) },
-            { name: 'Full since revision', align: 'number', cell: ({ gathered }) => count(gathered) },
-            { name: 'Still there', align: 'number', cell: ({ instances }) => count(instances) },
+            { name: 'Completed at revision', align: 'number', cell: ({ gathered }) => count(gathered) },
+            { name: 'Instances', align: 'number', cell: ({ instances }) => count(instances) },
         ],
     });
 }

@@ -32,7 +32,7 @@ export default {
             h(
                 'div',
                 { class: 'filter', 'data-key': 'filter' },
-                choice('About', [['', 'everything'], ...names.map((name) => [name, name])], about, (value) =>
+                choice('Cluster', [['', 'all'], ...names.map((name) => [name, name])], about, (value) =>
                     visit.filter({ about: value }),
                 ),
                 h(
@@ -42,16 +42,16 @@ export default {
                 ),
             ),
             table({
-                label: 'Events, the newest first',
+                label: 'Events, newest first',
                 rows,
                 key: ({ number }) => number,
                 none: events.live
-                    ? 'Nothing has happened since the center started. This page shows events as they come.'
+                    ? 'No events since the center started. New events appear here live.'
                     : 'Waiting for the center …',
                 columns: [
                     { name: 'Time', cell: ({ time }) => h('time', null, clock(time)) },
-                    { name: 'What', cell: ({ kind }) => mark(plain(kind), KINDS[kind]) },
-                    { name: 'Where', cell: ({ cluster }) => cluster ?? 'center' },
+                    { name: 'Type', cell: ({ kind }) => mark(plain(kind), KINDS[kind]) },
+                    { name: 'Cluster', cell: ({ cluster }) => cluster ?? 'center' },
                     { name: 'Event', cell: ({ text }) => text },
                     { name: 'Revision', align: 'number', cell: ({ revision }) => (revision ? count(revision) : '') },
                 ],

@@ -15,7 +15,7 @@ export function wondering(nodes, visit) {
     ];
     return {
         title: 'What if …',
-        text: 'Computes what the center would do and how the brokers would stand then. Nothing changes.',
+        text: 'Simulates the center’s response and the resulting placement. Nothing is changed.',
         fields: [{ name: 'event', label: 'What if', options }],
         confirm: 'Compute',
         run: ({ event }) => post(`${visit.cluster}/simulate`, { events: [JSON.parse(event)] }),
@@ -35,9 +35,9 @@ export function foreseen(visit) {
     };
     const left = told.nodes.filter(({ replicas }) => replicas > 0).length;
     const busiest = Math.max(...told.nodes.map(({ leaders }) => leaders));
-    return panel('What would come of it', button('Close', close, { kind: 'quiet' }), [
-        h('p', null, `${plural(told.copies, 'copy', 'copies')} would be made again, on ${plural(left, 'broker')}.`),
-        standing(told, 'At once', 'In the end'),
+    return panel('Simulation result', button('Close', close, { kind: 'quiet' }), [
+        h('p', null, `${plural(told.copies, 'replica')} would be rebuilt on ${plural(left, 'broker')}.`),
+        standing(told, 'Immediately', 'After repair'),
         h('p', null, `The busiest broker would lead ${plural(busiest, 'shard')}.`),
         obstacles(told.blocked),
     ]);
@@ -56,23 +56,23 @@ export function idle(visit) {
 export function outcome(made) {
     const { id, moves, copies, lower_bound: bound, blocked } = made;
     if (id === null) {
-        return [notice('good', 'Nothing is to be done: no move would make the cluster better.'), obstacles(blocked)];
+        return [notice('good', 'No move would improve the placement.'), obstacles(blocked)];
     }
-    const most = `Plan ${id} has ${plural(moves, 'move')}, ${count(copies)} of them with a copy of data.`;
-    const least = `No plan could do with fewer than ${count(bound)}.`;
+    const most = `Plan ${id} has ${plural(moves, 'move')}, ${count(copies)} of which copy data.`;
+    const least = `The lower bound is ${count(bound)}.`;
     return [h('p', null, `${most} ${least}`), standing(made), obstacles(blocked)];
 }
 
 /** How a cluster stands now and would stand then. */
-function standing({ before, after }, now = 'Now', end = 'Then') {
+function standing({ before, after }, now = 'Now', end = 'After') {
     const permille = (value) => `${(value / 10).toFixed(0)} %`;
     const rows = [
         ['Shards without a leader', 'leaderless', count],
-        ['Missing copies', 'missing', count],
-        ['Copies too close together', 'crowded', count],
-        ['Copies on brokers that go', 'leaving', count],
-        ['Emptiest broker, of its fair share', 'emptiest_permille', permille],
-        ['Fullest broker, of its fair share', 'fullest_permille', permille],
+        ['Missing replicas', 'missing', count],
+        ['Poorly spread replicas', 'crowded', count],
+        ['Replicas on leaving brokers', 'leaving', count],
+        ['Lowest load (% of fair share)', 'emptiest_permille', permille],
+        ['Highest load (% of fair share)', 'fullest_permille', permille],
     ];
     const then = ([, key, format]) => h(before[key] === after[key] ? 'span' : 'b', null, format(after[key]));
     return table({
@@ -90,6 +90,6 @@ function standing({ before, after }, now = 'Now', end = 'Then') {
 
 function obstacles(blocked) {
     const told = ({ reason, shards, example }) =>
-        notice('warn', `Nothing can put right ${plural(shards, 'shard')}, such as ${example}: ${reason}`);
+        notice('warn', `No move can fix ${plural(shards, 'shard')}, such as ${example}: ${reason}`);
     return blocked.map(told);
 }

@@ -35,7 +35,7 @@ export default {
     },
 
     view({ groups, next, chosen, intents }, visit) {
-        const made = ({ name }) => `Group ${name} was made.`;
+        const made = ({ name }) => `Group ${name} was created.`;
         return section(
             'Groups',
             acting(visit)('New group', making(visit), made, { kind: 'primary' }),
@@ -49,17 +49,17 @@ export default {
 
 function list(groups, visit) {
     return table({
-        label: 'Groups of shards',
+        label: 'Shard groups',
         rows: groups,
         key: ({ id }) => id,
-        none: 'There are no groups. Clients make them, or you do.',
+        none: 'No groups. Create one here or from a client.',
         chosen: ({ name }) => name === visit.values.group,
         columns: [
             { name: 'Group', cell: ({ name }) => choose(visit, 'group', name) },
             { name: 'Shards', align: 'number', cell: shards },
             { name: 'Health', cell: health },
-            { name: 'Copies', align: 'number', cell: ({ policy }) => policy.replicas },
-            { name: 'Needed to write', align: 'number', cell: ({ policy }) => policy.min_isr },
+            { name: 'Replicas', align: 'number', cell: ({ policy }) => policy.replicas },
+            { name: 'Min ISR', align: 'number', cell: ({ policy }) => policy.min_isr },
             { name: 'Spread over', cell: ({ policy }) => `${policy.spread}s` },
             { name: 'Priority', align: 'number', cell: ({ policy }) => policy.priority },
         ],
@@ -88,11 +88,11 @@ function about(told, visit) {
 }
 
 function making(visit) {
-    const size = number('shards', 'Shards', 12, { hint: 'More can be added, none taken away' });
+    const size = number('shards', 'Shards', 12, { hint: 'Can be increased later, but not reduced' });
     return {
         title: 'New group',
         fields: [{ name: 'name', label: 'Name', required: true }, size, ...fields()],
-        confirm: 'Make it',
+        confirm: 'Create',
         run: ({ name, shards: wanted, ...policy }) =>
             post(`${visit.cluster}/groups`, { name, shards: Number(wanted), policy: policyOf(policy) }),
         goOn: ({ name }) => visit.set({ group: name }),
@@ -103,25 +103,25 @@ function tools({ name, shards: size, policy }, visit) {
     const act = acting(visit);
     const base = `${visit.cluster}${path`/groups/${name}`}`;
     const revision = {
-        title: `Change ${name}`,
-        text: 'Copies are made, moved or removed until all shards are as you say.',
+        title: `Edit ${name}`,
+        text: 'Replicas are added, moved or removed until all shards match the policy.',
         fields: [number('shards', 'Shards', size, { min: size }), ...fields(policy)],
-        confirm: 'Change it',
+        confirm: 'Save',
         // Refused if somebody else has changed the policy meanwhile.
         run: ({ shards: wanted, ...wish }) =>
             change('PATCH', base, { shards: Number(wanted), policy: policyOf(wish), expected: policy }),
     };
     const removal = {
         title: `Delete ${name}?`,
-        text: `The brokers drop all copies of its ${plural(size, 'shard')}. What is in them is lost.`,
+        text: `The brokers delete all replicas of its ${plural(size, 'shard')}. Their data is lost.`,
         fields: [repeat(name)],
-        confirm: 'Delete it',
+        confirm: 'Delete group',
         danger: true,
         run: () => change('DELETE', base),
         goOn: () => visit.set({ group: undefined }),
     };
     return [
-        act('Change', revision, `${name} was changed.`),
+        act('Edit', revision, `${name} was changed.`),
         act('Delete', removal, `${name} was deleted.`, { kind: 'danger' }),
     ];
 }

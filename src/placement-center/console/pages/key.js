@@ -20,9 +20,9 @@ export function about(told, visit) {
         name: 'key',
         title: told.error ? key : h('code', null, legible(told)),
         told,
-        always: revision && button('Newest version', at(undefined)),
+        always: revision && button('Latest version', at(undefined)),
         tools: (item) => [
-            item.version > 1 && button('Version before', at(String(item.mod_revision - 1))),
+            item.version > 1 && button('Previous version', at(String(item.mod_revision - 1))),
             !revision && changes(item, visit),
         ],
         view: (item) => {
@@ -31,8 +31,8 @@ export function about(told, visit) {
                 facts([
                     ['Size', bytes(value.length)],
                     ['Version', count(item.version), ' ', revision && mark('old', 'warn')],
-                    ['Made at revision', count(item.create_revision)],
-                    ['Changed at revision', count(item.mod_revision)],
+                    ['Created at revision', count(item.create_revision)],
+                    ['Modified at revision', count(item.mod_revision)],
                 ]),
                 h(
                     'pre',
@@ -57,7 +57,7 @@ function changes(item, visit) {
     const condition = { 'if-match': String(item.mod_revision) };
     const removal = {
         title: 'Delete this key?',
-        text: [h('p', null, h('code', null, legible(item))), 'It is deleted only if nobody has changed it meanwhile.'],
+        text: [h('p', null, h('code', null, legible(item))), 'It is deleted only if it has not changed meanwhile.'],
         confirm: 'Delete',
         danger: true,
         run: () => explained(change('DELETE', `/v1/kv/${escaped(key)}`, undefined, condition)),
@@ -79,10 +79,10 @@ export function writing(visit, named, item) {
     const condition = item ? { 'if-match': String(item.mod_revision) } : { 'if-none-match': '*' };
     const value = { name: 'value', label: 'Value', lines: 10, value: item?.value ?? '' };
     return {
-        title: item ? 'Another value' : 'New key',
+        title: item ? 'Edit value' : 'New key',
         text: item && h('p', null, h('code', null, legible(item))),
         fields: item ? [value] : [{ name: 'key', label: 'Key', value: named, required: true }, value],
-        confirm: item ? 'Write' : 'Make it',
+        confirm: item ? 'Save' : 'Create',
         async run({ key = named, value: text }) {
             return { key, ...(await explained(write(`/v1/kv/${escaped(key)}`, text, condition))) };
         },
@@ -96,7 +96,7 @@ async function explained(request) {
         return await request;
     } catch (error) {
         if (error.code === 'precondition_failed') {
-            error.hint = 'Somebody else was here first: close this, look at the key, and decide again.';
+            error.hint = 'The key was changed concurrently. Close this dialog and review its current value.';
         }
         throw error;
     }

@@ -45,7 +45,7 @@ function onlySome(error) {
 }
 
 function list({ rows, refused }, prefix, visit) {
-    const none = prefix ? 'No key begins with that.' : 'There are no keys.';
+    const none = prefix ? 'No keys match this prefix.' : 'There are no keys.';
     const open = ({ folder, item }) => {
         if (folder) return h('a', { href: visit.at({ prefix: folder, after: undefined }), class: 'key' }, folder);
         return h('a', { href: visit.at({ key: name(item), revision: undefined }), class: 'key' }, legible(item));
@@ -59,7 +59,7 @@ function list({ rows, refused }, prefix, visit) {
         small: true,
         rows,
         key: ({ folder, item }) => folder ?? item.key_base64,
-        none: refused ? 'You may not read all of these keys. Name more of the beginning.' : none,
+        none: refused ? 'You may not read all of these keys. Enter a longer prefix.' : none,
         chosen: ({ item }) => item && name(item) === visit.values.key,
         columns: [
             { name: 'Key', cell: open },

@@ -56,12 +56,12 @@ function list(leases, visit) {
 function about(told, visit) {
     const { lease } = visit.values;
     const ending = ({ keys }) => ({
-        title: `End lease ${lease}?`,
+        title: `Revoke lease ${lease}?`,
         text: [
             keys.length > 0 ? `Its ${plural(keys.length, 'key')} will be deleted.` : 'It has no keys.',
-            'Locks, names, leads and service instances that live with it end, too.',
+            'Locks, names, leaderships and service instances that it owns end too.',
         ],
-        confirm: 'End it',
+        confirm: 'Revoke lease',
         danger: true,
         run: () => change('DELETE', path`/v1/leases/${lease}`),
         goOn: () => visit.set({ lease: undefined }),
@@ -70,10 +70,10 @@ function about(told, visit) {
         name: 'lease',
         title: `Lease ${lease}`,
         told,
-        tools: (one) => acting(visit)('End it', ending(one), 'The lease has ended.', { kind: 'danger' }),
+        tools: (one) => acting(visit)('Revoke', ending(one), 'The lease was revoked.', { kind: 'danger' }),
         view: ({ remaining_ms: left, ttl, keys }) => [
             facts([
-                ['Left', span(left), bar(left / (ttl * 1_000))],
+                ['Remaining', span(left), bar(left / (ttl * 1_000))],
                 ['Time to live', span(ttl * 1_000)],
             ]),
             keysOf(keys),

@@ -9,8 +9,8 @@ import { LISTED, operatorTable } from './operators.js';
 import { making, planTable, planned } from './plans.js';
 
 const SHOWN = [
-    ['yes', 'under way'],
-    ['no', 'also those that ended'],
+    ['yes', 'running'],
+    ['no', 'all'],
 ];
 
 export default {
@@ -40,7 +40,7 @@ export default {
                 [
                     balance(summary, act, visit),
                     act('What if …', wondering(nodes, visit), null, { disabled: nodes.length === 0 }),
-                    act('Make a plan', making(visit), 'The plan is computed.', { kind: 'primary' }),
+                    act('New plan', making(visit), 'The plan was computed.', { kind: 'primary' }),
                 ],
                 visit.kept.foreseen && foreseen(visit),
                 visit.kept.made?.id === null && idle(visit),
@@ -61,18 +61,18 @@ function balance({ balance: now }, act, visit) {
     const set = (next) => () => change('PUT', `${visit.cluster}/balance`, { balance: next });
     if (now === 'automatic') {
         const question = {
-            title: 'Even out the load by hand?',
-            text: 'The center then moves nothing to even out the load, unless you approve a plan.',
-            confirm: 'By hand',
+            title: 'Switch to manual balancing?',
+            text: 'The center then rebalances only through plans that you approve.',
+            confirm: 'Switch to manual',
             run: set('manual'),
         };
-        return act('Balance by hand', question, 'The load is evened out by hand.');
+        return act('Balance manually', question, 'Balancing is manual.');
     }
     const question = {
-        title: 'Let the center even out the load?',
-        text: 'It then makes plans and carries them out by itself.',
-        confirm: 'Let it',
+        title: 'Switch to automatic balancing?',
+        text: 'The center then creates and runs plans on its own.',
+        confirm: 'Switch to automatic',
         run: set('automatic'),
     };
-    return act('Balance automatically', question, 'The center evens out the load.');
+    return act('Balance automatically', question, 'Balancing is automatic.');
 }

@@ -18,15 +18,15 @@ export function operatorTable(operators, running, visit) {
             label: 'Operators',
             rows: operators,
             key: ({ id }) => id,
-            none: running ? 'Nothing moves.' : 'Nothing has moved lately.',
+            none: running ? 'No running operators.' : 'No recent operators.',
             columns: [
                 { name: 'Operator', cell: ({ id }) => id },
                 { name: 'Shard', cell: (operator) => shard(operator.shard) },
-                { name: 'Why', cell: ({ kind, plan }) => plain(kind) + (plan === null ? '' : `, plan ${plan}`) },
-                { name: 'Copy', cell: ({ from, to }) => `${from ?? '–'} → ${to ?? '–'}` },
+                { name: 'Reason', cell: ({ kind, plan }) => plain(kind) + (plan === null ? '' : `, plan ${plan}`) },
+                { name: 'Replica', cell: ({ from, to }) => `${from ?? '–'} → ${to ?? '–'}` },
                 { name: 'State', cell: ({ state, reason }) => [mark(state, KINDS[state]), ' ', reason] },
                 { name: 'Next', cell: ({ state, steps }) => state === 'running' && plain(steps[0]) },
-                { name: 'Since', cell: (operator) => clock(operator.created_ms) },
+                { name: 'Started', cell: (operator) => clock(operator.created_ms) },
                 { name: '', align: 'tools', cell: (operator) => giveUp(operator, visit) },
             ],
         }),
@@ -38,11 +38,11 @@ function giveUp({ id, shard: name, state }, visit) {
     if (state !== 'running') return null;
     const question = {
         title: `Cancel operator ${id}?`,
-        text: `The copy of ${name} that is being made is thrown away.`,
-        fields: [{ name: 'reason', label: 'Why', hint: 'For whoever looks at it later' }],
-        confirm: 'Cancel it',
+        text: `The partially built replica of ${name} is discarded.`,
+        fields: [{ name: 'reason', label: 'Reason', hint: 'Recorded for later reference' }],
+        confirm: 'Cancel operator',
         danger: true,
         run: ({ reason }) => post(`${visit.cluster}/operators/${id}/cancel`, { reason }),
     };
-    return acting(visit)('Cancel', question, `Operator ${id} is cancelled.`);
+    return acting(visit)('Cancel', question, `Operator ${id} was cancelled.`);
 }

@@ -15,11 +15,11 @@ const LAG_NOTED = 1_000;
 
 /** What can be wrong with shards: its name in the API, how bad it is, in a sentence, and above a column. */
 const AILMENTS = [
-    ['unavailable', 'bad', 'without a leader that serves', 'Unavailable'],
+    ['unavailable', 'bad', 'without a serving leader', 'Unavailable'],
     ['under_min_isr', 'bad', 'under min ISR, refusing writes', 'Under min ISR'],
     ['stalled', 'bad', 'waiting for a dead replica', 'Stalled'],
-    ['under_replicated', 'warn', 'with too few copies in sync', 'Under-replicated'],
-    ['crowded', 'warn', 'with copies closer together than necessary', 'Crowded'],
+    ['under_replicated', 'warn', 'with too few in-sync replicas', 'Under-replicated'],
+    ['crowded', 'warn', 'with poorly spread replicas', 'Crowded'],
 ];
 
 export default {
@@ -42,9 +42,9 @@ export default {
     view(own, visit) {
         const { brokers } = visit.kept;
         const members = pulse.newest()?.members ?? [];
-        const told = ({ leader }) => `Member ${leader} leads now.`;
+        const told = ({ leader }) => `Member ${leader} is now the leader.`;
         const few = { disabled: members.length < 2 };
-        const handOver = acting(visit)('Hand over leadership', transfer(members), told, few);
+        const handOver = acting(visit)('Transfer leadership', transfer(members), told, few);
         return [
             attention(own, members, brokers),
             h(
@@ -74,12 +74,12 @@ async function askForBrokers(visit) {
 /** What is wrong, each with where to look. */
 function attention(own, members, brokers) {
     const found = [];
-    const add = (kind, text, href) => found.push(notice(kind, text, href && link('Look', href)));
+    const add = (kind, text, href) => found.push(notice(kind, text, href && link('View', href)));
     if (members.length > 0 && pulse.leader() === null) {
-        add('bad', 'The center has no leader: nothing can be written until a majority of its members runs.');
+        add('bad', 'The center has no leader: writes fail until a majority of its members is running.');
     }
     for (const { member, error } of members) {
-        if (error) add('warn', `${pulse.called(member)} does not answer: ${error}`);
+        if (error) add('warn', `${pulse.called(member)} is not responding: ${error}`);
     }
     if (own.kv.over_quota) {
         add(
@@ -115,14 +115,14 @@ function memberTable(members) {
         label: 'Members',
         rows: members,
         key: ({ member }) => member.id,
-        none: 'Waiting for the first answer …',
+        none: 'Waiting for the first response …',
         columns: [
             { name: 'Member', cell: ({ member }) => [h('b', null, pulse.called(member)), ' ', dim(`#${member.id}`)] },
             { name: 'Role', cell: role },
             { name: 'Applied', align: 'number', cell: ({ status }) => count(status?.applied_index) },
-            { name: 'Behind', align: 'number', cell: behind },
+            { name: 'Lag', align: 'number', cell: behind },
             { name: 'Last contact', align: 'number', cell: ({ member }) => span(member.progress?.last_contact_ms) },
-            { name: 'Up for', align: 'number', cell: ({ status }) => span(status?.figures?.uptime_ms) },
+            { name: 'Uptime', align: 'number', cell: ({ status }) => span(status?.figures?.uptime_ms) },
             { name: 'Version', cell: ({ status }) => status?.version ?? '–' },
             { name: 'Console', cell: ({ member }) => consoleOf(member) },
         ],
@@ -134,7 +134,7 @@ function dim(text) {
 }
 
 function role({ member, status }) {
-    if (!status) return mark('no answer', 'bad');
+    if (!status) return mark('no response', 'bad');
     if (member.id === pulse.leader()) return mark('leader', 'good');
     return mark(member.role === 'learner' ? 'learner' : 'follower');
 }
@@ -155,7 +155,7 @@ function fleetTable({ fleets, error }) {
                 : count(health[only]),
     });
     return table({
-        label: 'Clusters of brokers',
+        label: 'Broker clusters',
         rows: fleets,
         key: ({ cluster }) => cluster,
         none: NO_BROKERS,
@@ -188,10 +188,10 @@ function transfer(members) {
     const able = members.filter(({ member }) => member.id !== pulse.leader() && member.role !== 'learner');
     const others = able.map(({ member }) => [String(member.id), pulse.called(member)]);
     return {
-        title: 'Hand over leadership',
-        text: 'Writes pause for one round trip. If it fails, the leader goes on.',
-        fields: [{ name: 'heir', label: 'New leader', options: [['', 'Whoever is most caught up'], ...others] }],
-        confirm: 'Hand over',
+        title: 'Transfer leadership',
+        text: 'Writes pause for one round trip. If the transfer fails, the current leader stays.',
+        fields: [{ name: 'heir', label: 'New leader', options: [['', 'Most up-to-date member'], ...others] }],
+        confirm: 'Transfer',
         run: ({ heir }) => post('/v1/leader/transfer', heir ? { to: Number(heir) } : undefined),
         goOn: pulse.look,
     };

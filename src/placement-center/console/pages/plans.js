@@ -18,12 +18,12 @@ const KINDS = { proposed: 'warn', approved: 'busy', done: 'good', cancelled: '' 
 /** Has the fewest moves computed that put the cluster right. */
 export function making(visit) {
     return {
-        title: 'Make a plan',
+        title: 'New plan',
         text: [
-            'Computes the fewest moves that replace missing copies, spread the others and even out the load.',
-            'Nothing moves before somebody approves it.',
+            'Computes the fewest moves that replace missing replicas, fix their spread and balance the load.',
+            'Nothing moves until it is approved.',
         ],
-        fields: [{ name: 'spread', label: 'For groups that are spread over', options: SPREADS }],
+        fields: [{ name: 'spread', label: 'For groups spread over', options: SPREADS }],
         confirm: 'Compute',
         run: ({ spread }) => post(`${visit.cluster}/plans`, { spread }),
         goOn(made) {
@@ -39,14 +39,14 @@ export function planTable(plans, visit) {
         label: 'Plans',
         rows: plans.slice(0, LISTED),
         key: ({ id }) => id,
-        none: 'No plan has been made.',
+        none: 'No plans.',
         chosen: isChosen,
         columns: [
             { name: 'Plan', cell: ({ id }) => choose(visit, 'plan', String(id), `Plan ${id}`) },
             { name: 'State', cell: ({ state }) => mark(state, KINDS[state]) },
             { name: 'Moves left', align: 'number', cell: (plan) => count(plan.moves_left) },
-            { name: 'At least needed', align: 'number', cell: (plan) => count(plan.lower_bound) },
-            { name: 'Made', cell: (plan) => clock(plan.created_ms) },
+            { name: 'Lower bound', align: 'number', cell: (plan) => count(plan.lower_bound) },
+            { name: 'Created', cell: (plan) => clock(plan.created_ms) },
             { name: '', align: 'tools', cell: (plan) => !isChosen(plan) && decisions(plan, visit) },
         ],
     });
@@ -57,30 +57,30 @@ function decisions({ id, state, moves_left: left }, visit) {
     const approval = {
         title: `Approve plan ${id}?`,
         text: [
-            `Its ${plural(left, 'move')} are made as fast as the limits of the cluster allow.`,
+            `Its ${plural(left, 'move')} will run within the cluster’s move limits.`,
             'If the cluster has changed since, the plan is refused.',
         ],
-        confirm: 'Approve it',
+        confirm: 'Approve plan',
         run: () => post(`${visit.cluster}/plans/${id}/approve`),
     };
     const end = {
         title: `Cancel plan ${id}?`,
-        text: 'Moves that are under way are finished.',
-        confirm: 'Cancel it',
+        text: 'Moves in progress will finish.',
+        confirm: 'Cancel plan',
         danger: true,
         run: () => post(`${visit.cluster}/plans/${id}/cancel`),
     };
     const wayBack = {
-        title: `Take plan ${id} back?`,
-        text: 'Makes a plan that leads back to where the copies were. Nothing moves before somebody approves it.',
-        confirm: 'Plan the way back',
+        title: `Revert plan ${id}?`,
+        text: 'Creates a plan that moves the replicas back. Nothing moves until it is approved.',
+        confirm: 'Create plan',
         run: () => post(`${visit.cluster}/plans/${id}/revert`),
         goOn: (made) => visit.set({ plan: String(made.id) }),
     };
     const isOver = ['done', 'cancelled'].includes(state);
     return [
-        state === 'proposed' && act('Approve', approval, `Plan ${id} is approved.`, { kind: 'primary' }),
-        isOver ? act('Take back', wayBack, 'The way back is planned.') : act('Cancel', end, `Plan ${id} is cancelled.`),
+        state === 'proposed' && act('Approve', approval, `Plan ${id} was approved.`, { kind: 'primary' }),
+        isOver ? act('Revert', wayBack, 'Revert plan created.') : act('Cancel', end, `Plan ${id} was cancelled.`),
     ];
 }
 
@@ -115,17 +115,17 @@ function gainTable(rows) {
     const signed = (value) => (value > 0 ? `+${count(value)}` : count(value));
     const then = ({ node, copies }) => h('b', null, count(node.replicas + copies));
     return table({
-        label: 'What the moves that are left mean for each broker',
+        label: 'Effect of the remaining moves per broker',
         small: true,
         rows,
         key: ({ node }) => node.id,
-        none: 'No move is left.',
+        none: 'No moves left.',
         columns: [
             { name: 'Broker', cell: ({ node }) => broker(node.id) },
-            { name: 'Copies', align: 'number', cell: ({ node }) => count(node.replicas) },
+            { name: 'Replicas', align: 'number', cell: ({ node }) => count(node.replicas) },
             { name: 'Change', align: 'number', cell: ({ copies }) => signed(copies) },
-            { name: 'Then', align: 'number', cell: then },
-            { name: 'New leads', align: 'number', cell: ({ leads }) => count(leads) },
+            { name: 'After', align: 'number', cell: then },
+            { name: 'New leaders', align: 'number', cell: ({ leads }) => count(leads) },
         ],
     });
 }
@@ -134,7 +134,7 @@ function moveList(moves) {
     const few =
         moves.length > LISTED ? `The first ${LISTED} of ${count(moves.length)} moves` : plural(moves.length, 'move');
     const told = ({ from, to: target }) =>
-        from === null ? `is led by ${target}` : `a copy goes from ${from} to ${target}`;
+        from === null ? `leader moves to ${target}` : `replica moves from ${from} to ${target}`;
     const items = moves.slice(0, LISTED).map((move) => h('li', null, shard(move.shard), ' ', told(move)));
     return h('details', null, h('summary', null, few), h('ul', { class: 'moves' }, items));
 }

@@ -8,13 +8,13 @@ export const SPREADS = [
     ['host', 'hosts'],
 ];
 const STRICTNESS = [
-    ['preferred', 'closer together, until there is room'],
-    ['strict', 'refused'],
+    ['preferred', 'place closer together for now'],
+    ['strict', 'refuse'],
 ];
 const UNCLEAN = [
-    ['ask', 'an administrator decides'],
-    ['never', 'the shard waits for one'],
-    ['allow', 'programs decide, too'],
+    ['ask', 'administrator decides'],
+    ['never', 'wait for a complete replica'],
+    ['allow', 'allow unclean election'],
 ];
 
 /** What the center takes unless somebody says otherwise. */
@@ -24,11 +24,11 @@ const USUAL = { replicas: 3, min_isr: '', spread: 'rack', strictness: 'preferred
 export function described({ replicas, min_isr: least, spread, strictness, unclean, priority }) {
     const word = (choices, value) => choices.find(([known]) => known === value)?.[1] ?? value;
     return [
-        ['Copies of each shard', replicas],
-        ['Copies that need a record before it counts', least],
-        ['Copies are spread over', word(SPREADS, spread)],
-        ['Where that is impossible', word(STRICTNESS, strictness)],
-        ['When every complete copy is lost', word(UNCLEAN, unclean)],
+        ['Replicas per shard', replicas],
+        ['Min ISR', least],
+        ['Spread over', word(SPREADS, spread)],
+        ['If spread is impossible', word(STRICTNESS, strictness)],
+        ['If all complete replicas are lost', word(UNCLEAN, unclean)],
         ['Priority', priority],
     ];
 }
@@ -36,14 +36,14 @@ export function described({ replicas, min_isr: least, spread, strictness, unclea
 /** The fields of a question about a policy. */
 export function fields(policy = USUAL) {
     const { replicas, min_isr: least, spread, strictness, unclean, priority } = policy;
-    const half = { max: 255, required: policy !== USUAL, hint: 'Usually the greater half' };
+    const half = { max: 255, required: policy !== USUAL, hint: 'Default: a majority' };
     return [
-        number('replicas', 'Copies of each shard', replicas, { max: 255 }),
-        number('min_isr', 'Copies that need a record before it counts', least, half),
-        { name: 'spread', label: 'Copies are spread over', value: spread, options: SPREADS },
-        { name: 'strictness', label: 'Where that is impossible', value: strictness, options: STRICTNESS },
-        { name: 'unclean', label: 'When every complete copy is lost', value: unclean, options: UNCLEAN },
-        number('priority', 'Priority', priority, { min: 0, max: 255, hint: 'Greater ones get new leaders first' }),
+        number('replicas', 'Replicas per shard', replicas, { max: 255 }),
+        number('min_isr', 'Min ISR', least, half),
+        { name: 'spread', label: 'Spread over', value: spread, options: SPREADS },
+        { name: 'strictness', label: 'If spread is impossible', value: strictness, options: STRICTNESS },
+        { name: 'unclean', label: 'If all complete replicas are lost', value: unclean, options: UNCLEAN },
+        number('priority', 'Priority', priority, { min: 0, max: 255, hint: 'Higher priorities get new leaders first' }),
     ];
 }
 

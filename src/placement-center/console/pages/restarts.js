@@ -31,8 +31,8 @@ export default {
         const look = { kind: 'primary', disabled: isBusy, title: isBusy ? 'One restart at a time' : null };
         return [
             section(
-                'Restarts of the brokers',
-                acting(visit)('Restart brokers', starting(visit), 'The restart has begun.', look),
+                'Rolling restarts',
+                acting(visit)('Restart brokers', starting(visit), 'The restart has started.', look),
                 chosen && about(chosen, visit),
                 list(restarts, visit),
             ),
@@ -42,17 +42,17 @@ export default {
 
 function list(restarts, visit) {
     return table({
-        label: 'Restarts, the newest first',
+        label: 'Restarts, newest first',
         rows: restarts,
         key: ({ id }) => id,
-        none: 'No restart was asked for.',
+        none: 'No restarts.',
         chosen: ({ id }) => String(id) === visit.values.restart,
         columns: [
             { name: 'Restart', cell: ({ id }) => choose(visit, 'restart', String(id), `Restart ${id}`) },
             { name: 'State', cell: ({ state, reason }) => [mark(state, KINDS[state]), ' ', reason] },
-            { name: 'At it', cell: ({ node }) => node && broker(node) },
-            { name: 'Through', align: 'number', cell: ({ done }) => count(done.length) },
-            { name: 'To come', align: 'number', cell: ({ waiting }) => count(waiting.length) },
+            { name: 'Current', cell: ({ node }) => node && broker(node) },
+            { name: 'Done', align: 'number', cell: ({ done }) => count(done.length) },
+            { name: 'Pending', align: 'number', cell: ({ waiting }) => count(waiting.length) },
             { name: '', align: 'tools', cell: (restart) => stop(restart, visit) },
         ],
     });
@@ -70,10 +70,10 @@ function about(told, visit) {
             return facts([
                 ['State', mark(state, KINDS[state]), reason && h('small', null, reason)],
                 ['Progress', `${count(done.length)} of ${plural(all, 'broker')}`, bar(done.length / all)],
-                node && ['Whose turn it is', broker(node), h('small', null, `since ${clock(since)}`)],
-                ['Time for each', span(patience)],
-                ['Through', brokers(done)],
-                ['To come', brokers(waiting)],
+                node && ['Current broker', broker(node), h('small', null, `since ${clock(since)}`)],
+                ['Timeout per broker', span(patience)],
+                ['Done', brokers(done)],
+                ['Pending', brokers(waiting)],
             ]);
         },
     });
@@ -83,28 +83,28 @@ function stop({ id, state }, visit) {
     if (state !== 'running') return null;
     const question = {
         title: `Stop restart ${id}?`,
-        text: 'The broker whose turn it is finishes. The others are left as they are.',
-        fields: [{ name: 'reason', label: 'Why', hint: 'For whoever looks at it later' }],
-        confirm: 'Stop it',
+        text: 'The current broker finishes restarting. The remaining ones are not restarted.',
+        fields: [{ name: 'reason', label: 'Reason', hint: 'Recorded for later reference' }],
+        confirm: 'Stop restart',
         danger: true,
         run: ({ reason }) => post(`${visit.cluster}/restarts/${id}/stop`, { reason }),
     };
-    return acting(visit)('Stop', question, `Restart ${id} is stopped.`, { kind: 'danger' });
+    return acting(visit)('Stop', question, `Restart ${id} was stopped.`, { kind: 'danger' });
 }
 
 function starting(visit) {
-    const numbers = { pattern: '[0-9, ]*', placeholder: 'all that serve', hint: 'Their numbers, in this order' };
+    const numbers = { pattern: '[0-9, ]*', placeholder: 'all serving', hint: 'Broker IDs, in restart order' };
     return {
         title: 'Restart brokers',
         text: [
-            'One after the other: each hands over what it leads and ends, and whatever runs it has to start it again.',
-            'The next has its turn once every shard has all of its copies. If another broker fails, the restart stops.',
+            'One at a time, each broker transfers its leaderships and exits. Its supervisor must restart it.',
+            'The next one starts once all shards are fully replicated. If another broker fails, the restart stops.',
         ],
         fields: [
             { name: 'nodes', label: 'Brokers', ...numbers },
-            number('minutes', 'Minutes for each', 10, { max: 1_440 }),
+            number('minutes', 'Timeout per broker (minutes)', 10, { max: 1_440 }),
         ],
-        confirm: 'Begin',
+        confirm: 'Start',
         run: ({ nodes, minutes }) => {
             const chosen = nodes.split(/[, ]+/).filter(Boolean).map(Number);
             return post(`${visit.cluster}/restarts`, { nodes: chosen, node_timeout_ms: Number(minutes) * 60_000 });

@@ -23,41 +23,41 @@ export function roleTable(roles, act) {
         label: 'Roles',
         rows: roles,
         key: ({ name }) => name,
-        none: 'There are no roles but root, which may do everything.',
+        none: 'No roles other than root, which has all permissions.',
         columns: [
             { name: 'Name', cell: ({ name }) => h('b', null, name) },
-            { name: 'May', cell: (role) => allowed(role, act) },
+            { name: 'Permissions', cell: (role) => allowed(role, act) },
             { name: '', align: 'tools', cell: ({ name }) => name !== ROOT && roleTools(name, act) },
         ],
     });
 }
 
 function allowed({ name, permissions }, act) {
-    if (name === ROOT) return 'do everything';
-    if (permissions.length === 0) return mark('nothing yet');
+    if (name === ROOT) return 'all';
+    if (permissions.length === 0) return mark('none');
     const one = (permission) => {
         const question = {
-            title: 'Take this permission back?',
+            title: 'Revoke this permission?',
             text: described(permission),
-            confirm: 'Take it back',
+            confirm: 'Revoke',
             danger: true,
             run: () => change('DELETE', path`/v1/roles/${name}/permissions` + keysOf(permission)),
         };
-        const take = 'Take this permission back';
+        const take = 'Revoke this permission';
         const look = { kind: 'quiet', title: take, spoken: take };
-        return h('li', null, described(permission), act('×', question, 'The permission was taken back.', look));
+        return h('li', null, described(permission), act('×', question, 'The permission was revoked.', look));
     };
     return h('ul', null, permissions.map(one));
 }
 
 function roleTools(name, act) {
     const allow = {
-        title: `What may ${name} do?`,
+        title: `Grant a permission to ${name}`,
         fields: [
             { name: 'access', label: 'Access', options: Object.entries(ACCESS) },
-            { name: 'prefix', label: 'Keys that begin with', hint: 'Empty: all keys' },
+            { name: 'prefix', label: 'Key prefix', hint: 'Empty: all keys' },
         ],
-        confirm: 'Allow',
+        confirm: 'Grant',
         run: ({ access: kind, prefix }) => {
             const keys = `?access=${kind}&prefix=${encodeURIComponent(prefix)}`;
             return change('PUT', path`/v1/roles/${name}/permissions` + keys);
@@ -65,13 +65,13 @@ function roleTools(name, act) {
     };
     const remove = {
         title: `Delete role ${name}?`,
-        text: 'Users lose what it allows.',
+        text: 'Its users lose its permissions.',
         confirm: 'Delete',
         danger: true,
         run: () => change('DELETE', path`/v1/roles/${name}`),
     };
     return [
-        act('Allow', allow, 'The permission was given.'),
+        act('Grant', allow, 'The permission was granted.'),
         act('Delete', remove, `Role ${name} was deleted.`, { kind: 'danger' }),
     ];
 }
@@ -80,7 +80,7 @@ function described(permission) {
     const { access: kind, key, range_end: end, prefix } = permission;
     if (key === '\0' && end.key === '\0') return h('span', null, ACCESS[kind], ' all keys');
     const first = legible(permission);
-    if (end.key === '\0') return h('span', null, ACCESS[kind], ' ', h('code', null, first), ' and all keys behind it');
+    if (end.key === '\0') return h('span', null, ACCESS[kind], ' ', h('code', null, first), ' and all later keys');
     if (prefix) return h('span', null, ACCESS[kind], ' ', h('code', null, `${first}*`));
     const last = end.key_base64 && [' up to ', h('code', null, legible(end))];
     return h('span', null, ACCESS[kind], ' ', h('code', null, first), last);

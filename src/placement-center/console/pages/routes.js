@@ -31,15 +31,15 @@ export default {
         const found = all.filter(({ about }) => about.includes(wanted));
         const search = (value) => visit.set({ text: value });
         return [
-            filter(field('Holds the words', text, search, { placeholder: 'a path, a purpose' })),
+            filter(field('Search', text, search, { placeholder: 'path or description' })),
             h(
                 'p',
                 { class: 'more', 'data-key': 'about' },
-                'What is described here is also an OpenAPI document for programs: ',
+                'Also available as an OpenAPI document: ',
                 h('a', { href: 'v1/openapi.json' }, '/v1/openapi.json'),
             ),
             chosen && trial(chosen, document, visit),
-            found.length === 0 && h('p', { class: 'none' }, 'No route is described by these words.'),
+            found.length === 0 && h('p', { class: 'none' }, 'No matching routes.'),
             document.tags.map((tag) => part(tag, found, visit)),
         ];
     },
@@ -73,7 +73,7 @@ function part({ name, description }, found, visit) {
             columns: [
                 { name: 'Method', cell: ({ method }) => mark(method.toUpperCase(), METHODS[method]) },
                 { name: 'Path', cell: open },
-                { name: 'Purpose', cell: ({ summary }) => prose(summary) },
+                { name: 'Description', cell: ({ summary }) => prose(summary) },
             ],
         }),
     );
@@ -199,8 +199,8 @@ function shown(text, kind) {
 function outcome(tried, { responses }, document) {
     if (!tried) return null;
     const { request, answer } = tried;
-    const line = h('pre', { tabindex: 0, 'aria-label': 'For a shell' }, curl(request));
-    if (!answer) return [line, h('p', { class: 'none' }, 'Waiting for the answer …')];
+    const line = h('pre', { tabindex: 0, 'aria-label': 'curl command' }, curl(request));
+    if (!answer) return [line, h('p', { class: 'none' }, 'Waiting for the response …')];
     if (answer.error) return [line, problem(answer.error)];
     const { status, statusText, kind, ok, text, isStream } = answer;
     const meant = responses[status]?.$ref?.split('/').at(-1);
@@ -208,8 +208,8 @@ function outcome(tried, { responses }, document) {
     return [
         line,
         h('div', { class: 'row', role: 'status' }, mark(`${status} ${statusText}`, ok ? 'good' : 'bad'), kind, meaning),
-        isStream && notice('', `The stream was listened to for ${LISTEN / 1_000} seconds.`),
-        text && h('pre', { tabindex: 0, 'aria-label': 'Answer' }, shown(text.slice(0, SHOWN), kind)),
-        text.length >= SHOWN && h('p', { class: 'more' }, 'The beginning is shown.'),
+        isStream && notice('', `The stream was read for ${LISTEN / 1_000} seconds.`),
+        text && h('pre', { tabindex: 0, 'aria-label': 'Response' }, shown(text.slice(0, SHOWN), kind)),
+        text.length >= SHOWN && h('p', { class: 'more' }, 'The response is truncated.'),
     ];
 }

@@ -49,12 +49,12 @@ function list(services, visit) {
         label: 'Services and groups',
         rows: services,
         key: ({ name }) => name,
-        none: prefix ? 'Nothing begins with that.' : 'No process has joined a service or a group.',
+        none: prefix ? 'Nothing matches this prefix.' : 'No services or groups.',
         chosen: ({ name }) => name === service,
         columns: [
             { name: 'Service', cell: ({ name }) => choose(visit, 'service', name) },
             { name: 'Healthy', align: 'number', cell: healthy },
-            { name: 'Found out by', cell: ({ check }) => found(check) },
+            { name: 'Health check', cell: ({ check }) => found(check) },
         ],
     });
 }
@@ -66,19 +66,19 @@ function healthy({ healthy: good, instances, protecting }) {
 
 /** How the center learns of the health of instances. */
 function found(check) {
-    if (!check) return 'their owners being alive';
-    const how = { tcp: 'connecting', grpc: 'asking by gRPC', http: `asking for ${check.probe.http}` }[probeOf(check)];
+    if (!check) return 'owner liveness';
+    const how = { tcp: 'TCP', grpc: 'gRPC', http: `HTTP ${check.probe.http}` }[probeOf(check)];
     return `${how}, every ${span(check.interval_ms)}`;
 }
 
 function about(told, visit) {
     const { service } = visit.values;
-    const protecting = 'Too few instances are healthy: clients are given all of them, so that the rest is not overrun.';
+    const protecting = 'Too few instances are healthy: clients get all of them, to avoid overloading the rest.';
     return detail(visit, {
         name: 'service',
         title: service,
         told,
-        tools: (known) => acting(visit)('Checks', checking(known, visit), `${service} is checked as you said.`),
+        tools: (known) => acting(visit)('Health check', checking(known, visit), `Health check of ${service} saved.`),
         view: ({ instances, next, ...known }) => [
             known.protecting && notice('bad', protecting),
             instanceTable(instances, visit),
@@ -104,7 +104,7 @@ function instanceTable(instances, visit) {
             },
             { name: 'Since', cell: (instance) => instance.since_ms > 0 && clock(instance.since_ms) },
             haveAddress && { name: 'Weight', align: 'number', cell: ({ weight }) => count(weight) },
-            { name: 'Lives with', cell: (instance) => owner(instance.owner) },
+            { name: 'Owner', cell: (instance) => owner(instance.owner) },
             { name: '', align: 'tools', cell: (instance) => tools(instance, haveAddress, visit) },
         ].filter(Boolean),
     });
@@ -121,7 +121,7 @@ function tools(instance, hasWeight, visit) {
     const base = `${visit.cluster}${path`/services/${service}/instances/${id}`}`;
     const weighing = {
         title: `Weight of ${id}`,
-        text: 'Its share of the requests against that of the others.',
+        text: 'Its relative share of the requests.',
         fields: [number('weight', 'Weight', now, { max: 100 })],
         confirm: 'Set',
         // As the process has registered, so that it counts as the same one.
@@ -132,15 +132,15 @@ function tools(instance, hasWeight, visit) {
         },
     };
     const removal = {
-        title: `Take ${id} out of ${service}?`,
+        title: `Remove ${id} from ${service}?`,
         text: 'Clients are no longer sent there. It comes back if it registers again.',
-        confirm: 'Take it out',
+        confirm: 'Remove instance',
         danger: true,
         run: () => change('DELETE', `${base}?epoch=${epoch}`),
     };
     return [
-        hasWeight && act('Weight', weighing, `${id} has another weight.`),
-        act('Take out', removal, `${id} is out of ${service}.`, { kind: 'danger' }),
+        hasWeight && act('Weight', weighing, `The weight of ${id} was changed.`),
+        act('Remove', removal, `${id} was removed from ${service}.`, { kind: 'danger' }),
     ];
 }
 
@@ -153,19 +153,19 @@ function adding(visit) {
     const { service = '' } = visit.values;
     return {
         title: 'Add an instance',
-        text: 'It stays until somebody takes it out. Processes that register themselves go when they end.',
+        text: 'It stays until it is removed. Self-registered instances are removed when their owner ends.',
         fields: [
             { name: 'service', label: 'Service', value: service, required: true },
-            { name: 'id', label: 'Name of the instance', required: true },
+            { name: 'id', label: 'Instance ID', required: true },
             {
                 name: 'address',
                 label: 'Address',
                 placeholder: 'host:port',
-                hint: 'Empty: it is in a group, and not asked',
+                hint: 'Empty: a group member without health checks',
             },
             number('weight', 'Weight', 100, { max: 100 }),
         ],
-        confirm: 'Add it',
+        confirm: 'Add',
         run: async ({ service: name, id, address, weight }) => {
             const body = registration({ address, weight: Number(weight) });
             await change('PUT', `${visit.cluster}${path`/services/${name}/instances/${id}`}`, body);

@@ -29,16 +29,16 @@ export default {
     view({ limits, nodes, config }, visit) {
         const { node = '' } = visit.values;
         const act = acting(visit);
-        const whom = [['', 'all brokers'], ...nodes.map(({ id }) => [String(id), `broker ${id} alone`])];
+        const whom = [['', 'all brokers'], ...nodes.map(({ id }) => [String(id), `broker ${id} only`])];
         return [
             section(
-                'What the brokers go by',
+                'Broker settings',
                 act('New setting', setting(config), told, { kind: 'primary' }),
-                filter(choice('For', whom, node, (value) => visit.set({ node: value }))),
+                filter(choice('Scope', whom, node, (value) => visit.set({ node: value }))),
                 settingTable(config, visit),
                 config.version > 0 && inForce(config),
             ),
-            section('How much moves at once', act('Change', limiting(limits, visit), 'The limits were changed.'), [
+            section('Move limits', act('Edit', limiting(limits, visit), 'The limits were changed.'), [
                 limitFacts(limits),
             ]),
         ];
@@ -46,7 +46,7 @@ export default {
 };
 
 function told({ version }) {
-    return `The brokers are told version ${count(version)}.`;
+    return `Saved as version ${count(version)}.`;
 }
 
 function settingTable(config, visit) {
@@ -54,9 +54,9 @@ function settingTable(config, visit) {
     const removal = (name) => ({
         title: `Remove ${name}?`,
         text: visit.values.node
-            ? 'What all brokers are told counts for it again.'
-            : 'The brokers go by what they have built in.',
-        confirm: 'Remove it',
+            ? 'The broker falls back to the cluster-wide value.'
+            : 'The brokers fall back to their built-in default.',
+        confirm: 'Remove setting',
         danger: true,
         run: () => tell(config, { [name]: null }),
     });
@@ -64,7 +64,7 @@ function settingTable(config, visit) {
         label: 'Settings',
         rows: Object.entries(config.values),
         key: ([name]) => name,
-        none: visit.values.node ? 'This broker is told nothing of its own.' : 'The brokers are told nothing.',
+        none: visit.values.node ? 'No overrides for this broker.' : 'No broker settings.',
         columns: [
             { name: 'Setting', cell: ([name]) => h('b', null, name) },
             { name: 'Value', cell: ([, value]) => h('code', null, value) },
@@ -72,7 +72,7 @@ function settingTable(config, visit) {
                 name: '',
                 align: 'tools',
                 cell: ([name, value]) => [
-                    act('Change', setting(config, name, value), told, editing(value)),
+                    act('Edit', setting(config, name, value), told, editing(value)),
                     act('Remove', removal(name), told, { kind: 'danger' }),
                 ],
             },
@@ -86,8 +86,8 @@ function inForce({ version, in_force: done, pending }) {
     return h(
         'p',
         { class: 'summary' },
-        `Version ${count(version)} is in force at ${plural(done.length, 'broker')}. `,
-        !all && [mark('not yet', 'warn'), ' ', pending.map((node) => [broker(node), ' '])],
+        `Version ${count(version)} is applied on ${plural(done.length, 'broker')}. `,
+        !all && [mark('pending', 'warn'), ' ', pending.map((node) => [broker(node), ' '])],
     );
 }
 
@@ -100,42 +100,42 @@ function setting(config, name, value = '') {
     const field = { name: 'value', label: 'Value', lines: 3, value };
     return {
         title: name ?? 'New setting',
-        text: 'What settings there are, and what they do, is for the brokers to know.',
+        text: 'The brokers define which settings exist and what they do.',
         fields: name ? [field] : [{ name: 'setting', label: 'Name', required: true }, field],
-        confirm: 'Tell them',
+        confirm: 'Save',
         run: ({ setting: named = name, value: next }) => tell(config, { [named]: next }),
     };
 }
 
 function limitFacts(limits) {
     return facts([
-        ['Copies made on one broker', count(limits.node_in)],
-        ['Copies taken from one broker', count(limits.node_out)],
-        ['Copies made in one rack', count(limits.rack_in)],
-        ['Copies made in all', count(limits.cluster)],
-        ['Lost copies are replaced after', span(limits.replace_after_ms)],
-        ['A move is given up after', span(limits.operator_timeout_ms)],
+        ['Incoming moves per broker', count(limits.node_in)],
+        ['Outgoing moves per broker', count(limits.node_out)],
+        ['Incoming moves per rack', count(limits.rack_in)],
+        ['Moves per cluster', count(limits.cluster)],
+        ['Replace lost replicas after', span(limits.replace_after_ms)],
+        ['Move timeout', span(limits.operator_timeout_ms)],
     ]);
 }
 
 function limiting(limits, visit) {
     return {
-        title: 'How much moves at once',
-        text: 'More is faster, and takes more of the disks and the network from clients.',
+        title: 'Move limits',
+        text: 'Limits on concurrent moves. Higher is faster, but leaves less disk and network for clients.',
         fields: [
-            number('node_in', 'Copies made on one broker', limits.node_in),
-            number('node_out', 'Copies taken from one broker', limits.node_out),
-            number('rack_in', 'Copies made in one rack', limits.rack_in),
-            number('cluster', 'Copies made in all', limits.cluster),
-            number('replace', 'Minutes until lost copies are replaced', limits.replace_after_ms / MINUTE_MS, {
+            number('node_in', 'Incoming moves per broker', limits.node_in),
+            number('node_out', 'Outgoing moves per broker', limits.node_out),
+            number('rack_in', 'Incoming moves per rack', limits.rack_in),
+            number('cluster', 'Moves per cluster', limits.cluster),
+            number('replace', 'Replace lost replicas after (minutes)', limits.replace_after_ms / MINUTE_MS, {
                 step: 'any',
                 min: 0,
             }),
-            number('patience', 'Minutes until a move is given up', limits.operator_timeout_ms / MINUTE_MS, {
+            number('patience', 'Move timeout (minutes)', limits.operator_timeout_ms / MINUTE_MS, {
                 step: 'any',
             }),
         ],
-        confirm: 'Change them',
+        confirm: 'Save',
         run: ({ replace, patience, ...counts }) => {
             const given = Object.entries(counts).map(([name, value]) => [name, Number(value)]);
             return change('PUT', `${visit.cluster}/limits`, {

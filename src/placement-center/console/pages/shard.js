@@ -21,14 +21,14 @@ export function named(shard) {
 export function explanation(told, visit) {
     return detail(visit, {
         name: 'shard',
-        title: `Why is ${visit.values.shard} here?`,
+        title: `Placement of ${visit.values.shard}`,
         told,
         view: ({ shard, nodes, operator, waits_for: waits, limit }) => [
             shard.leader === null && lost(shard),
             (operator || limit) &&
                 facts([
-                    operator && ['Being changed', link(`Operator ${operator}`, to('moves')), h('small', null, waits)],
-                    limit && ['Held back', limit],
+                    operator && ['In progress', link(`Operator ${operator}`, to('moves')), h('small', null, waits)],
+                    limit && ['Limited by', limit],
                 ]),
             reasons(nodes, shard, visit),
         ],
@@ -39,15 +39,15 @@ function reasons(nodes, shard, visit) {
     // Those that have to do with the shard first.
     const order = ({ node, role }) => (node === shard.leader ? 0 : role ? 1 : 2);
     return table({
-        label: `What each broker has to do with ${shard.shard}`,
+        label: `Each broker’s role in ${shard.shard}`,
         rows: nodes.sort((one, other) => order(one) - order(other) || one.node - other.node),
         key: ({ node }) => node,
         none: 'There are no brokers.',
         columns: [
             { name: 'Broker', cell: ({ node }) => broker(node) },
-            { name: 'Why', cell: ({ role, reason }) => h('span', { class: role ? '' : 'dim' }, reason) },
-            { name: 'Leads', align: 'number', cell: ({ leaders }) => count(leaders) },
-            { name: 'Copies', align: 'number', cell: ({ replicas }) => count(replicas) },
+            { name: 'Reason', cell: ({ role, reason }) => h('span', { class: role ? '' : 'dim' }, reason) },
+            { name: 'Leaders', align: 'number', cell: ({ leaders }) => count(leaders) },
+            { name: 'Replicas', align: 'number', cell: ({ replicas }) => count(replicas) },
             { name: '', align: 'tools', cell: (row) => tool(row, shard, visit) },
         ],
     });
@@ -56,40 +56,40 @@ function reasons(nodes, shard, visit) {
 /** What it takes for a shard without a leader to have one again. */
 function lost({ elr }) {
     const awaited = elr.length > 0 ? ` Start broker ${elr.join(' or ')}, which has all of them.` : '';
-    return notice('bad', `Nobody leads: no broker that runs has every committed record.${awaited}`);
+    return notice('bad', `No leader: no running broker has every committed record.${awaited}`);
 }
 
 function tool({ node, role, sync, reason }, shard, visit) {
     const act = acting(visit);
     const told = `Broker ${node} leads ${shard.shard}.`;
     const couldLead = reason.startsWith('could take over the lead');
-    if (couldLead) return act('Have it lead', handingOver(node, shard, visit), told);
+    if (couldLead) return act('Make leader', handingOver(node, shard, visit), told);
     const isIncomplete = role && role !== 'learner' && sync !== 'eligible';
     if (shard.leader !== null || !isIncomplete) return null;
-    return act('Go on with this', recovering(node, shard, visit), told, { kind: 'danger' });
+    return act('Unclean election', recovering(node, shard, visit), told, { kind: 'danger' });
 }
 
 function handingOver(node, { shard, shard_epoch: epoch }, visit) {
     return {
-        title: `Have broker ${node} lead ${shard}?`,
-        text: 'Clients of the shard go there at once.',
-        confirm: 'Hand over',
+        title: `Make broker ${node} the leader of ${shard}?`,
+        text: 'The shard’s clients switch to it immediately.',
+        confirm: 'Transfer',
         run: () => post(`${visit.cluster}/shards/${named(shard)}/leader`, { to: node, expected_shard_epoch: epoch }),
     };
 }
 
 /** Goes on with a copy that may lack records. The last resort. */
 function recovering(node, { shard, shard_epoch: epoch }, visit) {
-    const loss = `All records that broker ${node} does not have are lost for good, also such as clients were told are safe.`;
+    const loss = `All records that broker ${node} does not have are lost permanently, including acknowledged ones.`;
     return {
-        title: `Go on with an incomplete copy of ${shard}?`,
+        title: `Elect an incomplete replica of ${shard}?`,
         text: [
             notice('bad', loss),
-            'Do this only if no broker with a complete copy will ever come back. ' +
-                'One that does throws away what the others lack.',
+            'Do this only if no broker with a complete replica will ever return. ' +
+                'If one does, it discards the records that the others lack.',
         ],
         fields: [{ name: 'accepted', label: 'Records may be lost', kind: 'checkbox', required: true }, repeat(shard)],
-        confirm: 'Lose them and go on',
+        confirm: 'Accept data loss',
         danger: true,
         run: ({ accepted }) => {
             const decision = { copies: [{ node }], accept_loss: accepted, expected_shard_epoch: epoch };

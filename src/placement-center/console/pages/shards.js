@@ -13,11 +13,11 @@ import { explanation, named } from './shard.js';
 
 const AILMENTS = [
     ['', 'all'],
-    ['unavailable', 'without a leader that serves'],
+    ['unavailable', 'without a serving leader'],
     ['under_min_isr', 'under min ISR'],
     ['stalled', 'waiting for a dead replica'],
-    ['under_replicated', 'with too few copies in sync'],
-    ['crowded', 'with copies too close together'],
+    ['under_replicated', 'with too few in-sync replicas'],
+    ['crowded', 'with poorly spread replicas'],
 ];
 
 const LEGEND = [
@@ -25,7 +25,7 @@ const LEGEND = [
     ['', 'in sync'],
     ['eligible', 'not in sync, has every committed record'],
     ['behind', 'not in sync'],
-    ['learner', 'being made'],
+    ['learner', 'catching up'],
 ];
 
 export default {
@@ -50,7 +50,7 @@ export default {
             filter(
                 ofGroup(groups, visit),
                 choice('Show', AILMENTS, only, (value) => visit.filter({ only: value })),
-                field('With a copy on broker', node, (value) => visit.filter({ node: value }), number),
+                field('Replica on broker', node, (value) => visit.filter({ node: value }), number),
             ),
             chosen && explanation(chosen, visit),
             shards.length > 0 && legend(),
@@ -72,23 +72,23 @@ function ofGroup({ groups, next }, visit) {
 function legend() {
     const sample = (kind) => h('span', { class: `copy ${kind}`, 'aria-hidden': 'true' }, 'n');
     const entries = LEGEND.map(([kind, meaning]) => h('span', null, sample(kind), ` ${meaning}`));
-    return h('p', { class: 'legend' }, h('span', { class: 'dim' }, 'Copy on broker n:'), entries);
+    return h('p', { class: 'legend' }, h('span', { class: 'dim' }, 'Replica on broker n:'), entries);
 }
 
 function list(shards, visit) {
     const { shard: chosen, group, node, only } = visit.values;
-    const none = 'There are no shards. They come in groups, which clients make, or you do.';
-    const why = { title: 'Why is it here?' };
+    const none = 'No shards. Create a shard group here or from a client.';
+    const why = { title: 'Explain placement' };
     return table({
         label: 'Shards',
         rows: shards,
         key: ({ shard }) => shard,
-        none: query({ group, node, only }) ? 'No shard is like that.' : none,
+        none: query({ group, node, only }) ? 'No matching shards.' : none,
         chosen: ({ shard }) => shard === chosen,
         columns: [
             { name: 'Shard', cell: ({ shard }) => choose(visit, 'shard', shard, shard, why) },
             { name: 'Leader', cell: leader },
-            { name: 'Copies', cell: copies },
+            { name: 'Replicas', cell: copies },
             { name: 'Leader epoch', align: 'number', cell: (row) => count(row.leader_epoch) },
             { name: 'Shard epoch', align: 'number', cell: (row) => count(row.shard_epoch) },
         ],
@@ -116,7 +116,7 @@ function copies({ replicas, learners, isr, elr, leader: first }) {
     };
     const one = (node, [kind, title]) =>
         h('span', { class: `copy ${kind}`, title }, node, kind && h('span', { class: 'spoken' }, ` ${title}`));
-    const made = learners.map((node) => one(node, ['learner', 'being made']));
+    const made = learners.map((node) => one(node, ['learner', 'catching up']));
     return h(
         'span',
         { class: 'copies' },

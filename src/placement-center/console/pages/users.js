@@ -8,14 +8,14 @@ import { table } from '../table.js';
 import { ROOT, newRole, roleTable } from './roles.js';
 
 const OPEN = {
-    title: 'Let everybody in?',
-    text: 'Whoever reaches this center can then read and change everything. Users and roles stay.',
-    confirm: 'Let everybody in',
+    title: 'Disable authentication?',
+    text: 'Anyone who can reach this center can then read and change everything. Users and roles are kept.',
+    confirm: 'Disable authentication',
     danger: true,
     run: () => change('PUT', '/v1/access', { restricted: false }),
 };
 
-const NO_PASSWORD = 'No user with the role root has a password. Without a certificate of one, nobody can undo this.';
+const NO_PASSWORD = 'No user with the role root has a password. Undoing this needs such a user’s certificate.';
 
 const RUNNING = ['registered', 'serving', 'draining'];
 
@@ -58,13 +58,13 @@ function lockoutWarning(lines) {
 
 function restricting(hasPassword, atRisk) {
     return {
-        title: 'Restrict access?',
+        title: 'Enable authentication?',
         text: [
             'From then on every request needs a user. You will be asked to sign in.',
             !hasPassword && notice('bad', NO_PASSWORD),
             atRisk.length > 0 && lockoutWarning(atRisk),
         ],
-        confirm: 'Restrict access',
+        confirm: 'Enable authentication',
         danger: atRisk.length > 0,
         run: () => change('PUT', '/v1/access', { restricted: true }),
     };
@@ -74,7 +74,7 @@ const NEW_USER = {
     title: 'Add a user',
     fields: [
         { name: 'name', label: 'Name', required: true, autocomplete: 'off' },
-        { ...password(), hint: 'Without one, the user comes in by certificate alone' },
+        { ...password(), hint: 'Without one, the user can authenticate only by certificate' },
     ],
     confirm: 'Add',
     run: (user) => post('/v1/users', user),
@@ -110,16 +110,20 @@ export default {
 
 function access(restricted, users, atRisk, act) {
     if (restricted) {
-        const text = 'Access is restricted to users with a role that allows it.';
-        return notice('good', text, act('Let everybody in', OPEN, 'Access is open to everybody.'));
+        const text = 'Authentication is enabled. Users need a role that permits each request.';
+        return notice('good', text, act('Disable authentication', OPEN, 'Authentication is disabled.'));
     }
     const roots = users.filter(({ roles }) => roles.includes(ROOT));
     const hasRoot = roots.length > 0;
-    const first = hasRoot ? '' : ' Before that can be restricted, somebody needs the role root.';
-    const text = `Everybody who reaches this center may read and change everything.${first}`;
+    const first = hasRoot ? '' : ' To enable authentication, first give a user the role root.';
+    const text = `Anyone who can reach this center can read and change everything.${first}`;
     const hasPassword = roots.some((user) => user.has_password);
     const question = restricting(hasPassword, atRisk);
-    return notice('warn', text, act('Restrict access', question, 'Access is restricted.', { disabled: !hasRoot }));
+    return notice(
+        'warn',
+        text,
+        act('Enable authentication', question, 'Authentication is enabled.', { disabled: !hasRoot }),
+    );
 }
 
 function userTable(users, roles, act) {
@@ -131,7 +135,7 @@ function userTable(users, roles, act) {
         columns: [
             { name: 'Name', cell: ({ name }) => h('b', null, name) },
             { name: 'Roles', cell: (user) => user.roles.map((role) => held(user.name, role, act)) },
-            { name: 'Comes in by', cell: (user) => (user.has_password ? 'password' : 'certificate alone') },
+            { name: 'Authentication', cell: (user) => (user.has_password ? 'password' : 'certificate only') },
             { name: '', align: 'tools', cell: (user) => userTools(user, roles, act) },
         ],
     });
@@ -140,27 +144,27 @@ function userTable(users, roles, act) {
 /** A role that a user has, with the way to take it. */
 function held(name, role, act) {
     const question = {
-        title: `Take the role ${role} from ${name}?`,
-        confirm: 'Take it',
+        title: `Revoke role ${role} from ${name}?`,
+        confirm: 'Revoke',
         danger: true,
         run: () => change('DELETE', path`/v1/users/${name}/roles/${role}`),
     };
-    const take = `Take ${role} from ${name}`;
+    const take = `Revoke ${role} from ${name}`;
     const look = { kind: 'quiet', title: take, spoken: take };
-    return h('span', { class: 'mark tagged' }, role, act('×', question, `${name} has the role ${role} no more.`, look));
+    return h('span', { class: 'mark tagged' }, role, act('×', question, `Revoked ${role} from ${name}.`, look));
 }
 
 function userTools({ name, roles: own }, roles, act) {
     const others = [...new Set([ROOT, ...roles.map((role) => role.name)])].filter((role) => !own.includes(role));
     const give = {
-        title: `Give ${name} a role`,
+        title: `Grant a role to ${name}`,
         fields: [{ name: 'role', label: 'Role', options: others.map((role) => [role, role]) }],
-        confirm: 'Give',
+        confirm: 'Grant',
         run: ({ role }) => change('PUT', path`/v1/users/${name}/roles/${role}`),
     };
     const renew = {
-        title: `Another password for ${name}`,
-        text: 'Whoever is signed in as this user has to sign in again.',
+        title: `New password for ${name}`,
+        text: 'Anyone signed in as this user must sign in again.',
         // An empty one would take the old one away and leave only certificates.
         fields: [{ ...password(), required: true }],
         confirm: 'Set',
@@ -173,7 +177,7 @@ function userTools({ name, roles: own }, roles, act) {
         run: () => change('DELETE', path`/v1/users/${name}`),
     };
     return [
-        act('Give a role', give, `${name} has another role.`, { disabled: others.length === 0 }),
+        act('Grant role', give, `Granted the role to ${name}.`, { disabled: others.length === 0 }),
         act('Password', renew, 'The password was set.'),
         act('Delete', remove, `User ${name} was deleted.`, { kind: 'danger' }),
     ];

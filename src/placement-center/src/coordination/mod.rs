@@ -41,12 +41,12 @@ pub fn encode_command(command: &Command) -> Bytes {
 }
 
 /// Encodes a result for the member that forwarded the command.
-pub fn encode_answered(answered: &Answered) -> Bytes {
+pub fn encode_result(answered: &Answered) -> Bytes {
     encode(&(&answered.reply, answered.revision)).into()
 }
 
 /// Decodes the result of a forwarded command; `None` if it is malformed.
-pub fn decode_answered(bytes: &[u8]) -> Option<Answered> {
+pub fn decode_result(bytes: &[u8]) -> Option<Answered> {
     let (reply, revision) = decode(bytes).ok()?;
     Some(Answered { reply, revision })
 }

@@ -258,9 +258,9 @@ fn replies_round_trip() {
     let mut rig = Rig::new();
     for command in commands() {
         let answered = rig.apply(&command);
-        assert_eq!(decode_answered(&encode_answered(&answered)), Some(answered));
+        assert_eq!(decode_result(&encode_result(&answered)), Some(answered));
     }
-    assert_eq!(decode_answered(b"\x02"), None);
+    assert_eq!(decode_result(b"\x02"), None);
 }
 
 #[test]

@@ -52,7 +52,7 @@ pub fn encode_reply(outcome: Result<Reply, ProposeError>) -> Bytes {
         Ok(Reply::LeaseGrant(reply)) => wire(LEASE_GRANT, reply, Wire::LeaseGrant),
         Ok(Reply::LeaseRevoke(reply)) => wire(LEASE_REVOKE, reply, Wire::LeaseRevoke),
         Ok(Reply::Placed(placed)) => Wire::Placement(placement::encode_placed(&placed)),
-        Ok(Reply::Answered(answered)) => Wire::Registry(coordination::encode_answered(&answered)),
+        Ok(Reply::Answered(answered)) => Wire::Registry(coordination::encode_result(&answered)),
         Ok(Reply::Auth(reply)) => Wire::Auth(reply.err().map_or(0, auth::Refusal::number)),
         // Only the leader proposes these, so a forwarder gets no details.
         Ok(Reply::Decided(_)) => Wire::Failed(Failed {
@@ -88,7 +88,7 @@ pub fn decode_reply(bytes: Bytes) -> Result<Result<Reply, ProposeError>, NotUnde
             Reply::Placed(placement::decode_placed(&placed).ok_or(NotUnderstood)?)
         }
         Wire::Registry(answered) => {
-            Reply::Answered(coordination::decode_answered(&answered).ok_or(NotUnderstood)?)
+            Reply::Answered(coordination::decode_result(&answered).ok_or(NotUnderstood)?)
         }
         Wire::Auth(0) => Reply::Auth(Ok(())),
         Wire::Auth(refusal) => {

@@ -4,7 +4,7 @@ fn check(
     origins: &Origins,
     method: Method,
     given: &[(&'static str, &str)],
-) -> Result<Visit, Foreign> {
+) -> Result<Cors, Foreign> {
     let mut headers = HeaderMap::new();
     for (name, value) in given {
         headers.insert(*name, HeaderValue::try_from(*value).expect("a header"));
@@ -32,12 +32,12 @@ fn cross_site_writes_are_rejected() {
     let origins = Origins::default();
     for (given, is_own) in cases {
         let expected = match is_own {
-            true => Ok(Visit::Plain),
+            true => Ok(Cors::NotNeeded),
             false => Err(Foreign::Page),
         };
         assert_eq!(check(&origins, Method::POST, given), expected, "{given:?}");
         let reading = check(&origins, Method::GET, given);
-        assert_eq!(reading, Ok(Visit::Plain), "{given:?}");
+        assert_eq!(reading, Ok(Cors::NotNeeded), "{given:?}");
     }
 }
 
@@ -64,8 +64,8 @@ fn rebindable_hosts_are_rejected_on_loopback() {
         "a b",
     ];
     for host in known {
-        let visit = check(&origins, Method::GET, &[("host", host)]);
-        assert_eq!(visit, Ok(Visit::Plain), "{host}");
+        let cors = check(&origins, Method::GET, &[("host", host)]);
+        assert_eq!(cors, Ok(Cors::NotNeeded), "{host}");
     }
     for host in unknown {
         // The browser treats this page as same-origin.
@@ -95,16 +95,16 @@ fn allowed_origin_gets_cors_headers() {
         ("origin", "https://admin.example"),
         (SITE, "cross-site"),
     ];
-    let visit = check(&origins, Method::POST, &given).expect("it may");
-    assert_eq!(visit, Visit::Guest(origin.clone()));
+    let cors = check(&origins, Method::POST, &given).expect("it may");
+    assert_eq!(cors, Cors::Allowed(origin.clone()));
     let mut response = Response::new(());
-    visit.sign(&mut response);
+    cors.sign(&mut response);
     let allowed =
         |response: &Response<()>| response.headers()["access-control-allow-origin"].clone();
     assert_eq!(allowed(&response), origin);
     let asked = [&given[..], &[("access-control-request-method", "PUT")]].concat();
     let preflight = check(&origins, Method::OPTIONS, &asked).expect("it may");
-    assert!(preflight.is_question() && !visit.is_question());
+    assert!(preflight.is_question() && !cors.is_question());
     let mut response = Response::new(());
     preflight.sign(&mut response);
     assert_eq!(allowed(&response), origin);
@@ -119,6 +119,6 @@ fn allowed_origin_gets_cors_headers() {
     ];
     assert_eq!(check(&origins, Method::POST, &other), Err(Foreign::Page));
     let mut response = Response::new(());
-    Visit::Plain.sign(&mut response);
+    Cors::NotNeeded.sign(&mut response);
     assert!(response.headers().is_empty());
 }

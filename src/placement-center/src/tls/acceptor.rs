@@ -3,7 +3,7 @@
 use super::reloadable::Reloadable;
 use super::waiting::{Evicted, PendingHandshakes};
 use super::warnings::Warnings;
-use super::{ClientName, Error, Figures, LOG_TARGET, Socket, Standing, server_config};
+use super::{ClientName, Error, LOG_TARGET, RevocationWatch, Socket, TlsMetrics, server_config};
 use crate::config::TlsFiles;
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
@@ -81,7 +81,7 @@ pub struct Entered {
     /// The name in the client's certificate, if it presented one.
     pub name: Option<ClientName>,
     /// Watches that certificate for revocation.
-    pub standing: Standing,
+    pub standing: RevocationWatch,
 }
 
 /// Accepts client connections; cheap to clone. The default uses no TLS.
@@ -94,7 +94,7 @@ pub(super) struct TlsState {
     pub(super) port: Port,
     pub(super) waiting: Arc<PendingHandshakes>,
     pub(super) warnings: Arc<Warnings>,
-    pub(super) figures: Arc<Figures>,
+    pub(super) figures: Arc<TlsMetrics>,
 }
 
 impl Door {
@@ -116,7 +116,7 @@ impl Door {
             return Ok(Entered {
                 socket: Socket::Plain(stream),
                 name: None,
-                standing: Standing::default(),
+                standing: RevocationWatch::default(),
             });
         };
         // Subscribe before the handshake, so that no later revocation list is missed.
@@ -144,7 +144,7 @@ impl Door {
         let socket = Socket::Tls(ended?);
         Ok(Entered {
             name: socket.certificate().and_then(ClientName::of),
-            standing: Standing::new(socket.certificates(), verifier),
+            standing: RevocationWatch::new(socket.certificates(), verifier),
             socket,
         })
     }

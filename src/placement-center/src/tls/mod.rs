@@ -23,7 +23,7 @@ pub(crate) use names::MemberNames;
 pub use peers::Peers;
 pub use renewal::Renewal;
 pub use replica::Socket;
-pub use revocation::Standing;
+pub use revocation::RevocationWatch;
 pub use validity::Validity;
 
 use crate::config::TlsConfig;
@@ -47,7 +47,7 @@ pub fn install_provider() {
 
 /// TLS counters since startup.
 #[derive(Debug, Default)]
-pub struct Figures {
+pub struct TlsMetrics {
     /// Successful client handshakes.
     pub accepted: AtomicU64,
     /// Failed client handshakes: a missing or bad certificate, another protocol, or a disconnect.
@@ -69,7 +69,7 @@ pub struct Tls {
     peers: Option<Peers>,
     waiting: Arc<PendingHandshakes>,
     warnings: Arc<Warnings>,
-    figures: Arc<Figures>,
+    figures: Arc<TlsMetrics>,
     renewal: Renewal,
 }
 
@@ -131,7 +131,7 @@ impl Tls {
     }
 
     /// The counters.
-    pub fn figures(&self) -> &Figures {
+    pub fn figures(&self) -> &TlsMetrics {
         &self.figures
     }
 }

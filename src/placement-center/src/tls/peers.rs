@@ -4,7 +4,7 @@
 use super::names::MemberNames;
 use super::reloadable::Reloadable;
 use super::validity::Validity;
-use super::{Error, Socket, Standing, provider, server_config};
+use super::{Error, RevocationWatch, Socket, provider, server_config};
 use crate::config::TlsFiles;
 use network::tls::Verifier;
 use replica::{Encryption, Revocation, Securing};
@@ -86,11 +86,11 @@ impl Peers {
     }
 
     /// Watches the peer's certificate for revocation.
-    pub fn standing(&self, socket: &Socket) -> Standing {
+    pub fn standing(&self, socket: &Socket) -> RevocationWatch {
         let mut verifier = self.reloadable.verifier();
         // The files may have changed since the handshake, so check immediately.
         verifier.mark_changed();
-        Standing::new(socket.certificates(), verifier)
+        RevocationWatch::new(socket.certificates(), verifier)
     }
 
     pub(super) fn validity(&self) -> Validity {

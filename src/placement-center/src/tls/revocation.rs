@@ -11,7 +11,7 @@ pub(super) type ClientVerifier = Option<Arc<dyn ClientCertVerifier>>;
 
 /// Watches a connection's peer certificate for revocation.
 #[derive(Debug, Default)]
-pub struct Standing(Option<Presented>);
+pub struct RevocationWatch(Option<Presented>);
 
 #[derive(Debug)]
 struct Presented {
@@ -21,13 +21,13 @@ struct Presented {
     verifier: watch::Receiver<ClientVerifier>,
 }
 
-impl Standing {
+impl RevocationWatch {
     /// Watches `chain`. `verifier` must have been subscribed to before the handshake verified it.
     pub(super) fn new(
         chain: Option<&[CertificateDer<'static>]>,
         verifier: watch::Receiver<ClientVerifier>,
-    ) -> Standing {
-        Standing(chain.map(|chain| Presented {
+    ) -> RevocationWatch {
+        RevocationWatch(chain.map(|chain| Presented {
             chain: chain.to_vec(),
             at: UnixTime::now(),
             verifier,

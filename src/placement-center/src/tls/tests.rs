@@ -206,7 +206,7 @@ async fn reload_applies_valid_files_and_ignores_broken_ones() {
     fs::write(&crl, fixture.authority.revoke(&[&alice])).expect("written");
     assert!(reload().expect("it has changed").is_ok());
     let refused = visit(&door, &fixture.authority, Some(&alice)).await;
-    assert!(refused.expect_err("taken back").contains("Revoked"));
+    assert!(refused.expect_err("revoked").contains("Revoked"));
 }
 
 #[tokio::test]
