@@ -309,7 +309,7 @@ impl Client {
         let Some(login) = &self.shared.login else {
             return Ok(());
         };
-        let _turn = login.lock.lock().await;
+        let _guard = login.lock.lock().await;
         if login.token().number != spent {
             return Ok(());
         }
@@ -326,7 +326,7 @@ impl Client {
         let token = match pending {
             Ok((_, response)) => {
                 let token = response.token.parse::<MetadataValue<Ascii>>();
-                Some(token.map_err(|_| Error::missing_field("token that can be sent"))?)
+                Some(token.map_err(|_| Error::missing_field("valid token"))?)
             }
             // Authentication is disabled: no token is needed.
             Err(Failed::Fatal(Error::Refused {

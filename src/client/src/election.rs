@@ -97,10 +97,10 @@ impl Client {
     /// # Errors
     /// [`Error::Refused`] and [`Error::Unavailable`].
     pub async fn leader(&self, name: impl Into<Bytes>) -> Result<Option<Item>, Error> {
-        let question = LeaderRequest { name: name.into() };
+        let leader_request = LeaderRequest { name: name.into() };
         let pending = self.call(
             CallOptions::IDEMPOTENT,
-            question,
+            leader_request,
             |channel, request| async move { election(channel).leader(request).await },
         );
         match pending.await {

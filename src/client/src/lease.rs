@@ -172,8 +172,8 @@ impl KeepAlive {
         let call = |channel, request: tonic::Request<LeaseKeepAliveRequest>| async move {
             let sent = Instant::now();
             let request = request.map(once);
-            let mut answers = LeaseClient::new(channel).lease_keep_alive(request).await?;
-            let response = answers.get_mut().message().await?;
+            let mut responses = LeaseClient::new(channel).lease_keep_alive(request).await?;
+            let response = responses.get_mut().message().await?;
             let response = response.ok_or_else(|| Status::unavailable("the stream has ended"))?;
             Ok(Response::new((sent, response.ttl)))
         };

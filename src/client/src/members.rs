@@ -65,7 +65,7 @@ impl Members {
 
     /// The member to send to.
     pub(crate) fn current(&self) -> (MemberCursor, &Member) {
-        let cursor = self.turn.load(Relaxed);
+        let cursor = self.cursor.load(Relaxed);
         (MemberCursor(cursor), &self.all[cursor % self.all.len()])
     }
 
@@ -73,7 +73,7 @@ impl Members {
     pub(crate) fn advance(&self, MemberCursor(cursor): MemberCursor) {
         let next = cursor.wrapping_add(1);
         // Fails if another request advanced first, which is fine.
-        let _ = self.turn.compare_exchange(cursor, next, Relaxed, Relaxed);
+        let _ = self.cursor.compare_exchange(cursor, next, Relaxed, Relaxed);
     }
 
     /// Switches to the member at `url` if it is a configured one, otherwise to the next. Other addresses may be
@@ -86,7 +86,7 @@ impl Members {
         let index = wanted.and_then(|wanted| members.position(|member| member.address == wanted));
         let distance = index.map_or(1, |index| (index + length - cursor % length) % length);
         let next = cursor.wrapping_add(distance);
-        let _ = self.turn.compare_exchange(cursor, next, Relaxed, Relaxed);
+        let _ = self.cursor.compare_exchange(cursor, next, Relaxed, Relaxed);
     }
 }
 

@@ -214,9 +214,9 @@ impl Replica {
             Some(leader) if leader != self.node_id => leader,
             _ => return self.handle.propose(command).await,
         };
-        let answer = self.transport.request(leader, Priority::Ordinary, command);
-        match answer.await {
-            Ok(Ok(answer)) => outcome::decode(answer, leader),
+        let response = self.transport.request(leader, Priority::Ordinary, command);
+        match response.await {
+            Ok(Ok(response)) => outcome::decode(response, leader),
             Ok(Err(RequestError::NotSent)) => Err(ProposeError::NotLeader { leader: None }),
             Ok(Err(RequestError::Overloaded)) => Err(ProposeError::Overloaded),
             Ok(Err(RequestError::Unknown)) | Err(_) => Err(ProposeError::OutcomeUnknown {

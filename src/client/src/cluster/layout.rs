@@ -94,7 +94,7 @@ pub(super) struct PendingUpdate {
 
 impl PendingUpdate {
     /// Adds a message. Returns whether `layout` changed.
-    pub(super) fn take(&mut self, layout: &mut Layout, message: WatchClusterResponse) -> bool {
+    pub(super) fn push(&mut self, layout: &mut Layout, message: WatchClusterResponse) -> bool {
         if message.reset {
             self.snapshot = Some(Layout::default());
             self.changes.clear();
@@ -157,32 +157,32 @@ mod tests {
     #[test]
     fn shard_of_matches_the_center() {
         // The same values as in the scheduler, which is authoritative.
-        let answers = ["", "a", "orders/42"].map(|key| shard_of(key.as_bytes(), 1000));
-        assert_eq!(answers, [Some(241), Some(350), Some(354)]);
+        let shards = ["", "a", "orders/42"].map(|key| shard_of(key.as_bytes(), 1000));
+        assert_eq!(shards, [Some(241), Some(350), Some(354)]);
         assert_eq!(shard_of(b"a", 0), None);
     }
 
     #[test]
     fn partial_change_is_hidden_until_complete() {
-        let (mut layout, mut assembly) = (Layout::default(), PendingUpdate::default());
-        assembly.push(&mut layout, message(5, vec![group(), shard(0, 7)]));
+        let (mut layout, mut update) = (Layout::default(), PendingUpdate::default());
+        update.push(&mut layout, message(5, vec![group(), shard(0, 7)]));
         let before = layout.clone();
         let part = WatchClusterResponse {
             complete: false,
             ..message(0, vec![shard(0, 8)])
         };
-        assert!(!assembly.push(&mut layout, part));
+        assert!(!update.push(&mut layout, part));
         // A new stream would resume from this state.
         assert_eq!(layout, before);
-        assert!(assembly.push(&mut layout, message(6, vec![shard(1, 8)])));
+        assert!(update.push(&mut layout, message(6, vec![shard(1, 8)])));
         assert_eq!(layout.revision, 6);
         assert!(layout.shards.len() == 2 && layout.shards.values().all(|shard| shard.leader == 8));
     }
 
     #[test]
     fn partial_snapshot_is_hidden_until_complete() {
-        let (mut layout, mut assembly) = (Layout::default(), PendingUpdate::default());
-        assert!(assembly.push(
+        let (mut layout, mut update) = (Layout::default(), PendingUpdate::default());
+        assert!(update.push(
             &mut layout,
             message(5, vec![group(), shard(0, 7), shard(1, 8)])
         ));
@@ -191,13 +191,13 @@ mod tests {
             complete: false,
             ..message(0, vec![group(), shard(0, 9)])
         };
-        assert!(!assembly.push(&mut layout, first));
+        assert!(!update.push(&mut layout, first));
         assert_eq!((layout.revision, layout.shards.len()), (5, 2));
-        assert!(assembly.push(&mut layout, message(9, vec![shard(1, 9)])));
+        assert!(update.push(&mut layout, message(9, vec![shard(1, 9)])));
         assert_eq!(layout.revision, 9);
         assert!(layout.shards.values().all(|shard| shard.leader == 9));
         assert!(layout.locate("orders", b"a").is_some());
-        assert!(assembly.push(&mut layout, message(10, vec![Change::RemovedGroup(1)])));
+        assert!(update.push(&mut layout, message(10, vec![Change::RemovedGroup(1)])));
         assert!(layout.shards.is_empty() && layout.locate("orders", b"a").is_none());
     }
 }

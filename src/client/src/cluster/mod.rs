@@ -164,12 +164,12 @@ impl Follower {
 
     /// Applies the stream's messages until it ends. Returns whether there were any.
     async fn read(&self, mut stream: Streaming<WatchClusterResponse>) -> bool {
-        let mut assembly = PendingUpdate::default();
+        let mut update = PendingUpdate::default();
         let mut received = false;
         while let Ok(Some(message)) = stream.message().await {
             received = true;
             self.layout
-                .send_if_modified(|layout| assembly.push(layout, message));
+                .send_if_modified(|layout| update.push(layout, message));
         }
         received
     }

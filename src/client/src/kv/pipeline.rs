@@ -71,7 +71,7 @@ impl<T> Future for ResponseFuture<T> {
     type Output = Result<T, Error>;
 
     fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Result<T, Error>> {
-        let response = ready!(Pin::new(&mut self.answer).poll(task));
+        let response = ready!(Pin::new(&mut self.response).poll(task));
         let response = response.unwrap_or_else(|_| Err(unknown("the pipeline has ended")));
         let read = self.read;
         Poll::Ready(
@@ -206,9 +206,9 @@ async fn run(client: &Client, mut jobs: mpsc::Receiver<Job>) {
             }
             // Nothing was sent, so all queued operations fail with the same error.
             Err(error) => {
-                let _ = first.answer.send(Err(error.clone()));
+                let _ = first.response.send(Err(error.clone()));
                 while let Ok(job) = jobs.try_recv() {
-                    let _ = job.answer.send(Err(error.clone()));
+                    let _ = job.response.send(Err(error.clone()));
                 }
             }
         }

@@ -76,8 +76,8 @@ async fn visit(
             .await
             .map_err(|error| error.to_string())?;
         stream.flush().await.map_err(|error| error.to_string())?;
-        let mut answer = [0];
-        let read = stream.read_exact(&mut answer).await;
+        let mut response = [0];
+        let read = stream.read_exact(&mut response).await;
         read.map(drop).map_err(|error| error.to_string())
     };
     let letting_in = async {
@@ -87,9 +87,9 @@ async fn visit(
             .enter(far)
             .await
             .map_err(|refused| refused.to_string())?;
-        let mut said = [0];
+        let mut request = [0];
         socket
-            .read_exact(&mut said)
+            .read_exact(&mut request)
             .await
             .map_err(|error| error.to_string())?;
         socket
@@ -125,9 +125,9 @@ async fn client_needs_a_valid_certificate() {
             (None, "no certificates"),
         ] {
             let refused = visit(&door, authority, bad).await.expect_err(why);
-            let words = refused.replace(' ', "").to_lowercase();
+            let text = refused.replace(' ', "").to_lowercase();
             assert!(
-                words.contains(&why.replace(' ', "").to_lowercase()),
+                text.contains(&why.replace(' ', "").to_lowercase()),
                 "{refused}"
             );
         }

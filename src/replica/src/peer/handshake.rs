@@ -95,8 +95,8 @@ where
         proof: proof.into(),
     };
     frame::write(stream, HELLO, &proven).await?;
-    let answer = expect(stream, WELCOME).await;
-    let welcome: PeerWelcome = answer.map_err(|refused| match refused {
+    let response = expect(stream, WELCOME).await;
+    let welcome: PeerWelcome = response.map_err(|refused| match refused {
         Refused::ByPeer(message) => match dismissal(settings, &nonce, &proven.hello, &message) {
             Some(dismissal) => Refused::Dismissed {
                 dismissal,

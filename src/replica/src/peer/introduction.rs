@@ -35,13 +35,13 @@ pub async fn introduce(
     listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(listener)?;
     let others = founders.iter().filter(|(id, _)| **id != settings.node_id);
-    let mut answers: FuturesUnordered<_> = others
+    let mut responses: FuturesUnordered<_> = others
         .map(|(id, address)| contact(settings, *id, address))
         .collect();
     let contacting = async {
-        while let Some(answer) = answers.next().await {
-            if answer.is_some() {
-                return answer;
+        while let Some(response) = responses.next().await {
+            if response.is_some() {
+                return response;
             }
         }
         None
@@ -51,7 +51,7 @@ pub async fn introduce(
         std::future::pending().await
     };
     tokio::select! {
-        answer = contacting => Ok(answer),
+        response = contacting => Ok(response),
         never = rejecting => never,
     }
 }

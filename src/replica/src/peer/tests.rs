@@ -24,12 +24,12 @@ struct Echo {
     seen: Mutex<Vec<Bytes>>,
     removed: Mutex<BTreeSet<u64>>,
     /// The number of admission checks.
-    asked: AtomicU64,
+    admissions: AtomicU64,
 }
 
 impl Host for Echo {
     fn admit(&self, hello: &Hello) -> Result<(), HandshakeRejection> {
-        self.asked.fetch_add(1, Ordering::Relaxed);
+        self.admissions.fetch_add(1, Ordering::Relaxed);
         match self.removed.lock().contains(&hello.from) {
             true => Err(HandshakeRejection {
                 reason: format!("node {} was removed", hello.from),
@@ -123,10 +123,10 @@ impl End {
     }
 
     async fn request(&self, to: u64, text: &'static str) -> Result<Bytes, RequestError> {
-        let answer = self
+        let response = self
             .transport
             .request(to, Priority::Ordinary, Bytes::from(text));
-        timeout(TIMEOUT, answer)
+        timeout(TIMEOUT, response)
             .await
             .expect("in time")
             .expect("an answer")
@@ -201,12 +201,12 @@ async fn requests_arrive_in_call_order() {
         })
         .collect();
     for (number, call) in calls.into_iter().enumerate() {
-        let answer = timeout(TIMEOUT, call)
+        let response = timeout(TIMEOUT, call)
             .await
             .expect("in time")
             .expect("an answer");
         assert_eq!(
-            answer.expect("it arrived")[1..],
+            response.expect("it arrived")[1..],
             (number as u32).to_be_bytes()
         );
     }
@@ -235,8 +235,8 @@ async fn full_queue_reserves_room_for_urgent_requests() {
     let address = silent.local_addr().expect("bound").to_string();
     one.transport.set_members(&BTreeMap::from([(2, address)]));
     let ask = |priority| {
-        let mut answer = one.transport.request(2, priority, Bytes::new());
-        answer.try_recv().ok()
+        let mut response = one.transport.request(2, priority, Bytes::new());
+        response.try_recv().ok()
     };
     let refused = std::iter::repeat_with(|| ask(Priority::Ordinary)).find(Option::is_some);
     assert_eq!(refused, Some(Some(Err(RequestError::Overloaded))));

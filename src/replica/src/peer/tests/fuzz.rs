@@ -421,7 +421,7 @@ async fn forged_messages_change_nothing_on_a_follower() {
     let delivered = victim.inbox.deliver(vec![heartbeat]).await;
     delivered.expect("it lives");
     until("an answer", || {
-        wires.seen().iter().any(|answer| answer.to() == LEADER)
+        wires.seen().iter().any(|response| response.to() == LEADER)
     })
     .await;
     let index = victim.applied_index();

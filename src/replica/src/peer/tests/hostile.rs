@@ -92,10 +92,10 @@ async fn replayed_hello_is_refused() {
     frame::write(&mut again, HELLO, &proven)
         .await
         .expect("sent");
-    let answer = frame::read(&mut again, 4096).await.expect("a frame");
-    let answer = answer.expect("an answer");
-    assert_eq!(answer.kind, REFUSED, "a recording was let in");
-    let refused = PeerRefused::decode(answer.body).expect("a refusal");
+    let response = frame::read(&mut again, 4096).await.expect("a frame");
+    let response = response.expect("an answer");
+    assert_eq!(response.kind, REFUSED, "a recording was let in");
+    let refused = PeerRefused::decode(response.body).expect("a refusal");
     assert!(refused.reason.contains("token"), "{}", refused.reason);
     two.transport.shutdown().await;
 }

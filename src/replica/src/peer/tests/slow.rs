@@ -60,9 +60,9 @@ async fn large_requests_and_responses_do_not_deadlock() {
     };
     let calls: Vec<_> = std::iter::repeat_with(ask).take(12).collect();
     for call in calls {
-        let answer = timeout(TIMEOUT, call).await.expect("in time");
-        let answer = answer.expect("an answer").map(|answer| answer.len());
-        assert_eq!(answer, Ok(1 + request.len()));
+        let response = timeout(TIMEOUT, call).await.expect("in time");
+        let response = response.expect("an answer").map(|response| response.len());
+        assert_eq!(response, Ok(1 + request.len()));
     }
     one.transport.shutdown().await;
     two.transport.shutdown().await;
