@@ -61,13 +61,13 @@ impl Registry {
     ///
     /// ```no_run
     /// # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {
-    /// use placement_client::{cluster::cluster, registry::{Filter, Told}};
+    /// use placement_client::{cluster::cluster, registry::{Filter, Update}};
     ///
     /// let mut watcher = client.registry(cluster("mqtt", "eu")).watch(Filter::default());
     /// loop {
     ///     match watcher.next().await? {
-    ///         Told::Everything { entries, .. } => println!("{} entries", entries.len()),
-    ///         Told::Changed { revision, event } => println!("{revision}: {event:?}"),
+    ///         Update::Everything { entries, .. } => println!("{} entries", entries.len()),
+    ///         Update::Changed { revision, event } => println!("{revision}: {event:?}"),
     ///         _ => {}
     ///     }
     /// }

@@ -130,13 +130,13 @@ impl Change {
 ///
 /// ```no_run
 /// # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {
-/// use placement_client::{Told, Watch};
+/// use placement_client::{Watch, WatchEvent};
 ///
 /// let mut watcher = client.watch(Watch::prefix("brokers/")).await?;
 /// loop {
 ///     match watcher.next().await? {
-///         Told::Changes { revision, changes } => println!("{revision}: {changes:?}"),
-///         Told::Compacted { until, .. } => println!("read again; resuming at {until}"),
+///         WatchEvent::Changes { revision, changes } => println!("{revision}: {changes:?}"),
+///         WatchEvent::Compacted { until, .. } => println!("read again; resuming at {until}"),
 ///         _ => {}
 ///     }
 /// }
