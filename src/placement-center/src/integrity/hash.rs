@@ -16,7 +16,8 @@ pub struct StateHash {
 }
 
 /// Reads every row, which verifies the checksums of all blocks, and hashes those that depend on the log alone. `None`
-/// if `should_continue` returned false. What is hashed is part of the peer protocol: members of different versions compare it.
+/// if `should_continue` returned false. What is hashed is part of the peer protocol: members of different versions
+/// compare it.
 pub(super) fn hash<R: Read>(
     state: &R,
     should_continue: impl Fn() -> bool,
