@@ -15,10 +15,10 @@
 //! nothing runs.
 
 mod counters;
-mod dice;
 mod mutant;
 mod options;
 mod queue;
+mod rng;
 
 mod model;
 mod monitor;
@@ -40,8 +40,8 @@ pub mod watches;
 
 pub use check::Violation;
 pub use counters::{Count, Counters};
-pub use dice::Dice;
 pub use mutant::Mutant;
 pub use options::{DiskOptions, Fault, NetworkOptions, Options};
 pub use queue::{MILLI, Micros, SECOND};
+pub use rng::Dice;
 pub use simulation::{Outcome, Plan, simulate};

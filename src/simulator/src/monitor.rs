@@ -1,8 +1,8 @@
 //! A process that follows the registry, at whichever member it reaches, and compares all that it is told with what
 //! happened.
 
-use crate::dice::Dice;
 use crate::model::{CLUSTER, Coordination};
+use crate::rng::Dice;
 use crate::watches::Broken;
 use crate::world::Run;
 use placement_center::coordination::{Follower, Part, Published, Sieve, Told};

@@ -2,9 +2,9 @@
 //! order: a transport that does is a special case.
 
 use crate::counters::{Count, Counters};
-use crate::dice::Dice;
 use crate::options::NetworkOptions;
 use crate::queue::Micros;
+use crate::rng::Dice;
 
 /// Lost messages that their sender learns of, in a thousand.
 const NOTICED_PER_MILLE: u64 = 300;

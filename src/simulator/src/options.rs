@@ -1,8 +1,8 @@
 //! The conditions a seed runs under. Each seed enables a random subset of the faults at random rates
 //! ("swarm"): with everything on all the time, some states would never be reached.
 
-use crate::dice::Dice;
 use crate::queue::{MILLI, Micros, SECOND};
+use crate::rng::Dice;
 use consensus::core::Bounds;
 use placement_center::watch::Tuning;
 

@@ -1,10 +1,10 @@
 //! Whoever holds a lease: has it granted, attaches keys, renews it for a while, then gives it up with a word or
 //! without. What it was told of its lease it believes until the time is over, counted from when it asked.
 
-use crate::dice::Dice;
 use crate::model::Change;
 use crate::ops::Answer;
 use crate::queue::{MILLI, Micros};
+use crate::rng::Dice;
 use crate::workload::{Request, key};
 use placement_center::lease::Life;
 use placement_center::machine::Reply;

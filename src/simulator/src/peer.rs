@@ -1,9 +1,9 @@
 //! A process that coordinates with others: takes names and locks, joins groups, offers a service, counts, gathers, runs
 //! as a broker, tells all brokers something. It shares its lease with whoever keeps it alive.
 
-use crate::dice::Dice;
 use crate::model::{CLUSTER, Change};
 use crate::ops::Answer;
+use crate::rng::Dice;
 use crate::workload::Request;
 use placement_center::machine::Reply;
 use registry::entity::*;

@@ -1,7 +1,7 @@
 //! A client that watches: whatever becomes of its connection, it goes on where it stopped, at another member if need
 //! be, and writes down what it was told, as a whole and by each connection.
 
-use crate::dice::Dice;
+use crate::rng::Dice;
 use crate::watches::{Broken, Past, Told, Watched, Wish, changes, check};
 use crate::workload::key;
 use crate::world::Run;

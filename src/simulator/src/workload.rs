@@ -1,8 +1,8 @@
 //! What clients ask: few keys, so that they meet; unique values, so that every write can be told from
 //! every other.
 
-use crate::dice::Dice;
 use crate::model::Change;
+use crate::rng::Dice;
 use bytes::Bytes;
 use placement_center::machine;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};

@@ -5,7 +5,7 @@
 //! the engine has dropped its old versions. Derived data: the same keys may lie in different buckets on two nodes, and
 //! mean the same.
 
-use super::fault::Damaged;
+use super::error::Damaged;
 use super::record::number;
 use super::{COUNT, CURRENT};
 use bytes::{Buf, BufMut};

@@ -6,7 +6,7 @@
 //! that still show at the revision asked for; where none does, etcd counts those that the compaction kept.
 
 use super::REVISION;
-use super::fault::{Damaged, ReadFailure};
+use super::error::{Damaged, ReadFailure};
 use super::key::{Position, Span};
 use super::record::{Change, Record};
 use super::snapshot::Snapshot;

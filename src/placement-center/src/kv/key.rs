@@ -1,7 +1,7 @@
 //! Shapes of keys: ranges as clients name them, and the keys of the history and revision families.
 //! Knows the order of bytes, not what is stored under them.
 
-use super::fault::Damaged;
+use super::error::Damaged;
 use super::{HISTORY, REVISION};
 
 /// The keys a request names: from `start` on, below `end` (`None`: without end).

@@ -1,7 +1,7 @@
 //! The counters of the store: one record, written in the batch of the change that moved them.
 
 use super::META;
-use super::fault::Damaged;
+use super::error::Damaged;
 use super::key::Position;
 use super::record::number;
 use bytes::{Buf, BufMut};

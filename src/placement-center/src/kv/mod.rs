@@ -7,44 +7,44 @@
 //! overwritten or deleted. The revision family lists all changes in order, for compaction and for watches.
 //! See `docs/decisions/0002-current-and-history.md`.
 
-mod answer;
+mod cache;
 mod check;
 mod compare;
 mod counting;
 mod counts;
 mod delete;
+mod error;
 mod event;
-mod fault;
 mod hash;
 mod intervals;
 mod key;
 mod meta;
 mod page;
 mod past;
-mod published;
 mod range;
+mod reader;
 mod record;
-mod refusal;
+mod rejection;
 mod replay;
 mod replicated;
+mod response_limit;
 mod select;
 mod skipped;
 mod snapshot;
 mod store;
 mod sweep;
 mod txn;
-mod warm;
 mod write;
 
 pub use check::{
     check_delete_range, check_put, check_range, check_txn, grows, is_read_only, is_serializable,
 };
+pub use error::ReadFailure;
 pub use event::{Event, Revision};
-pub use fault::ReadFailure;
 pub use hash::HistoryHash;
 pub use page::{Page, PageRequest};
-pub use published::Published;
-pub use refusal::Refusal;
+pub use reader::Published;
+pub use rejection::Refusal;
 pub use replay::{Interest, ReplayRequest, Replayed, replay};
 pub use replicated::ReplicatedRows;
 pub use skipped::{REVISION_MAX, Skipped};

@@ -1,6 +1,6 @@
 //! Answers a range request: reads its options, chooses how the keys are found, wraps the answer.
 
-use super::fault::ReadFailure;
+use super::error::ReadFailure;
 use super::key::Span;
 use super::past;
 use super::record::Record;

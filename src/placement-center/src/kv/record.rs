@@ -2,7 +2,7 @@
 //! decoding borrows, so that a scan copies nothing it does not return.
 
 use super::REVISION;
-use super::fault::Damaged;
+use super::error::Damaged;
 use super::key::Position;
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{decode_varint, encode_varint};

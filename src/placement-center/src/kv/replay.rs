@@ -1,7 +1,7 @@
 //! Reads past changes from the store, for those who watch from a revision that memory no longer holds.
 
+use super::error::Damaged;
 use super::event::{Changed, Collector, Revision};
-use super::fault::Damaged;
 use super::key::{Position, history_key};
 use super::record::{Change, Record};
 use super::skipped::Skipped;

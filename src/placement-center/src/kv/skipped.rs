@@ -4,7 +4,7 @@
 //! Applying a command never depends on these ranges. An older member that receives them in a snapshot ignores them and
 //! still reaches the same state.
 
-use super::fault::{Damaged, ReadFailure};
+use super::error::{Damaged, ReadFailure};
 use super::{META, Refusal};
 use crate::versioned::{decode, encode};
 use protocol::etcdserverpb::TxnRequest;

@@ -1,15 +1,15 @@
 //! The store as its single writer holds it: applies requests to a batch, keeps the counters, sweeps.
 //! Deterministic, apart from housekeeping, which changes no answer.
 
+use super::cache::Warm;
 use super::counts::Counts;
+use super::error::{Damaged, ReadFailure};
 use super::event::{Collector, Revision};
-use super::fault::{Damaged, ReadFailure};
 use super::meta::Meta;
 use super::skipped::Skipped;
-use super::warm::Warm;
 use super::write::{Scratch, Writer};
 use super::{
-    META, Published, Refusal, answer, check_delete_range, check_put, check_txn, sweep, txn,
+    META, Published, Refusal, check_delete_range, check_put, check_txn, response_limit, sweep, txn,
 };
 use crate::lease;
 use bytes::Bytes;
@@ -117,8 +117,8 @@ impl Store {
         }
         let mut writer = Writer::new(self, leases, batch);
         let (snapshot, keys) = (writer.snapshot(), writer.store.meta.keys);
-        let checked = answer::check_deleted(&snapshot, keys, [request])
-            .and_then(|()| answer::check_delete(&snapshot, request));
+        let checked = response_limit::check_deleted(&snapshot, keys, [request])
+            .and_then(|()| response_limit::check_delete(&snapshot, request));
         if let Err(failure) = checked {
             return refused(failure);
         }

@@ -2,10 +2,10 @@
 //! order. After the checks nothing refuses, so a transaction changes everything it says or nothing.
 
 use super::Refusal;
-use super::answer;
 use super::compare::Chosen;
-use super::fault::ReadFailure;
+use super::error::ReadFailure;
 use super::range::range;
+use super::response_limit;
 use super::snapshot::Snapshot;
 use super::write::Writer;
 use protocol::etcdserverpb::request_op::Request;
@@ -33,8 +33,8 @@ pub(super) fn txn(
         }
         Ok(())
     })?;
-    answer::check_deleted(&snapshot, writer.store.meta.keys, deletes)?;
-    answer::check(&snapshot, &chosen)?;
+    response_limit::check_deleted(&snapshot, writer.store.meta.keys, deletes)?;
+    response_limit::check(&snapshot, &chosen)?;
     let responses = run(writer, &chosen)?;
     Ok(TxnResponse {
         header: writer.header(),

@@ -6,13 +6,13 @@
 //! never ends by time alone: the leader proposes the end, and the log decides. See `docs/consistency.md`.
 
 mod deadlines;
-mod published;
+mod reader;
 mod record;
 mod store;
 
 pub use deadlines::{Deadlines, Life, Renewal};
 pub use protocol::placement::internal::v1::LeaseRef;
-pub use published::{Counters, Published};
+pub use reader::{Counters, Published};
 pub use store::Store;
 
 use storage::{Family, Read, Result};

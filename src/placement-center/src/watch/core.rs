@@ -6,16 +6,16 @@
 //! yet to be found for it. It never is both, so it is told nothing twice, and leaves the one state only with
 //! its `next` at what the other begins with, so nothing is left out.
 
-mod behind;
 mod deliver;
+mod lagging;
+mod list;
 mod progress;
 pub(super) mod register;
-mod survey;
 
-pub use survey::{Survey, SurveyRequest, WatcherView};
+pub use list::{Survey, SurveyRequest, WatcherView};
 
-use super::figures::{Figures, down, up};
 use super::index::Index;
+use super::metrics::{Figures, down, up};
 use super::outbox::{End, Outbox};
 use super::spec::Spec;
 use super::tuning::Tuning;

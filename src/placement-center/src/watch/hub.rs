@@ -1,8 +1,8 @@
 //! The hub as others hold it: opens streams, and carries what they ask for to the task that owns the watchers.
 
 use super::core::{Limits, StreamId, Survey, SurveyRequest};
-use super::desk::Desk;
-use super::figures::Figures;
+use super::dispatcher::Desk;
+use super::metrics::Figures;
 use super::outbox::{End, Notice, Outbox};
 use super::recent::Recent;
 use super::run::Runner;

@@ -10,10 +10,10 @@
 
 mod catch_up;
 mod core;
-mod desk;
-mod figures;
+mod dispatcher;
 mod hub;
 mod index;
+mod metrics;
 mod outbox;
 mod reader;
 mod recent;
@@ -24,8 +24,8 @@ mod spec;
 mod tuning;
 
 pub use core::{Limits, StreamId, Survey, SurveyRequest, WatcherView};
-pub use figures::Figures;
 pub use hub::{Hub, Parts, Subscription};
+pub use metrics::Figures;
 pub use outbox::{Batch, Cause, End, Notice};
 pub use reader::{Watch, WatchError};
 pub use recent::Recent;

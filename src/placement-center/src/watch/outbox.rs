@@ -1,7 +1,7 @@
 //! What waits for one stream. The hub fills it and never waits; the stream empties it.
 
 use super::core::StreamId;
-use super::figures::{Figures, down, up};
+use super::metrics::{Figures, down, up};
 use super::signals::Signals;
 use super::spec::{Refusal, Spec};
 use super::tuning::Tuning;

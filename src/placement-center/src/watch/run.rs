@@ -1,7 +1,7 @@
 //! The task of the hub: waits for whatever comes next, and gives it to the desk.
 
 use super::catch_up::Stepped;
-use super::desk::{Desk, Turn};
+use super::dispatcher::{Desk, Turn};
 use super::hub::{Command, Hub};
 use consensus::Handle;
 use std::convert::Infallible;

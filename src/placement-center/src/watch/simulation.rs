@@ -2,7 +2,7 @@
 //! that it orders, and when what they found arrives. The product's own task does the same by itself.
 
 use super::catch_up::{Step, Stepped};
-use super::desk::Desk;
+use super::dispatcher::Desk;
 use super::hub::{Command, Hub, Parts};
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! What the hub must do in moments that a run of random watchers seldom meets.
 
 use super::core::{StreamId, WatcherId};
-use super::desk::Desk;
+use super::dispatcher::Desk;
 use super::hub::Command;
 use super::outbox::{Outbox, Revisions};
 use super::*;

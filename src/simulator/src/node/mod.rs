@@ -3,13 +3,13 @@
 //! the one during which the power fails.
 
 mod applier;
-mod keeper;
 mod leases;
+mod maintenance;
+mod registry_controller;
 mod requests;
 mod run;
 mod snapshots;
 mod start;
-mod upkeep;
 mod watches;
 mod writer;
 
@@ -17,8 +17,8 @@ pub(crate) use run::Running;
 pub(crate) use snapshots::{Received, Ship};
 pub(crate) use watches::Ask;
 
-use crate::dice::Dice;
 use crate::queue::Micros;
+use crate::rng::Dice;
 use storage::{Fault, MemoryDisk};
 
 /// Length of a tick when the node's clock is right.

@@ -2,16 +2,16 @@
 //! core and performs the effects.
 
 use super::leases::Leases;
+use super::registry_controller::Upkeep;
 use super::requests::Readers;
 use super::snapshots::Snapshots;
-use super::upkeep::Upkeep;
 use super::watches::Watches;
 use super::writer::{Job, Writing};
 use super::{CrashPoint, Halt};
 use crate::counters::Count;
-use crate::dice::Dice;
 use crate::ops::{Answer, OpId};
 use crate::queue::Micros;
+use crate::rng::Dice;
 use crate::world::{Around, Event, Run};
 use consensus::core::{Committed, CommittedKind, Core, Effects, Message, Position, StepError};
 use consensus::simulation::{self, Directory, Kind};

@@ -3,8 +3,8 @@
 
 use super::{Halt, Running};
 use crate::counters::Count;
-use crate::dice::Dice;
 use crate::queue::{MILLI, Micros, SECOND};
+use crate::rng::Dice;
 use crate::world::{Around, Event};
 use placement_center::machine::Published;
 use placement_center::watch::simulation::Stage;

@@ -2,18 +2,17 @@
 //! two phases: first faults strike while clients work, then everything heals, a few voters later than the rest, and
 //! the cluster must serve and come to rest with nothing lost.
 
-mod around;
+mod env;
 mod faults;
 mod members;
 mod peers;
 mod settle;
 mod watchers;
 
-pub(crate) use around::{Around, Event, Run};
+pub(crate) use env::{Around, Event, Run};
 
 use crate::check::{Checker, Violation, learnt};
 use crate::counters::{Count, Counters};
-use crate::dice::Dice;
 use crate::monitor::Monitor;
 use crate::mutant::Mutant;
 use crate::network::Network;
@@ -23,6 +22,7 @@ use crate::options::Options;
 use crate::owner::Owner;
 use crate::peer::Peer;
 use crate::queue::{MILLI, Micros, Queue, SECOND};
+use crate::rng::Dice;
 use crate::trace::Trace;
 use crate::watcher::Watcher;
 use crate::workload::{Client, Request};

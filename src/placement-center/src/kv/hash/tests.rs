@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::kv::Refusal;
-use crate::kv::tests::rig::{Command, Rig};
+use crate::kv::tests::fixture::{Command, Rig};
 
 fn hash(rig: &Rig, revision: i64) -> HistoryHash {
     let view = rig.stores.state.view();

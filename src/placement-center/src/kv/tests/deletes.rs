@@ -1,6 +1,6 @@
 //! Deletes of more keys, or longer values, than memory takes.
 
-use super::rig::{Answer, Command, Rig};
+use super::fixture::{Answer, Command, Rig};
 use crate::kv::event::{Changed, Collector};
 use crate::kv::testing::{copy, delete, op, put, range, txn};
 use crate::kv::{HISTORY, Interest, Refusal, ReplayRequest, replay};

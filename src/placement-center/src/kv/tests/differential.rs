@@ -1,9 +1,9 @@
 //! Random runs against the model: every answer equal, every invariant after every step. Housekeeping,
 //! restarts and batches of several commands are mixed in, since none of them may change an answer.
 
+use super::fixture::{Answer, Command, Rig};
 use super::generate::{command, range_request, read_txn};
 use super::model::Model;
-use super::rig::{Answer, Command, Rig};
 use crate::kv::testing::range;
 use crate::kv::{CURRENT, HISTORY, META, REVISION};
 use proptest::collection::vec;

@@ -1,7 +1,7 @@
 //! Random requests over few keys, so that they meet each other often. Every option of every request
 //! takes part.
 
-use super::rig::Command;
+use super::fixture::Command;
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::option;

@@ -1,12 +1,12 @@
 //! Tests of the store as a whole, on the in-memory engine.
 
-mod answers;
-mod damage;
+mod corruption;
 mod deletes;
 mod differential;
+pub(super) mod fixture;
 mod generate;
 mod model;
 mod ranges;
-pub(super) mod rig;
+mod response_limit;
 mod transactions;
 mod writes;

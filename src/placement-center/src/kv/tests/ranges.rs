@@ -1,6 +1,6 @@
 //! The rules of reading, one by one.
 
-use super::rig::Rig;
+use super::fixture::Rig;
 use crate::kv::testing::{compact, copy, range};
 use crate::kv::{PageRequest, ReadFailure, Refusal};
 use protocol::etcdserverpb::range_request::{SortOrder, SortTarget};

@@ -1,6 +1,6 @@
 //! The rules of transactions, one by one.
 
-use super::rig::Rig;
+use super::fixture::Rig;
 use crate::kv::Refusal;
 use crate::kv::testing::{compare, copy, delete, op, put, range, txn};
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};

@@ -1,6 +1,6 @@
 //! The rules of putting, deleting and forgetting, one by one.
 
-use super::rig::{Answer, Command, Rig};
+use super::fixture::{Answer, Command, Rig};
 use crate::kv::testing::{delete, put, range};
 use crate::kv::{CURRENT, HISTORY, REVISION, Refusal};
 use protocol::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};

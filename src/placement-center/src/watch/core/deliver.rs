@@ -2,7 +2,7 @@
 
 use super::{Core, Place, WatcherId};
 use crate::kv::Revision;
-use crate::watch::figures::up;
+use crate::watch::metrics::up;
 use crate::watch::outbox::{Batch, Revisions};
 use std::sync::Arc;
 

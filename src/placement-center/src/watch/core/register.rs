@@ -1,7 +1,7 @@
 //! Creating and cancelling watchers.
 
 use super::{Core, Place, StreamId, Watcher, WatcherId};
-use crate::watch::figures::up;
+use crate::watch::metrics::up;
 use crate::watch::outbox::{Cause, Notice};
 use crate::watch::spec::{Refusal, Spec};
 use std::sync::Arc;

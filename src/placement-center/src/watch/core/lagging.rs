@@ -2,7 +2,7 @@
 
 use super::{Core, Place, StreamId, WatcherId};
 use crate::watch::catch_up::{Follower, Read, Source, Step, Stepped};
-use crate::watch::figures::up;
+use crate::watch::metrics::up;
 use crate::watch::outbox::{Batch, Cause, Revisions};
 use crate::watch::recent::Recent;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! What a write may tell of the store is bounded, and one that would tell more changes nothing.
 
-use super::rig::{Answer, Command, Rig};
+use super::fixture::{Answer, Command, Rig};
 use crate::kv::Refusal;
 use crate::kv::testing::{delete, put, range, txn};
 use protocol::etcdserverpb::range_request::SortTarget;

@@ -4,7 +4,7 @@
 use super::Refusal;
 use super::compare::Chosen;
 use super::counting;
-use super::fault::ReadFailure;
+use super::error::ReadFailure;
 use super::key::Span;
 use super::range::{is_by_key, range};
 use super::select::memory_of;

@@ -3,13 +3,13 @@
 
 use crate::check::{Checker, Scene};
 use crate::counters::{Count, Counters};
-use crate::dice::Dice;
 use crate::mutant::Mutant;
 use crate::network::Network;
 use crate::node::{Ask, Ship};
 use crate::ops::{Answer, Asker, Op, OpId};
 use crate::options::{Fault, Options};
 use crate::queue::{Micros, Queue};
+use crate::rng::Dice;
 use crate::trace::{Trace, digest};
 use crate::workload::Request;
 use bytes::Bytes;

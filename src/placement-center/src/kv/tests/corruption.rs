@@ -1,6 +1,6 @@
 //! Bytes in the store that nobody wrote: an error that names the family, never a panic or an answer.
 
-use super::rig::Rig;
+use super::fixture::Rig;
 use crate::kv::testing::range as request;
 use crate::kv::{COUNT, CURRENT, HISTORY, META, REVISION, ReadFailure, Store, range};
 use protocol::etcdserverpb::RangeRequest;

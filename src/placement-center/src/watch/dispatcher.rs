@@ -4,8 +4,8 @@
 use super::catch_up::{Source, Step, Stepped};
 use super::core::Core;
 use super::core::register::Creation;
-use super::figures::Figures;
 use super::hub::{Command, Parts};
+use super::metrics::Figures;
 use super::recent::{Next, Recent};
 use super::signals::Signals;
 use crate::kv;
