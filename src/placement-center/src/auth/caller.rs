@@ -1,7 +1,7 @@
-//! On whose behalf a task works. Set once where a request comes in, read where something is judged or logged.
+//! The caller of the current task. Set once on request entry; read for authorization and audit logging.
 //!
-//! It goes with the task and not through the arguments so that no way to the store can leave it out: a request that
-//! reaches the store by a way that nobody thought of has no caller, and whoever has none is refused.
+//! It is a task-local rather than an argument so that no code path can omit it: a request that reaches the store by an
+//! unforeseen path has no caller and is rejected.
 
 use super::{Author, Rule};
 use crate::tls::ClientName;
@@ -9,22 +9,22 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The other end of a connection.
+/// The remote end of a connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Client {
-    /// Where it is.
+    /// Remote address.
     pub address: Option<SocketAddr>,
-    /// The common name of the certificate that it proved to hold, if it did: it is the user of that name, unless a
-    /// request has a token or a password.
+    /// Common name of the verified client certificate, if any. Used as the user name unless the request carries a token
+    /// or a password.
     pub certificate_name: Option<ClientName>,
 }
 
-/// Who asks for something, and from where.
+/// The identity and origin of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// The user, if it proved to be one.
+    /// The authenticated user, if any.
     pub author: Option<Author>,
-    /// Whom the request is for.
+    /// The access rule of the requested endpoint.
     pub rule: Rule,
     /// Where the request came from.
     pub client: Client,
@@ -35,7 +35,7 @@ tokio::task_local! {
 }
 
 impl Caller {
-    /// Who the running task works for; `None` outside of any request.
+    /// The caller of the running task; `None` outside a request.
     pub fn current() -> Option<Arc<Caller>> {
         CALLER.try_with(Arc::clone).ok()
     }
@@ -45,12 +45,12 @@ impl Caller {
         CALLER.scope(self, work).await
     }
 
-    /// The same with work that does not wait, such as one step of a stream.
+    /// Like [`Caller::serve`], for synchronous work such as one poll of a stream.
     pub fn serve_now<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> T {
         CALLER.sync_scope(Arc::clone(self), work)
     }
 
-    /// Who asks, for the audit log.
+    /// Describes the current caller for the audit log.
     pub fn described() -> String {
         Caller::current().map_or_else(|| "this node".to_owned(), |caller| caller.to_string())
     }
@@ -59,7 +59,7 @@ impl Caller {
 impl fmt::Display for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.author {
-            // Names are the users' choice and must not break the line.
+            // Names are user input: escape them to prevent log injection.
             Some(author) => write!(f, "{:?}", author.user)?,
             None => f.write_str("somebody")?,
         }

@@ -1,8 +1,7 @@
-//! Signed tokens (JWT). Whoever has the public key can check them, so members need not tell each other of a login, and
-//! a token outlives a restart. What they say is what etcd's say: the user, the revision of users and roles at which it
-//! logged in, and when the token ends.
+//! Signed tokens (JWT). Any member with the public key can verify them, so logins need no replication and tokens
+//! survive restarts. The claims match etcd's: user name, auth revision at login, and expiry.
 //!
-//! The key decides the algorithm. What the head of a token says of it must agree, and is believed in nothing.
+//! The key determines the algorithm. The token header must agree with it and is never trusted.
 
 mod ring;
 
@@ -17,14 +16,14 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-/// By how much the clocks of members may differ without a token ending too early.
+/// Clock skew between members that is tolerated when checking expiry.
 pub(super) const SKEW_SECONDS: u64 = 10;
-/// Longest key file; one of RSA with 8192 bits has some 6 KiB. Keeps a mistyped path from being read for ever.
+/// Maximum key file size (an 8192-bit RSA key is about 6 KiB). Bounds the read if the path is mistyped.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
-/// A public key of P-256: a byte that says how it is written, and two coordinates.
+/// Length of a P-256 public key: one format byte and two coordinates.
 const P256_POINT_BYTES: usize = 65;
 
-/// A file that cannot serve.
+/// An unusable key file.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {reason}", path.display())]
 pub struct KeyError {
@@ -32,7 +31,7 @@ pub struct KeyError {
     reason: String,
 }
 
-/// The keys of signed tokens. Does not print.
+/// The JWT keys. `Debug` output omits them.
 pub struct Jwt {
     public: DecodingKey,
     private: Option<EncodingKey>,
@@ -47,7 +46,6 @@ impl fmt::Debug for Jwt {
     }
 }
 
-/// What a token says.
 #[derive(Debug, Serialize, Deserialize)]
 struct Claims {
     username: String,
@@ -56,10 +54,10 @@ struct Claims {
 }
 
 impl Jwt {
-    /// Reads the keys, if there are any, and checks that they belong together. Blocks on the disk for a moment.
+    /// Loads the keys, if configured, and checks that they form a pair. Blocks briefly on disk I/O.
     ///
     /// # Errors
-    /// The file that cannot serve, and why.
+    /// When a key file is unreadable or invalid.
     pub fn open(config: &AuthConfig) -> Result<Option<Jwt>, KeyError> {
         let Some(path) = &config.jwt_public_key else {
             return Ok(None);
@@ -82,13 +80,13 @@ impl Jwt {
             let tried = jwt.sign(&Author::default());
             let is_pair = tried.is_some_and(|token| jwt.author(&token.into_text()).is_some());
             if !is_pair {
-                return Err(wrong(path, "it does not belong to auth.jwt_public_key"));
+                return Err(key_error(path, "key does not match auth.jwt_public_key"));
             }
         }
         Ok(Some(jwt))
     }
 
-    /// A token for a user who has logged in; `None` if this member signs none.
+    /// Issues a token for an authenticated user; `None` if this member cannot sign.
     pub fn sign(&self, author: &Author) -> Option<Token> {
         let claims = Claims {
             username: author.user.clone(),
@@ -103,7 +101,7 @@ impl Jwt {
             .map(Token::signed)
     }
 
-    /// Whose token it is; `None` unless it was signed with the private key and has not ended.
+    /// The token's user; `None` if the signature is invalid or the token has expired.
     pub fn author(&self, token: &str) -> Option<Author> {
         let decoded = decode::<Claims>(token, &self.public, &self.validation);
         let Claims {
@@ -115,13 +113,13 @@ impl Jwt {
         })
     }
 
-    /// Whether a token is of this kind at all. Random ones have no dots.
+    /// Whether the token is a JWT. Random tokens contain no dots.
     pub fn is_signed(token: &str) -> bool {
         token.contains('.')
     }
 }
 
-fn wrong(path: &Path, reason: impl ToString) -> KeyError {
+fn key_error(path: &Path, reason: impl ToString) -> KeyError {
     KeyError {
         path: path.to_owned(),
         reason: reason.to_string(),
@@ -130,16 +128,16 @@ fn wrong(path: &Path, reason: impl ToString) -> KeyError {
 
 fn read(path: &Path) -> Result<Vec<u8>, KeyError> {
     let mut content = Vec::new();
-    let file = File::open(path).map_err(|error| wrong(path, error))?;
+    let file = File::open(path).map_err(|error| key_error(path, error))?;
     let taken = file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content);
-    taken.map_err(|error| wrong(path, error))?;
+    taken.map_err(|error| key_error(path, error))?;
     if content.len() as u64 > FILE_BYTES_MAX {
-        return Err(wrong(path, "it is too long for a key"));
+        return Err(key_error(path, "file is too large for a key"));
     }
     Ok(content)
 }
 
-/// One algorithm for each kind of key, so that there is nothing to choose for whoever makes a token.
+/// Each key type maps to exactly one algorithm, so a forged token cannot choose it.
 fn public_key(path: &Path, pem: &[u8]) -> Result<(DecodingKey, Algorithm), KeyError> {
     let is_public = !String::from_utf8_lossy(pem).contains("PRIVATE KEY");
     let ed = || Some((DecodingKey::from_ed_pem(pem).ok()?, Algorithm::EdDSA));
@@ -152,7 +150,7 @@ fn public_key(path: &Path, pem: &[u8]) -> Result<(DecodingKey, Algorithm), KeyEr
     let key = ed().or_else(ec).or_else(rsa);
     key.filter(|_| is_public).ok_or_else(|| {
         let expected = "expected a public key (BEGIN PUBLIC KEY) of Ed25519, of P-256 or of RSA";
-        wrong(path, expected)
+        key_error(path, expected)
     })
 }
 
@@ -165,7 +163,7 @@ fn private_key(path: &Path, pem: &[u8], algorithm: Algorithm) -> Result<Encoding
     key.map_err(|_| {
         let expected =
             "expected a private key (BEGIN PRIVATE KEY) of the kind of auth.jwt_public_key";
-        wrong(path, expected)
+        key_error(path, expected)
     })
 }
 

@@ -1,13 +1,12 @@
-//! Users, roles and what they may do, as replicated state; tokens and passwords beside it.
+//! Users, roles and permissions as replicated state, plus tokens and passwords.
 //!
-//! While access is restricted, every command of the log carries its author and is judged when it is applied, so
-//! that all members judge alike; reads are judged once their view of the store is taken. What a request needs is
-//! found by one function, [`needs()`], whichever API it came by. While access is not restricted, all this costs is
-//! the question whether it is: [`Published::is_restricted`].
+//! While authentication is enabled, every log command carries its author and is authorized at apply time, so all
+//! members reach the same decision. Reads are authorized after their view of the store is taken. One function,
+//! [`needs()`], derives the required permissions for every API. While authentication is disabled, the only cost is one
+//! call of [`Published::is_restricted`].
 //!
-//! Two orders make that sound. A change of users and roles is published before the batch that holds it is
-//! committed, so whoever sees a key written after the change is judged by the change too. And while a snapshot
-//! takes the place of the state, nobody is let in.
+//! Two rules make this sound. An auth change is published before its batch commits, so a reader that sees a key written
+//! after the change is also subject to the change. And all requests are held back while a snapshot replaces the state.
 
 mod caller;
 mod jwt;
@@ -41,13 +40,13 @@ use storage::Family;
 /// The settings, one row per user, one per role.
 pub(crate) const AUTH: Family = Family("auth");
 
-/// The families this sub state machine owns.
+/// The column families owned by this state machine.
 pub const FAMILIES: &[Family] = &[AUTH];
 
-/// The user without whom access cannot be restricted, and the role that may do everything.
+/// The user that must exist to enable authentication, and the role that has all permissions.
 pub const ROOT: &str = "root";
 
-/// Longest name of a user or a role, in bytes. Names travel with every command and stand in logs.
+/// Maximum length of a user or role name, in bytes. Names are stored in every command and written to logs.
 pub const NAME_BYTES_MAX: usize = 256;
 
 #[cfg(test)]

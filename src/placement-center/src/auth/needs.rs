@@ -1,5 +1,5 @@
-//! What a request needs its user to be allowed. One function for every request of every API: they all become
-//! commands of the log, or ranges, transactions and watches of the store.
+//! Derives the permissions a request requires. One function serves all APIs, because every request becomes a log
+//! command, a range, a transaction or a watch.
 
 use super::{Author, Span};
 use crate::watch::Keys;
@@ -9,48 +9,48 @@ use protocol::etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest};
 use protocol::placement::internal::v1::auth_change::Change;
 use protocol::placement::internal::v1::command::Command;
 
-/// Something that a user must be allowed, or be.
+/// A permission or role that the user must have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Need {
     /// Any user.
     User,
     /// A user with the role `root`.
     Root,
-    /// To read these keys.
+    /// Read access to these keys.
     Read(Span),
-    /// To write these keys.
+    /// Write access to these keys.
     Write(Span),
-    /// To read whatever keys are attached to this lease.
+    /// Read access to all keys attached to this lease.
     ReadLease(i64),
-    /// To write whatever keys are attached to this lease: who ends it deletes them, and who renews it keeps them.
+    /// Write access to all keys attached to this lease: revoking it deletes them, and renewing it keeps them alive.
     WriteLease(i64),
 }
 
-/// A request, as far as what it needs depends on it.
+/// The parts of a request that determine its required permissions.
 #[derive(Clone, Copy, Debug)]
 pub enum Asked<'a> {
-    /// A command of the log, and who asks for it.
+    /// A log command and its author.
     Command(&'a Command, Option<&'a Author>),
-    /// To read keys, with the end as in a range request.
+    /// A read of `key` and `range_end`, as in a range request.
     Range(&'a Bytes, &'a [u8]),
-    /// A transaction that is answered without the log.
+    /// A transaction served without going through the log.
     Txn(&'a TxnRequest),
-    /// To be told of changes.
+    /// A watch.
     Watch(&'a Keys),
-    /// To renew a lease.
+    /// A lease renewal.
     Renewal(i64),
-    /// Which keys are attached to a lease.
+    /// A listing of the keys attached to a lease.
     LeaseKeys(i64),
-    /// Something of which every user may have a part.
+    /// A request open to every user.
     Anything,
-    /// Something that is answered from all there is.
+    /// A request whose response covers all data.
     Everything,
 }
 
-/// Adds what `asked` needs to `needs`. A request that needs nothing is one of the members themselves.
-pub fn needs(asked: Asked<'_>, needs: &mut Vec<Need>) {
-    match asked {
-        Asked::Command(command, author) => of_command(command, author, needs),
+/// Appends the requirements of `operation` to `needs`. Only requests that members issue themselves require nothing.
+pub fn needs(operation: Asked<'_>, needs: &mut Vec<Need>) {
+    match operation {
+        Asked::Command(command, author) => command_needs(command, author, needs),
         Asked::Range(key, range_end) => read(key, range_end, needs),
         Asked::Txn(request) => txn(request, needs),
         Asked::Watch(Keys::One(key)) => needs.push(Need::Read(Span::one(key))),
@@ -64,8 +64,8 @@ pub fn needs(asked: Asked<'_>, needs: &mut Vec<Need>) {
     }
 }
 
-/// No `_` here: whoever adds a command says what it needs.
-fn of_command(command: &Command, author: Option<&Author>, needs: &mut Vec<Need>) {
+/// No wildcard arm: every new command must declare its requirements.
+fn command_needs(command: &Command, author: Option<&Author>, needs: &mut Vec<Need>) {
     match command {
         Command::Put(request) => put(request, needs),
         Command::DeleteRange(request) => delete_range(request, needs),
@@ -76,16 +76,16 @@ fn of_command(command: &Command, author: Option<&Author>, needs: &mut Vec<Need>)
         }
         Command::Compact(_) | Command::UpdateMember(_) => needs.push(Need::Root),
         Command::Auth(change) => match change.change {
-            // The member that proposes it has checked the password.
+            // The proposing member has verified the password.
             Some(Change::Login(_)) => {}
             _ => needs.push(Need::Root),
         },
-        // Brokers and members both decide it, and members have no author. Which users may is judged at the door, by the
-        // table of RPCs; that of a member that lags behind may have let in somebody who is none.
+        // Proposed both for brokers and by members, which have no author. The authentication layer checks the role
+        // against the RPC table, but a lagging member may have admitted an unauthenticated client.
         Command::Placement(_) | Command::Registry(_) => {
             needs.extend(author.map(|_| Need::User));
         }
-        // What members decide among themselves; no client can ask for it.
+        // Internal commands that no client can issue.
         Command::Announce(_)
         | Command::LeaseExpire(_)
         | Command::LeaseCheckpoint(_)
@@ -93,9 +93,8 @@ fn of_command(command: &Command, author: Option<&Author>, needs: &mut Vec<Need>)
     }
 }
 
-/// Writing detaches the key from the lease it was attached to, which needs nothing more: it is the key that
-/// changes. `ignore_value` and `ignore_lease` tell whether the key exists, which whoever may write it can find out
-/// anyway.
+/// Detaching the key from its previous lease needs no extra permission, because only the key changes. `ignore_value`
+/// and `ignore_lease` reveal whether the key exists, which any writer can find out anyway.
 fn put(request: &PutRequest, needs: &mut Vec<Need>) {
     needs.push(Need::Write(Span::one(&request.key)));
     if request.prev_kv {
@@ -114,7 +113,7 @@ fn delete_range(request: &DeleteRangeRequest, needs: &mut Vec<Need>) {
     needs.push(Need::Write(span));
 }
 
-/// Both branches, whichever is taken. Depth is bounded where requests are checked.
+/// Covers both branches, regardless of which runs. Request validation bounds the depth.
 fn txn(request: &TxnRequest, needs: &mut Vec<Need>) {
     needs.push(Need::User);
     for compare in &request.compare {
@@ -126,7 +125,7 @@ fn txn(request: &TxnRequest, needs: &mut Vec<Need>) {
             Some(Request::RequestPut(request)) => put(request, needs),
             Some(Request::RequestDeleteRange(request)) => delete_range(request, needs),
             Some(Request::RequestTxn(request)) => txn(request, needs),
-            // The store refuses it.
+            // The store rejects it.
             None => {}
         }
     }
@@ -136,7 +135,7 @@ fn read(key: &Bytes, range_end: &[u8], needs: &mut Vec<Need>) {
     needs.push(Need::Read(span(key, range_end)));
 }
 
-/// A range without keys is judged by its key: its answer may still tell whether there is something.
+/// An empty range is authorized by its start key, because the response may still reveal whether that key exists.
 fn span(key: &Bytes, range_end: &[u8]) -> Span {
     Span::new(key, range_end).unwrap_or_else(|| Span::one(key))
 }

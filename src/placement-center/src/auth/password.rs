@@ -1,6 +1,6 @@
-//! Passwords: hashed with argon2id and checked against such hashes, on one thread of low priority, so that a flood of
-//! logins takes from others neither processors nor memory. Who was right lately is let through without that work: a
-//! fleet that restarts logs in at once, mostly as the same user.
+//! Password hashing and verification with argon2id. The work runs on one low-priority thread, so a login flood cannot
+//! exhaust CPU or memory. Recently verified passwords are cached, because a restarting fleet logs in all at once,
+//! mostly as the same user.
 
 use crate::peer::random;
 use argon2::password_hash::SaltString;
@@ -16,29 +16,28 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::Instant;
 
-/// Who waits for the thread; one more is refused. At some thirty milliseconds each nobody behind would be served
-/// within the time that a request may take.
+/// Maximum number of queued jobs; more are rejected. At about 30 ms each, later ones would exceed the request timeout.
 const WAITING_MAX: usize = 512;
-/// Subtracted from the thread's claim on a processor: it gets a tenth of one that others want.
+/// Nice value of the thread: it gets about a tenth of a contended core.
 const NICENESS: i32 = 10;
-/// How long a password that was right is remembered.
-const RECENT_LIFE: Duration = Duration::from_secs(300);
-/// Passwords remembered; when they are more, all are forgotten.
-const RECENT_MAX: usize = 4096;
-/// Random bytes of a salt.
+/// How long a verified password stays cached.
+const CACHE_TTL: Duration = Duration::from_secs(300);
+/// Cache capacity. The cache is cleared when full.
+const CACHE_ENTRIES_MAX: usize = 4096;
+/// Salt length.
 const SALT_BYTES: usize = 16;
 
-/// A password as somebody typed it. Does not print.
+/// A plaintext password. `Debug` output hides it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Password(String);
 
 impl Password {
-    /// Takes the text.
+    /// Wraps the plaintext.
     pub fn new(text: String) -> Password {
         Password(text)
     }
 
-    /// Whether there is none.
+    /// Whether the password is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -50,38 +49,38 @@ impl fmt::Debug for Password {
     }
 }
 
-/// Why a password was neither hashed nor checked.
+/// Why a password could not be hashed or verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PasswordsError {
-    /// Too many wait already.
-    #[error("too many passwords wait to be checked")]
+    /// The queue is full.
+    #[error("too many pending password checks")]
     Busy,
-    /// The system gave no thread, no random numbers or no memory; the reason is in the log.
+    /// A thread, random numbers or memory could not be obtained. The cause is logged.
     #[error("passwords cannot be checked")]
     Broken,
 }
 
-/// What the thread does.
+/// Work for the hashing thread.
 enum Job {
     Hash(Password, oneshot::Sender<Option<String>>),
     Check(Password, Option<String>, oneshot::Sender<bool>),
 }
 
-/// Hashes and checks passwords. One for the node.
+/// Hashes and verifies passwords. One per member.
 pub struct Passwords {
     worker: Mutex<Option<Worker>>,
-    places: Semaphore,
-    turn: Semaphore,
-    recent: Mutex<Recent>,
+    queue_slots: Semaphore,
+    running: Semaphore,
+    cache: Mutex<VerifiedCache>,
 }
 
 impl Default for Passwords {
     fn default() -> Passwords {
         Passwords {
             worker: Mutex::default(),
-            places: Semaphore::new(WAITING_MAX),
-            turn: Semaphore::new(1),
-            recent: Mutex::default(),
+            queue_slots: Semaphore::new(WAITING_MAX),
+            running: Semaphore::new(1),
+            cache: Mutex::default(),
         }
     }
 }
@@ -93,63 +92,63 @@ impl fmt::Debug for Passwords {
 }
 
 impl Passwords {
-    /// Makes the text that is stored in a password's place.
+    /// Returns the hash to store for a password.
     ///
     /// # Errors
     /// [`PasswordsError`]. Dropping the future abandons the work.
     pub async fn hash(&self, password: Password) -> Result<String, PasswordsError> {
-        let _place = self
-            .places
+        let _slot = self
+            .queue_slots
             .try_acquire()
             .map_err(|_| PasswordsError::Busy)?;
-        let _turn = self.turn.acquire().await;
+        let _permit = self.running.acquire().await;
         let (hashed_tx, hashed_rx) = oneshot::channel();
-        self.work(Job::Hash(password, hashed_tx))?;
+        self.submit(Job::Hash(password, hashed_tx))?;
         let hashed = hashed_rx.await.ok().flatten();
         hashed.ok_or(PasswordsError::Broken)
     }
 
-    /// Whether the password is the one behind `hash`. For a user that does not exist or has no password, `None`, the
-    /// answer is no and takes as long.
+    /// Whether the password matches `hash`. Pass `None` for an unknown user or one without a password: the result is
+    /// `false` and takes equally long.
     ///
     /// # Errors
-    /// As of [`Passwords::hash`].
+    /// See [`Passwords::hash`].
     pub async fn check(
         &self,
         password: Password,
         hash: Option<&str>,
     ) -> Result<bool, PasswordsError> {
-        if self.recent.lock().knows(&password, hash) {
+        if self.cache.lock().contains(&password, hash) {
             return Ok(true);
         }
-        let _place = self
-            .places
+        let _slot = self
+            .queue_slots
             .try_acquire()
             .map_err(|_| PasswordsError::Busy)?;
-        let _turn = self.turn.acquire().await;
-        // The one before in the line may have brought the same.
-        if self.recent.lock().knows(&password, hash) {
+        let _permit = self.running.acquire().await;
+        // An earlier job in the queue may have verified the same password.
+        if self.cache.lock().contains(&password, hash) {
             return Ok(true);
         }
         let (checked_tx, checked_rx) = oneshot::channel();
         let stored = hash.map(str::to_owned);
-        self.work(Job::Check(password.clone(), stored, checked_tx))?;
-        let is_right = checked_rx.await.map_err(|_| PasswordsError::Broken)?;
-        if is_right && let Some(hash) = hash {
-            self.recent.lock().remember(&password, hash);
+        self.submit(Job::Check(password.clone(), stored, checked_tx))?;
+        let is_valid = checked_rx.await.map_err(|_| PasswordsError::Broken)?;
+        if is_valid && let Some(hash) = hash {
+            self.cache.lock().insert(&password, hash);
         }
-        Ok(is_right)
+        Ok(is_valid)
     }
 
-    /// Gives the thread something to do; starts it for the first one.
-    fn work(&self, job: Job) -> Result<(), PasswordsError> {
+    /// Submits a job, starting the thread on first use.
+    fn submit(&self, job: Job) -> Result<(), PasswordsError> {
         let mut worker = self.worker.lock();
         if worker.is_none() {
-            *worker = Some(Worker::start().map_err(broken("start the thread for passwords"))?);
+            *worker = Some(Worker::start().map_err(internal_error("start the password thread"))?);
         }
-        let sent = worker.as_ref().is_some_and(|worker| worker.take(job));
+        let sent = worker.as_ref().is_some_and(|worker| worker.try_send(job));
         if !sent {
-            // It panicked, which its panic has told. The next login gets a new one.
+            // The thread panicked, and the panic was printed. The next login starts a new one.
             *worker = None;
             return Err(PasswordsError::Broken);
         }
@@ -157,14 +156,14 @@ impl Passwords {
     }
 }
 
-fn broken(what: &'static str) -> impl Fn(std::io::Error) -> PasswordsError {
+fn internal_error(what: &'static str) -> impl Fn(std::io::Error) -> PasswordsError {
     move |error| {
         log::error!("{what}: {error}");
         PasswordsError::Broken
     }
 }
 
-/// The thread. Dropping it waits for the password that is being checked.
+/// The hashing thread. Dropping it waits for the current job.
 struct Worker {
     /// Taken by the drop.
     jobs_tx: Option<SyncSender<Job>>,
@@ -173,19 +172,19 @@ struct Worker {
 
 impl Worker {
     fn start() -> std::io::Result<Worker> {
-        // For a name that does not exist, so that refusing it takes as long.
-        let nobody = hashed(&Password(String::new()))
-            .ok_or_else(|| std::io::Error::other("no hash can be made"))?;
-        // One turn is given at a time; a job whose client left may still be at work.
+        // Verified against for unknown users, so that rejecting them takes equally long.
+        let dummy_hash = hashed(&Password(String::new()))
+            .ok_or_else(|| std::io::Error::other("cannot compute a password hash"))?;
+        // Jobs are submitted one at a time, but an abandoned job may still be running.
         let (jobs_tx, jobs_rx) = sync_channel(WAITING_MAX);
         let thread = Builder::new().name("passwords".to_owned());
         Ok(Worker {
             jobs_tx: Some(jobs_tx),
-            thread: Some(thread.spawn(move || run(&jobs_rx, &nobody))?),
+            thread: Some(thread.spawn(move || run(&jobs_rx, &dummy_hash))?),
         })
     }
 
-    fn take(&self, job: Job) -> bool {
+    fn try_send(&self, job: Job) -> bool {
         let jobs_tx = self.jobs_tx.as_ref();
         jobs_tx.is_some_and(|jobs_tx| jobs_tx.try_send(job).is_ok())
     }
@@ -195,27 +194,27 @@ impl Drop for Worker {
     fn drop(&mut self) {
         self.jobs_tx = None;
         if let Some(thread) = self.thread.take() {
-            // A panic of the thread has been printed, and whoever waited was told.
+            // A panic was already printed, and waiting callers got an error.
             let _ = thread.join();
         }
     }
 }
 
-fn run(jobs_rx: &Receiver<Job>, nobody: &str) {
+fn run(jobs_rx: &Receiver<Job>, dummy_hash: &str) {
     if let Err(error) =
         rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICENESS)
     {
-        log::warn!("lower the priority of the thread for passwords: {error}");
+        log::warn!("lower the priority of the password thread: {error}");
     }
-    // Whoever asked may have gone: nothing is lost then, and no work is done for nobody.
+    // Skip jobs whose caller has gone away; a failed send is harmless for the same reason.
     while let Ok(job) = jobs_rx.recv() {
         match job {
             Job::Hash(password, hashed_tx) if !hashed_tx.is_closed() => {
                 let _ = hashed_tx.send(hashed(&password));
             }
             Job::Check(password, hash, checked_tx) if !checked_tx.is_closed() => {
-                let is_right = matches(&password, hash.as_deref().unwrap_or(nobody));
-                let _ = checked_tx.send(is_right && hash.is_some());
+                let is_valid = matches(&password, hash.as_deref().unwrap_or(dummy_hash));
+                let _ = checked_tx.send(is_valid && hash.is_some());
             }
             Job::Hash(..) | Job::Check(..) => {}
         }
@@ -223,14 +222,14 @@ fn run(jobs_rx: &Receiver<Job>, nobody: &str) {
 }
 
 fn hashed(password: &Password) -> Option<String> {
-    let salt: [u8; SALT_BYTES] = random().map_err(broken("draw a salt")).ok()?;
+    let salt: [u8; SALT_BYTES] = random().map_err(internal_error("generate a salt")).ok()?;
     let salt = SaltString::encode_b64(&salt).ok()?;
     let hashed = Argon2::default().hash_password(password.0.as_bytes(), &salt);
     let hashed = hashed.map_err(|error| log::error!("hash a password: {error}"));
     hashed.ok().map(|hash| hash.to_string())
 }
 
-/// In constant time, as the library has it.
+/// The library compares in constant time.
 fn matches(password: &Password, hash: &str) -> bool {
     let hash = PasswordHash::new(hash);
     hash.is_ok_and(|hash| {
@@ -239,37 +238,37 @@ fn matches(password: &Password, hash: &str) -> bool {
     })
 }
 
-/// Passwords that were right lately, as sums under a key that dies with the process.
+/// Recently verified passwords, stored as HMACs under a per-process random key.
 #[derive(Default)]
-struct Recent {
+struct VerifiedCache {
     key: Option<[u8; 32]>,
-    ends: HashMap<[u8; 32], Instant>,
+    expiry: HashMap<[u8; 32], Instant>,
 }
 
-impl Recent {
-    /// A sum over the password and the hash that it fits, so that another password of the same user is another one.
-    fn sum(&self, password: &Password, hash: &str) -> Option<[u8; 32]> {
-        let mut sum = Hmac::<Sha256>::new_from_slice(&self.key?).ok()?;
-        // A hash has no zero in it.
+impl VerifiedCache {
+    /// Covers both password and hash, so a password change invalidates the entry.
+    fn digest(&self, password: &Password, hash: &str) -> Option<[u8; 32]> {
+        let mut digest = Hmac::<Sha256>::new_from_slice(&self.key?).ok()?;
+        // A hash contains no zero byte.
         for part in [hash.as_bytes(), b"\0", password.0.as_bytes()] {
-            sum.update(part);
+            digest.update(part);
         }
-        Some(sum.finalize().into_bytes().into())
+        Some(digest.finalize().into_bytes().into())
     }
 
-    fn knows(&self, password: &Password, hash: Option<&str>) -> bool {
-        let sum = hash.and_then(|hash| self.sum(password, hash));
-        let ends = sum.and_then(|sum| self.ends.get(&sum));
-        ends.is_some_and(|ends| Instant::now() < *ends)
+    fn contains(&self, password: &Password, hash: Option<&str>) -> bool {
+        let digest = hash.and_then(|hash| self.digest(password, hash));
+        let expiry = digest.and_then(|digest| self.expiry.get(&digest));
+        expiry.is_some_and(|expiry| Instant::now() < *expiry)
     }
 
-    fn remember(&mut self, password: &Password, hash: &str) {
+    fn insert(&mut self, password: &Password, hash: &str) {
         self.key = self.key.or_else(|| random().ok());
-        if self.ends.len() >= RECENT_MAX {
-            self.ends.clear();
+        if self.expiry.len() >= CACHE_ENTRIES_MAX {
+            self.expiry.clear();
         }
-        if let Some(sum) = self.sum(password, hash) {
-            self.ends.insert(sum, Instant::now() + RECENT_LIFE);
+        if let Some(digest) = self.digest(password, hash) {
+            self.expiry.insert(digest, Instant::now() + CACHE_TTL);
         }
     }
 }
@@ -283,13 +282,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_password_fits_its_own_hash_alone() {
+    async fn password_matches_only_its_own_hash() {
         let passwords = Passwords::default();
         let hash = passwords.hash(password("right")).await.expect("hashed");
         assert!(hash.starts_with("$argon2id$") && !hash.contains("right"));
         let again = passwords.hash(password("right")).await.expect("hashed");
-        assert_ne!(hash, again, "two users of one password do not show it");
-        // The second time it is known.
+        assert_ne!(hash, again, "equal passwords get different salts");
+        // The second round hits the cache.
         for _ in 0..2 {
             assert_eq!(
                 passwords.check(password("right"), Some(&hash)).await,
@@ -310,22 +309,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_flood_is_refused_and_not_kept() {
+    async fn full_queue_rejects_checks() {
         let passwords = Passwords::default();
         let checks = (0..2 * WAITING_MAX).map(|_| passwords.check(password("x"), None));
-        let first_turn = passwords.turn.acquire().await;
+        let permit = passwords.running.acquire().await;
         let mut all: Vec<_> = checks.map(Box::pin).collect();
-        let refused = all
+        let rejected = all
             .iter_mut()
             .filter_map(|check| futures::FutureExt::now_or_never(check.as_mut()))
-            .filter(|told| *told == Err(PasswordsError::Busy));
-        assert_eq!(refused.count(), WAITING_MAX);
-        drop((all, first_turn));
+            .filter(|result| *result == Err(PasswordsError::Busy));
+        assert_eq!(rejected.count(), WAITING_MAX);
+        drop((all, permit));
         assert_eq!(passwords.check(password("x"), None).await, Ok(false));
     }
 
     #[test]
-    fn a_password_does_not_print() {
+    fn debug_hides_password() {
         assert!(!format!("{:?}", password("planted")).contains("planted"));
     }
 }

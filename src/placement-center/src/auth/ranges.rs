@@ -1,8 +1,8 @@
-//! Sets of keys as permissions and requests name them.
+//! Key sets, as used by permissions and requests.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// The keys from `start` on, below `end` (`None`: without end). Never empty.
+/// The keys in `start..end` (`None`: unbounded). Never empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Span {
     start: Bytes,
@@ -10,8 +10,8 @@ pub struct Span {
 }
 
 impl Span {
-    /// Reads `key` and `range_end` as every request has them: an empty end is the single key, one zero byte no
-    /// end. `None` when the end is not behind the key, so that there are no keys.
+    /// Parses etcd's `key` and `range_end`: an empty end means the single key, and a single zero byte means unbounded.
+    /// Returns `None` for an empty range (`range_end <= key`).
     pub fn new(key: &Bytes, range_end: &[u8]) -> Option<Span> {
         let end = match range_end {
             [] => return Some(Span::one(key)),
@@ -36,7 +36,7 @@ impl Span {
         }
     }
 
-    /// The keys from `start` on, below `end`.
+    /// The keys in `start..end`.
     pub fn between(start: &Bytes, end: Option<&Bytes>) -> Span {
         Span {
             start: start.clone(),
@@ -45,15 +45,15 @@ impl Span {
     }
 }
 
-/// Any set of keys, as spans in order with a gap before each.
+/// A key set, stored as sorted spans that neither overlap nor touch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ranges(Vec<Span>);
 
 impl Ranges {
     /// Whether every key of `wanted` is in the set.
     pub fn cover(&self, wanted: &Span) -> bool {
-        let behind = self.0.partition_point(|span| span.start <= wanted.start);
-        let Some(span) = behind.checked_sub(1).and_then(|at| self.0.get(at)) else {
+        let after = self.0.partition_point(|span| span.start <= wanted.start);
+        let Some(span) = after.checked_sub(1).and_then(|at| self.0.get(at)) else {
             return false;
         };
         match (&span.end, &wanted.end) {
@@ -72,7 +72,7 @@ impl FromIterator<Span> for Ranges {
         let mut merged: Vec<Span> = Vec::with_capacity(spans.len());
         for span in spans {
             match merged.last_mut() {
-                // Without an end nothing is behind it.
+                // An unbounded span covers all later ones.
                 Some(Span { end: None, .. }) => {}
                 Some(Span { end: Some(end), .. }) if span.start <= *end => {
                     if span.end.as_ref().is_none_or(|own| own > end) {
@@ -108,17 +108,20 @@ mod tests {
     }
 
     #[test]
-    fn a_single_key_opens_nothing_behind_it() {
-        // The end is how "from this key on" is asked for, and must not be taken for "this key".
+    fn single_key_grant_covers_no_other_key() {
+        // The end `\0` means "from this key on" and must not be read as "this key".
         assert!(covers(&[("a", "")], "a", ""));
         for wider in ["\0", "b", "a\0\0", "aa"] {
             assert!(!covers(&[("a", "")], "a", wider), "{wider:?}");
         }
-        assert!(covers(&[("a", "")], "a", "a\0"), "the same written out");
+        assert!(
+            covers(&[("a", "")], "a", "a\0"),
+            "the equivalent explicit range"
+        );
     }
 
     #[test]
-    fn neighbours_are_one_range_and_gaps_stay() {
+    fn adjacent_spans_merge_and_gaps_remain() {
         assert!(covers(&[("b", "c"), ("a", "b")], "a", "c"));
         assert!(!covers(&[("a", "b"), ("b\0", "c")], "a", "c"));
         assert!(covers(&[("a", "\0"), ("b", "c")], "x", "\0"));
@@ -128,14 +131,14 @@ mod tests {
         assert_eq!(span("b", "b"), None);
     }
 
-    /// Keys of one letter and ends of one, so that chance finds the borders.
+    /// Single-letter bounds, so that random cases hit the boundaries.
     fn letters() -> impl Strategy<Value = (u8, u8)> {
         (b'a'..=b'h', prop_oneof![Just(0), b'a'..=b'i'])
     }
 
     proptest! {
         #[test]
-        fn covering_is_what_it_is_key_by_key(granted in prop::collection::vec(letters(), 0..6), wanted in letters()) {
+        fn cover_matches_per_key_check(granted in prop::collection::vec(letters(), 0..6), wanted in letters()) {
             let read = |(key, end): (u8, u8)| Span::new(&Bytes::copy_from_slice(&[key]), &[end]);
             let contains = |span: &Span, key: &[u8]| {
                 span.start[..] <= *key && span.end.as_ref().is_none_or(|end| *key < end[..])
@@ -143,7 +146,7 @@ mod tests {
             let spans: Vec<Span> = granted.iter().copied().filter_map(read).collect();
             let ranges: Ranges = spans.iter().cloned().collect();
             if let Some(wanted) = read(wanted) {
-                // Borders are letters, so one key between any two of them and one behind all stand for the rest.
+                // Bounds are letters, so each letter and one key just after it represent all keys.
                 let keys = (b'a'..=b'z').flat_map(|letter| [vec![letter], vec![letter, 0]]);
                 let each = keys
                     .filter(|key| contains(&wanted, key))

@@ -1,4 +1,4 @@
-//! Users and roles as everybody but the apply thread sees them.
+//! Read access to users and roles for all threads other than the apply thread.
 
 use super::{State, Tokens};
 use arc_swap::ArcSwapOption;
@@ -8,18 +8,18 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// The newest users and roles, and the tokens of those who logged in.
+/// The latest users and roles, and the tokens of logged-in users.
 #[derive(Debug)]
 pub struct Published {
-    /// Whoever took a view of the store before reads what was stored before that view was committed: the view is
-    /// what orders the two, so this needs no order of its own.
+    /// Relaxed ordering suffices: this is stored before the batch commits and loaded after a view of the store is
+    /// taken, so the view orders the two.
     is_restricted: AtomicBool,
-    /// `None` while a snapshot takes the place of the state.
+    /// `None` while a snapshot replaces the state.
     state: ArcSwapOption<State>,
-    /// Wakes those who wait for it.
+    /// Notified when `state` is published.
     known: Notify,
-    /// Since when others may know of a restriction that this node does not know of. Held while `is_restricted` changes.
-    doubted: Mutex<Option<Instant>>,
+    /// Since when this member may have missed the enabling of authentication. Held while `is_restricted` changes.
+    stale_since: Mutex<Option<Instant>>,
     tokens: Tokens,
 }
 
@@ -29,7 +29,7 @@ impl Published {
             is_restricted: AtomicBool::new(state.is_enabled()),
             state: ArcSwapOption::new(Some(state)),
             known: Notify::new(),
-            doubted: Mutex::new(None),
+            stale_since: Mutex::new(None),
             tokens: Tokens::default(),
         }
     }
@@ -37,9 +37,9 @@ impl Published {
     pub(super) fn publish(&self, state: Arc<State>) {
         let is_enabled = state.is_enabled();
         {
-            let doubted = self.doubted.lock();
+            let stale_since = self.stale_since.lock();
             self.state.store(Some(state));
-            let is_restricted = is_enabled || doubted.is_some();
+            let is_restricted = is_enabled || stale_since.is_some();
             self.is_restricted.store(is_restricted, Relaxed);
         }
         if !is_enabled {
@@ -48,57 +48,57 @@ impl Published {
         self.known.notify_waiters();
     }
 
-    /// Lets nobody in until the next change is published.
+    /// Admits no requests until the next state is published.
     pub fn close(&self) {
-        let _doubted = self.doubted.lock();
+        let _guard = self.stale_since.lock();
         self.state.store(None);
         self.is_restricted.store(true, Relaxed);
     }
 
-    /// Has requests judged although access is not restricted as far as this node knows: it starts, and that may have
-    /// changed while it was away.
+    /// Forces authorization even if authentication is disabled in the local state. Used at startup, because it may have
+    /// been enabled while this member was down.
     pub fn doubt(&self) {
-        let mut doubted = self.doubted.lock();
-        *doubted = Some(Instant::now());
+        let mut stale_since = self.stale_since.lock();
+        *stale_since = Some(Instant::now());
         self.is_restricted.store(true, Relaxed);
     }
 
-    /// Since when this node has been in doubt; `None` when it is not.
+    /// Since when the local auth state has been considered stale; `None` if it is not.
     pub fn doubted_since(&self) -> Option<Instant> {
-        *self.doubted.lock()
+        *self.stale_since.lock()
     }
 
-    /// Ends the doubt: this node has caught up with what the others knew at some time since it began.
+    /// Clears the stale mark. Call once this member has applied everything that was committed when the mark was set.
     pub fn trust(&self) {
-        let mut doubted = self.doubted.lock();
-        *doubted = None;
+        let mut stale_since = self.stale_since.lock();
+        *stale_since = None;
         let is_open = self.state().is_some_and(|state| !state.is_enabled());
         self.is_restricted.store(!is_open, Relaxed);
     }
 
-    /// Whether requests are to be judged. One relaxed load: all that a request costs while they are not.
+    /// Whether requests must be authorized. This relaxed load is the only cost while authentication is disabled.
     pub fn is_restricted(&self) -> bool {
         self.is_restricted.load(Relaxed)
     }
 
-    /// Users and roles as of the newest command; `None` for the moment in which they are not known.
+    /// The latest users and roles; `None` while a snapshot replaces the state.
     pub fn state(&self) -> Option<Arc<State>> {
         self.state.load_full()
     }
 
-    /// The same, once they are known. Bound the wait. Cancel-safe.
+    /// Waits until the state is available. The caller must bound the wait. Cancel-safe.
     pub async fn known(&self) -> Arc<State> {
         loop {
-            // Made before the look, so that nothing is missed in between.
-            let told = self.known.notified();
+            // Register before checking, so that no notification is missed.
+            let notified = self.known.notified();
             if let Some(state) = self.state() {
                 return state;
             }
-            told.await;
+            notified.await;
         }
     }
 
-    /// The tokens that this node knows.
+    /// This member's token table.
     pub fn tokens(&self) -> &Tokens {
         &self.tokens
     }

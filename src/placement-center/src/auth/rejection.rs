@@ -1,19 +1,18 @@
-//! Why a change of users and roles, or a request of a user, is refused. How it travels is the business of the
-//! services.
+//! Errors for rejected auth changes and unauthorized requests. The services map them to wire statuses.
 
-/// A refusal. `Display` is etcd's message without its `etcdserver: ` prefix, because clients match on that text.
+/// An auth error. `Display` is etcd's message without the `etcdserver: ` prefix, because clients match on that text.
 #[derive(Clone, Copy, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum Refusal {
-    /// Access cannot be restricted without a user `root`.
+    /// Enabling authentication requires a user `root`.
     #[error("root user does not exist")]
     NoRootUser,
-    /// Access cannot be restricted while `root` does not have the role `root`.
+    /// Enabling authentication requires that `root` has the role `root`.
     #[error("root user does not have root role")]
     NoRootRole,
     /// A user of that name exists.
     #[error("user name already exists")]
     UserExists,
-    /// The request has no user, or names none.
+    /// The request is unauthenticated, or the user name is empty.
     #[error("user name is empty")]
     UserEmpty,
     /// There is no such user.
@@ -22,16 +21,16 @@ pub enum Refusal {
     /// A role of that name exists.
     #[error("role name already exists")]
     RoleExists,
-    /// The request names no role.
+    /// The role name is empty.
     #[error("role name is empty")]
     RoleEmpty,
     /// There is no such role.
     #[error("role name not found")]
     RoleNotFound,
-    /// Wrong name or wrong password; which of the two is not told.
+    /// Wrong user name or password; deliberately does not say which.
     #[error("authentication failed, invalid user ID or password")]
     AuthenticationFailed,
-    /// The user may not do that.
+    /// The user lacks a required permission.
     #[error("permission denied")]
     PermissionDenied,
     /// The user does not have the role.
@@ -40,31 +39,31 @@ pub enum Refusal {
     /// The role does not have the permission.
     #[error("permission is not granted to the role")]
     PermissionNotGranted,
-    /// There is no logging in while access is not restricted.
+    /// Login is not possible while authentication is disabled.
     #[error("authentication is not enabled")]
     NotEnabled,
-    /// The token is not known, or not any more.
+    /// The token is unknown or has expired.
     #[error("invalid auth token")]
     InvalidToken,
-    /// It would lock everybody out, or means nothing.
+    /// The change is invalid or would lock out all users.
     #[error("invalid auth management")]
     InvalidManagement,
-    /// The user was changed since it proved who it is.
+    /// The user was recreated or its password changed since it logged in.
     #[error("revision of auth store is old")]
     OldRevision,
-    /// The request grants no permission.
+    /// The grant request contains no permission.
     #[error("permission not given")]
     PermissionNotGiven,
-    /// A name is longer than names may be.
+    /// A name exceeds the length limit.
     #[error("the name is longer than 256 bytes")]
     NameTooLong,
-    /// A snapshot is taking the place of the state; users are known again in a moment.
+    /// A snapshot is replacing the state. Transient.
     #[error("users and roles are being read")]
     Loading,
 }
 
 impl Refusal {
-    /// Every refusal at the place that is its number between members, counted from 1. Places never change.
+    /// All variants, ordered by their 1-based wire number between members. Never reorder.
     pub(crate) const ALL: [Refusal; 19] = [
         Refusal::NoRootUser,
         Refusal::NoRootRole,
@@ -87,15 +86,15 @@ impl Refusal {
         Refusal::Loading,
     ];
 
-    /// The number between members.
+    /// The wire number used between members.
     pub(crate) fn number(self) -> u32 {
         self as u32 + 1
     }
 
-    /// The refusal of a number.
+    /// Inverse of `number`.
     pub(crate) fn of_number(number: u32) -> Option<Refusal> {
-        let place = usize::try_from(number).ok()?.checked_sub(1)?;
-        Refusal::ALL.get(place).copied()
+        let index = usize::try_from(number).ok()?.checked_sub(1)?;
+        Refusal::ALL.get(index).copied()
     }
 }
 
@@ -104,16 +103,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_refusal_is_known_by_its_number() {
-        for refusal in Refusal::ALL {
-            assert_eq!(Refusal::of_number(refusal.number()), Some(refusal));
+    fn wire_numbers_round_trip() {
+        for rejection in Refusal::ALL {
+            assert_eq!(Refusal::of_number(rejection.number()), Some(rejection));
         }
         assert_eq!(Refusal::of_number(0), None);
         assert_eq!(Refusal::of_number(20), None);
         assert_eq!(
             Refusal::Loading.number(),
             19,
-            "the last one, and no two alike"
+            "numbers are unique and end here"
         );
     }
 }

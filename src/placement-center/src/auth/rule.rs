@@ -1,16 +1,16 @@
-//! Whom a request is for, whatever keys it names.
+//! Per-endpoint access rules, independent of the keys in a request.
 
 use super::User;
 
-/// The role of who speaks for brokers in cluster control.
+/// The role that may call the broker RPCs of the placement service.
 const BROKER: &str = "broker";
 
-/// Whom an RPC, or a path of the HTTP API, is for.
+/// The callers allowed to use an RPC or HTTP route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
-    /// Anybody, known or not.
+    /// Any caller, authenticated or not.
     Anybody,
-    /// Users. What they may see or change is judged by the keys that the request names.
+    /// Any authenticated user, subject to key permissions.
     User,
     /// Users with the role `broker` or `root`.
     Broker,
@@ -19,7 +19,7 @@ pub enum Rule {
 }
 
 impl Rule {
-    /// Whether a user is among them.
+    /// Whether the rule admits `user`.
     pub fn admits(self, user: &User) -> bool {
         match self {
             Rule::Anybody | Rule::User => true,

@@ -1,4 +1,4 @@
-//! Users and roles as they are at one moment, and the verdict on a request. Immutable once published.
+//! An immutable snapshot of users and roles, and authorization against it.
 
 use super::{Author, Need, Permission, ROOT, Ranges, Refusal, Span};
 use bytes::Bytes;
@@ -19,7 +19,7 @@ pub struct State {
     pub(super) roles: BTreeMap<String, RoleRecord>,
 }
 
-/// A user, and what its roles come to.
+/// A user and its effective permissions.
 #[derive(Clone, Debug)]
 pub struct User {
     pub(super) record: UserRecord,
@@ -29,44 +29,44 @@ pub struct User {
 
 impl User {
     pub(super) fn new(record: UserRecord, roles: &BTreeMap<String, RoleRecord>) -> User {
-        let may = |wanted: Type| {
+        let satisfies = |wanted: Type| {
             let roles = record.roles.iter().filter_map(|role| roles.get(role));
             let permissions = roles.flat_map(|role| &role.permissions);
-            let fitting = permissions.filter(|permission| {
+            let matching = permissions.filter(|permission| {
                 permission.perm_type() == Type::Readwrite || permission.perm_type() == wanted
             });
-            fitting
+            matching
                 .filter_map(|permission| Span::new(&permission.key, &permission.range_end))
                 .collect()
         };
         User {
-            readable: may(Type::Read),
-            writable: may(Type::Write),
+            readable: satisfies(Type::Read),
+            writable: satisfies(Type::Write),
             record,
         }
     }
 
-    /// Its roles, in order.
+    /// The user's roles, sorted.
     pub fn roles(&self) -> &[String] {
         &self.record.roles
     }
 
-    /// The hash of its password; `None` when it cannot log in.
+    /// The password hash; `None` if the user cannot log in with a password.
     pub fn password_hash(&self) -> Option<&str> {
         Some(self.record.password_hash.as_str()).filter(|hash| !hash.is_empty())
     }
 
-    /// Whether it may do everything.
+    /// Whether the user has the role `root`.
     pub fn is_root(&self) -> bool {
         self.has_role(ROOT)
     }
 
-    /// Whether it has the role.
+    /// Whether the user has `role`.
     pub fn has_role(&self, role: &str) -> bool {
         self.record.roles.iter().any(|own| own == role)
     }
 
-    fn may(&self, need: &Need, keys_of: &LeaseKeys<'_>) -> storage::Result<bool> {
+    fn satisfies(&self, need: &Need, keys_of: &LeaseKeys<'_>) -> storage::Result<bool> {
         let all = |ranges: &Ranges, keys: Vec<Bytes>| {
             let mut keys = keys.iter();
             keys.all(|key| ranges.cover(&Span::one(key)))
@@ -83,32 +83,32 @@ impl User {
 }
 
 impl State {
-    /// Whether requests need a user.
+    /// Whether authentication is enabled.
     pub fn is_enabled(&self) -> bool {
         self.enabled
     }
 
-    /// Counts the changes of users and roles; starts at 1.
+    /// The auth revision. Starts at 1 and increases with every change of users or roles.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// The names of all users, in order.
+    /// All user names, sorted.
     pub fn users(&self) -> impl Iterator<Item = &String> {
         self.users.keys()
     }
 
-    /// A user.
+    /// Looks up a user.
     pub fn user(&self, name: &str) -> Option<&User> {
         self.users.get(name).map(Arc::as_ref)
     }
 
-    /// The names of all roles, in order.
+    /// All role names, sorted.
     pub fn roles(&self) -> impl Iterator<Item = &String> {
         self.roles.keys()
     }
 
-    /// What a role may do; the role `root` everything.
+    /// The permissions of a role. The role `root` reports read-write access to all keys.
     pub fn permissions(&self, role: &str) -> Option<Vec<Permission>> {
         let record = self.roles.get(role)?;
         if role != ROOT {
@@ -121,10 +121,10 @@ impl State {
         }])
     }
 
-    /// The user that the author of a request is.
+    /// Resolves the author of a request to a user.
     ///
     /// # Errors
-    /// [`Refusal`], when there is no author, or it is not that user any more.
+    /// [`Refusal`] if there is no author, or the user was deleted, recreated or given a new password since login.
     pub fn identify(&self, author: Option<&Author>) -> Result<&User, Refusal> {
         let author = author
             .filter(|author| !author.user.is_empty())
@@ -136,7 +136,7 @@ impl State {
         Ok(user)
     }
 
-    /// Whether the author of a request may have what it needs.
+    /// Checks that the author satisfies all of `needs`.
     ///
     /// # Errors
     /// When the keys of a lease cannot be read.
@@ -151,13 +151,13 @@ impl State {
         }
         let user = match self.identify(author) {
             Ok(user) => user,
-            Err(refusal) => return Ok(Err(refusal)),
+            Err(rejection) => return Ok(Err(rejection)),
         };
         if user.is_root() {
             return Ok(Ok(()));
         }
         for need in needs {
-            if !user.may(need, keys_of)? {
+            if !user.satisfies(need, keys_of)? {
                 return Ok(Err(Refusal::PermissionDenied));
             }
         }

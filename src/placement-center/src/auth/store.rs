@@ -1,4 +1,4 @@
-//! Users and roles as the apply thread holds them. Deterministic: what a change does depends on the log alone.
+//! The apply thread's copy of users and roles. Deterministic: the effect of a change depends only on the log.
 
 use super::state::{State, User};
 use super::{
@@ -12,26 +12,25 @@ use protocol::placement::internal::v1::{
 use std::sync::Arc;
 use storage::{ApplyBatch, Error, Order, Read, Result};
 
-/// The row of the settings; keys of users start with the second, those of roles with the third, and the name
-/// follows.
+/// Key of the settings row. User and role keys are the prefix `USER` or `ROLE` followed by the name.
 const SETTINGS: &[u8] = b"s";
 const USER: u8 = b'u';
 const ROLE: u8 = b'r';
 
-/// The writer's side. What it keeps in memory is what the newest batch says; it must not outlive a batch that was
-/// dropped instead of committed.
+/// The write side. Its in-memory state reflects the latest batch, so it must be discarded if that batch is dropped
+/// instead of committed.
 #[derive(Debug)]
 pub struct Store {
     state: Arc<State>,
 }
 
-type Changed = std::result::Result<(), Refusal>;
+type ChangeResult = std::result::Result<(), Refusal>;
 
 impl Store {
     /// Reads all users and roles.
     ///
     /// # Errors
-    /// When the state cannot be read or holds what this program did not write.
+    /// When the state is unreadable or corrupt.
     pub fn open<R: Read>(reader: &R) -> Result<Store> {
         let mut state = State {
             revision: 1,
@@ -40,18 +39,22 @@ impl Store {
         let mut records = Vec::new();
         let mut cursor = reader.scan(AUTH, &[], None, Order::Forward)?;
         while let Some((key, value)) = cursor.entry() {
-            let damaged = |_| Error::Corrupt("a row of the family auth".to_owned());
+            let corrupt = |_| Error::Corrupt("invalid row in column family auth".to_owned());
             match key.first() {
-                Some(&USER) => records.push(UserRecord::decode(value).map_err(damaged)?),
+                Some(&USER) => records.push(UserRecord::decode(value).map_err(corrupt)?),
                 Some(&ROLE) => {
-                    let role = RoleRecord::decode(value).map_err(damaged)?;
+                    let role = RoleRecord::decode(value).map_err(corrupt)?;
                     state.roles.insert(role.name.clone(), role);
                 }
                 _ if key == SETTINGS => {
-                    let settings = AuthSettings::decode(value).map_err(damaged)?;
+                    let settings = AuthSettings::decode(value).map_err(corrupt)?;
                     (state.enabled, state.revision) = (settings.enabled, settings.revision);
                 }
-                _ => return Err(Error::Corrupt("a key of the family auth".to_owned())),
+                _ => {
+                    return Err(Error::Corrupt(
+                        "invalid key in column family auth".to_owned(),
+                    ));
+                }
             }
             cursor.advance()?;
         }
@@ -66,17 +69,18 @@ impl Store {
         })
     }
 
-    /// What readers may know, to be kept up to date with [`Store::publish`].
+    /// Creates the read side; keep it current with [`Store::publish`].
     pub fn published(&self) -> Published {
         Published::new(Arc::clone(&self.state))
     }
 
-    /// Tells readers. To be called before the batch is committed that holds the change, see the head of `auth`.
+    /// Publishes the state to readers. Call before committing the batch that holds the change; see the `auth` module
+    /// docs.
     pub fn publish(&self, published: &Published) {
         published.publish(Arc::clone(&self.state));
     }
 
-    /// Whether commands need an author.
+    /// Whether authentication is enabled.
     pub fn is_enabled(&self) -> bool {
         self.state.enabled
     }
@@ -87,7 +91,7 @@ impl Store {
         user.is_ok_and(User::is_root)
     }
 
-    /// Whether `author` may have a command done that needs this.
+    /// Checks that `author` satisfies all of `needs`.
     ///
     /// # Errors
     /// When the keys of a lease cannot be read.
@@ -96,15 +100,15 @@ impl Store {
         author: Option<&Author>,
         needs: &[Need],
         keys_of: &LeaseKeys<'_>,
-    ) -> Result<Changed> {
+    ) -> Result<ChangeResult> {
         self.state.permit(author, needs, keys_of)
     }
 
-    /// Makes a change, unless it is refused; then it changes nothing. A login is none and is passed over.
+    /// Applies a change. A rejected change has no effect. Logins are ignored.
     ///
     /// # Errors
     /// [`Refusal`].
-    pub fn change(&mut self, change: &AuthChange, batch: &mut ApplyBatch<'_>) -> Changed {
+    pub fn change(&mut self, change: &AuthChange, batch: &mut ApplyBatch<'_>) -> ChangeResult {
         match change.change.as_ref() {
             Some(Change::Enable(true)) => self.enable(batch),
             Some(Change::Enable(false)) => {
@@ -125,7 +129,7 @@ impl Store {
         }
     }
 
-    fn enable(&mut self, batch: &mut ApplyBatch<'_>) -> Changed {
+    fn enable(&mut self, batch: &mut ApplyBatch<'_>) -> ChangeResult {
         if self.state.enabled {
             return Ok(());
         }
@@ -141,16 +145,16 @@ impl Store {
     fn disable(&mut self, batch: &mut ApplyBatch<'_>) {
         if self.state.enabled {
             self.state_mut().enabled = false;
-            self.count(batch);
+            self.bump_revision(batch);
         }
     }
 
-    fn add_user(&mut self, user: &UserRecord, batch: &mut ApplyBatch<'_>) -> Changed {
+    fn add_user(&mut self, user: &UserRecord, batch: &mut ApplyBatch<'_>) -> ChangeResult {
         check_name(&user.name, Refusal::UserEmpty)?;
         if self.state.user(&user.name).is_some() {
             return Err(Refusal::UserExists);
         }
-        let known_since = self.count(batch);
+        let known_since = self.bump_revision(batch);
         let user = UserRecord {
             name: user.name.clone(),
             password_hash: user.password_hash.clone(),
@@ -161,7 +165,7 @@ impl Store {
         Ok(())
     }
 
-    fn delete_user(&mut self, name: &str, batch: &mut ApplyBatch<'_>) -> Changed {
+    fn delete_user(&mut self, name: &str, batch: &mut ApplyBatch<'_>) -> ChangeResult {
         if self.state.enabled && name == ROOT {
             return Err(Refusal::InvalidManagement);
         }
@@ -169,46 +173,46 @@ impl Store {
             return Err(Refusal::UserNotFound);
         }
         batch.delete(AUTH, &key(USER, name));
-        self.count(batch);
+        self.bump_revision(batch);
         Ok(())
     }
 
-    fn set_password(&mut self, user: &UserRecord, batch: &mut ApplyBatch<'_>) -> Changed {
+    fn set_password(&mut self, user: &UserRecord, batch: &mut ApplyBatch<'_>) -> ChangeResult {
         let mut record = self.user(&user.name)?;
         record.password_hash.clone_from(&user.password_hash);
-        record.known_since = self.count(batch);
+        record.known_since = self.bump_revision(batch);
         self.put_user(record, batch);
         Ok(())
     }
 
-    fn grant_role(&mut self, pair: &RoleOfUser, batch: &mut ApplyBatch<'_>) -> Changed {
+    fn grant_role(&mut self, pair: &RoleOfUser, batch: &mut ApplyBatch<'_>) -> ChangeResult {
         let mut user = self.user(&pair.user)?;
         if pair.role != ROOT && !self.state.roles.contains_key(&pair.role) {
             return Err(Refusal::RoleNotFound);
         }
-        let Err(place) = user.roles.binary_search(&pair.role) else {
+        let Err(index) = user.roles.binary_search(&pair.role) else {
             return Ok(());
         };
-        user.roles.insert(place, pair.role.clone());
+        user.roles.insert(index, pair.role.clone());
         self.put_user(user, batch);
-        self.count(batch);
+        self.bump_revision(batch);
         Ok(())
     }
 
-    fn revoke_role(&mut self, pair: &RoleOfUser, batch: &mut ApplyBatch<'_>) -> Changed {
+    fn revoke_role(&mut self, pair: &RoleOfUser, batch: &mut ApplyBatch<'_>) -> ChangeResult {
         if self.state.enabled && pair.user == ROOT && pair.role == ROOT {
             return Err(Refusal::InvalidManagement);
         }
         let mut user = self.user(&pair.user)?;
-        let place = user.roles.binary_search(&pair.role);
+        let index = user.roles.binary_search(&pair.role);
         user.roles
-            .remove(place.map_err(|_| Refusal::RoleNotGranted)?);
+            .remove(index.map_err(|_| Refusal::RoleNotGranted)?);
         self.put_user(user, batch);
-        self.count(batch);
+        self.bump_revision(batch);
         Ok(())
     }
 
-    fn add_role(&mut self, name: &str, batch: &mut ApplyBatch<'_>) -> Changed {
+    fn add_role(&mut self, name: &str, batch: &mut ApplyBatch<'_>) -> ChangeResult {
         check_name(name, Refusal::RoleEmpty)?;
         if self.state.roles.contains_key(name) {
             return Err(Refusal::RoleExists);
@@ -218,11 +222,11 @@ impl Store {
             permissions: Vec::new(),
         };
         self.put_role(role, batch);
-        self.count(batch);
+        self.bump_revision(batch);
         Ok(())
     }
 
-    fn delete_role(&mut self, name: &str, batch: &mut ApplyBatch<'_>) -> Changed {
+    fn delete_role(&mut self, name: &str, batch: &mut ApplyBatch<'_>) -> ChangeResult {
         if self.state.enabled && name == ROOT {
             return Err(Refusal::InvalidManagement);
         }
@@ -234,7 +238,7 @@ impl Store {
             user.roles.retain(|role| role != name);
             self.put_user(user, batch);
         }
-        self.count(batch);
+        self.bump_revision(batch);
         Ok(())
     }
 
@@ -242,7 +246,7 @@ impl Store {
         &mut self,
         grant: &PermissionOfRole,
         batch: &mut ApplyBatch<'_>,
-    ) -> Changed {
+    ) -> ChangeResult {
         let permission = grant
             .permission
             .as_ref()
@@ -251,14 +255,14 @@ impl Store {
         if Span::new(&permission.key, &permission.range_end).is_none() {
             return Err(Refusal::InvalidManagement);
         }
-        let same = |own: &&mut Permission| is_of_same_keys(own, permission);
+        let same = |own: &&mut Permission| has_same_range(own, permission);
         match role.permissions.iter_mut().find(same) {
             Some(own) => own.perm_type = permission.perm_type,
             None => role.permissions.push(permission.clone()),
         }
         role.permissions.sort_by(|a, b| a.key.cmp(&b.key));
         self.put_role(role, batch);
-        self.count(batch);
+        self.bump_revision(batch);
         Ok(())
     }
 
@@ -266,18 +270,18 @@ impl Store {
         &mut self,
         grant: &PermissionOfRole,
         batch: &mut ApplyBatch<'_>,
-    ) -> Changed {
+    ) -> ChangeResult {
         let mut role = self.role(&grant.role)?;
         let permission = grant.permission.as_ref();
         let permission = permission.ok_or(Refusal::PermissionNotGranted)?;
         let before = role.permissions.len();
         role.permissions
-            .retain(|own| !is_of_same_keys(own, permission));
+            .retain(|own| !has_same_range(own, permission));
         if role.permissions.len() == before {
             return Err(Refusal::PermissionNotGranted);
         }
         self.put_role(role, batch);
-        self.count(batch);
+        self.bump_revision(batch);
         Ok(())
     }
 
@@ -309,7 +313,7 @@ impl Store {
         state.users.insert(name, Arc::new(user));
     }
 
-    /// Writes a role, and finds out anew what its users may do.
+    /// Writes a role and recomputes the permissions of its users.
     fn put_role(&mut self, role: RoleRecord, batch: &mut ApplyBatch<'_>) {
         let name = role.name.clone();
         batch.put(AUTH, &key(ROLE, &name), &role.encode_to_vec());
@@ -321,14 +325,14 @@ impl Store {
         }
     }
 
-    /// Moves the revision forward, so that the next change of a password also ends tokens issued in a lost history.
+    /// Advances the revision, so that the next password change also invalidates tokens issued in a lost history.
     pub fn skip_revisions(&mut self, revisions: u64, batch: &mut ApplyBatch<'_>) {
         self.state_mut().revision = self.state.revision.saturating_add(revisions);
         self.put_settings(batch);
     }
 
-    /// Counts a change; returns its number.
-    fn count(&mut self, batch: &mut ApplyBatch<'_>) -> u64 {
+    /// Increments the auth revision and returns it.
+    fn bump_revision(&mut self, batch: &mut ApplyBatch<'_>) -> u64 {
         self.state_mut().revision += 1;
         self.put_settings(batch);
         self.state.revision
@@ -343,11 +347,11 @@ impl Store {
     }
 }
 
-fn is_of_same_keys(one: &Permission, other: &Permission) -> bool {
+fn has_same_range(one: &Permission, other: &Permission) -> bool {
     one.key == other.key && one.range_end == other.range_end
 }
 
-fn check_name(name: &str, empty: Refusal) -> Changed {
+fn check_name(name: &str, empty: Refusal) -> ChangeResult {
     match name.len() {
         0 => Err(empty),
         1..=NAME_BYTES_MAX => Ok(()),

@@ -1,4 +1,4 @@
-//! Changes of users and roles as commands of the log, and the verdicts on the commands of others.
+//! Tests of auth changes as log commands, and of authorization at apply time.
 
 use super::*;
 use crate::config::AuthConfig;
@@ -14,25 +14,25 @@ use protocol::placement::internal::v1::auth_change::Change;
 use protocol::placement::internal::v1::{Login, PermissionOfRole, RoleOfUser, UserRecord};
 use storage::{Applied, Stores};
 
-struct Rig {
+struct Fixture {
     stores: Stores,
     machine: Machine,
     shown: Shown,
 }
 
-impl Rig {
-    fn on(stores: Stores) -> Rig {
+impl Fixture {
+    fn on(stores: Stores) -> Fixture {
         let (machine, shown) = Machine::open(&stores.state).expect("open the machine");
-        Rig {
+        Fixture {
             stores,
             machine,
             shown,
         }
     }
 
-    /// Users root and ann; ann may write `w/`, read `r/`, and both `b/`.
-    fn restricted() -> Rig {
-        let mut rig = Rig::on(storage::memory_stores(machine::FAMILIES));
+    /// Authentication enabled, with users root and ann. Ann may write `w/`, read `r/`, and read and write `b/`.
+    fn with_auth() -> Fixture {
+        let mut fixture = Fixture::on(storage::memory_stores(machine::FAMILIES));
         for change in [
             add_user("root"),
             add_user("ann"),
@@ -44,17 +44,17 @@ impl Rig {
             grant("app", Type::Readwrite, "b/", "b0"),
             Change::Enable(true),
         ] {
-            assert_eq!(rig.change(change.clone()), Ok(()), "{change:?}");
+            assert_eq!(fixture.change(change.clone()), Ok(()), "{change:?}");
         }
-        rig
+        fixture
     }
 
     fn apply(&mut self, command: Bytes) -> Reply {
-        self.apply_of(0, command)
+        self.apply_at(0, command)
     }
 
-    /// The same with a command that was proposed at a time.
-    fn apply_of(&mut self, time_ms: u64, command: Bytes) -> Reply {
+    /// Applies a command proposed at `time_ms`.
+    fn apply_at(&mut self, time_ms: u64, command: Bytes) -> Reply {
         let index = self.stores.state.applied().index + 1;
         let context = ApplyContext {
             index,
@@ -70,14 +70,14 @@ impl Rig {
         };
         batch.commit(applied).expect("commit");
         self.machine.committed(applied);
-        reply.expect("a command of ours")
+        reply.expect("a valid command")
     }
 
-    /// A change by `root`, or by nobody while nobody is needed.
+    /// Applies a change as `root`, or anonymously while authentication is disabled.
     fn change(&mut self, change: Change) -> Result<(), Refusal> {
         let command = machine::encode_auth(change);
         let command = match self.shown.auth.is_restricted() {
-            true => self.by("root", &command),
+            true => self.as_user("root", &command),
             false => command,
         };
         match self.apply(command) {
@@ -86,8 +86,8 @@ impl Rig {
         }
     }
 
-    /// The command with an author who logged in just now.
-    fn by(&self, user: &str, command: &Bytes) -> Bytes {
+    /// Attributes the command to a freshly logged-in `user`.
+    fn as_user(&self, user: &str, command: &Bytes) -> Bytes {
         let author = Author {
             user: user.to_owned(),
             auth_revision: self.state().revision(),
@@ -99,11 +99,11 @@ impl Rig {
         self.shown.auth.state().expect("it is not being replaced")
     }
 
-    /// What becomes of a command of `user`; `None` when it is carried out, or refused for another reason.
+    /// Applies a command as `user` and returns its auth error, if any.
     fn denied(&mut self, user: &str, command: &Bytes) -> Option<Refusal> {
-        let command = self.by(user, command);
+        let command = self.as_user(user, command);
         match self.apply(command) {
-            Reply::Auth(Err(refusal)) => Some(refusal),
+            Reply::Auth(Err(rejection)) => Some(rejection),
             _ => None,
         }
     }
@@ -113,7 +113,7 @@ fn add_user(name: &str) -> Change {
     Change::AddUser(UserRecord {
         name: name.to_owned(),
         password_hash: format!("hash of {name}"),
-        // Not for whoever adds it to say.
+        // The store must ignore these fields.
         roles: vec!["root".to_owned()],
         known_since: 99,
     })
@@ -183,8 +183,8 @@ fn txn(operations: Vec<Request>) -> TxnRequest {
 }
 
 #[test]
-fn changes_are_refused_with_etcds_reasons() {
-    let mut rig = Rig::on(storage::memory_stores(machine::FAMILIES));
+fn invalid_changes_return_etcd_errors() {
+    let mut fixture = Fixture::on(storage::memory_stores(machine::FAMILIES));
     let name = |name: &str| name.to_owned();
     let long = "n".repeat(NAME_BYTES_MAX + 1);
     let script = [
@@ -237,19 +237,23 @@ fn changes_are_refused_with_etcds_reasons() {
         (revoke_role("root", "root"), Err(Refusal::InvalidManagement)),
     ];
     for (step, (change, expected)) in script.into_iter().enumerate() {
-        assert_eq!(rig.change(change.clone()), expected, "{step}: {change:?}");
+        assert_eq!(
+            fixture.change(change.clone()),
+            expected,
+            "{step}: {change:?}"
+        );
     }
 }
 
 #[test]
 fn users_and_roles_survive_a_restart() {
-    let mut rig = Rig::restricted();
-    assert_eq!(rig.change(add_user("bob")), Ok(()));
-    assert_eq!(rig.change(Change::DeleteUser("bob".to_owned())), Ok(()));
-    let before = rig.state();
-    let rig = Rig::on(rig.stores);
-    let after = rig.state();
-    assert!(rig.shown.auth.is_restricted());
+    let mut fixture = Fixture::with_auth();
+    assert_eq!(fixture.change(add_user("bob")), Ok(()));
+    assert_eq!(fixture.change(Change::DeleteUser("bob".to_owned())), Ok(()));
+    let before = fixture.state();
+    let fixture = Fixture::on(fixture.stores);
+    let after = fixture.state();
+    assert!(fixture.shown.auth.is_restricted());
     assert_eq!(after.revision(), before.revision());
     assert!(after.users().eq(["ann", "root"]), "{after:?}");
     for user in ["ann", "root"] {
@@ -264,8 +268,8 @@ fn users_and_roles_survive_a_restart() {
 }
 
 #[test]
-fn a_command_needs_all_that_it_touches() {
-    let mut rig = Rig::restricted();
+fn command_requires_permission_for_every_key() {
+    let mut fixture = Fixture::with_auth();
     let mut nested = txn(vec![Request::RequestPut(put("x"))]);
     for _ in 0..3 {
         nested = txn(vec![Request::RequestTxn(nested)]);
@@ -324,83 +328,93 @@ fn a_command_needs_all_that_it_touches() {
         (machine::encode_auth(add_user("eve")), no),
         (machine::encode_update_member(Default::default()), no),
     ];
-    for (place, (command, expected)) in cases.into_iter().enumerate() {
-        assert_eq!(rig.denied("ann", &command), expected, "case {place}");
-        assert_eq!(rig.denied("root", &command), None, "case {place} of root");
-        if rig.state().is_enabled() {
-            let unsigned = matches!(rig.apply(command), Reply::Auth(Err(Refusal::UserEmpty)));
-            assert!(unsigned, "case {place} of nobody");
+    for (index, (command, expected)) in cases.into_iter().enumerate() {
+        assert_eq!(fixture.denied("ann", &command), expected, "case {index}");
+        assert_eq!(
+            fixture.denied("root", &command),
+            None,
+            "case {index} of root"
+        );
+        if fixture.state().is_enabled() {
+            let unsigned = matches!(fixture.apply(command), Reply::Auth(Err(Refusal::UserEmpty)));
+            assert!(unsigned, "case {index} without a user");
         } else {
-            assert_eq!(rig.change(Change::Enable(true)), Ok(()));
+            assert_eq!(fixture.change(Change::Enable(true)), Ok(()));
         }
     }
 }
 
 #[test]
-fn a_lease_is_its_keys() {
-    let mut rig = Rig::restricted();
+fn lease_access_requires_access_to_its_keys() {
+    let mut fixture = Fixture::with_auth();
     let lease = |id| LeaseGrantRequest { id, ttl: 60 };
     let attached = |key, lease| PutRequest { lease, ..put(key) };
     for id in [1, 2] {
         let grant = machine::encode_lease_grant(lease(id));
-        assert_eq!(rig.denied("ann", &grant), None);
+        assert_eq!(fixture.denied("ann", &grant), None);
     }
     let foreign = machine::encode_put(attached("x", 1));
-    assert_eq!(rig.denied("root", &foreign), None);
+    assert_eq!(fixture.denied("root", &foreign), None);
     let denied = Some(Refusal::PermissionDenied);
-    // Whoever attaches a key to a lease could not revoke it, or would have others revoke the key.
+    // Attaching a key requires write access to all other keys of the lease.
     let attach = machine::encode_put(attached("w/a", 1));
-    assert_eq!(rig.denied("ann", &attach), denied);
+    assert_eq!(fixture.denied("ann", &attach), denied);
     let in_txn = txn(vec![Request::RequestPut(attached("w/a", 1))]);
-    assert_eq!(rig.denied("ann", &machine::encode_txn(in_txn)), denied);
+    assert_eq!(fixture.denied("ann", &machine::encode_txn(in_txn)), denied);
     let revoke = |id| machine::encode_lease_revoke(LeaseRevokeRequest { id });
-    assert_eq!(rig.denied("ann", &revoke(1)), denied);
+    assert_eq!(fixture.denied("ann", &revoke(1)), denied);
     let own = machine::encode_put(attached("w/a", 2));
-    assert_eq!(rig.denied("ann", &own), None);
-    assert_eq!(rig.denied("ann", &revoke(2)), None);
-    // Without its foreign key the lease is anybody's.
+    assert_eq!(fixture.denied("ann", &own), None);
+    assert_eq!(fixture.denied("ann", &revoke(2)), None);
+    // Once the inaccessible key is detached, ann may revoke the lease.
     let free = machine::encode_put(put("x"));
-    assert_eq!(rig.denied("root", &free), None);
-    assert_eq!(rig.denied("ann", &revoke(1)), None);
+    assert_eq!(fixture.denied("root", &free), None);
+    assert_eq!(fixture.denied("ann", &revoke(1)), None);
 }
 
 #[test]
-fn who_was_somebody_else_before_must_prove_it_again() {
-    let mut rig = Rig::restricted();
+fn recreated_user_must_log_in_again() {
+    let mut fixture = Fixture::with_auth();
     let command = machine::encode_put(put("w/a"));
-    let earlier = rig.by("ann", &command);
-    // A change of roles counts at once, and makes nobody log in.
-    assert_eq!(rig.change(revoke_role("ann", "app")), Ok(()));
-    let told = |reply| match reply {
-        Reply::Auth(Err(refusal)) => Some(refusal),
+    let earlier = fixture.as_user("ann", &command);
+    // A role change takes effect at once and requires no new login.
+    assert_eq!(fixture.change(revoke_role("ann", "app")), Ok(()));
+    let auth_error = |reply| match reply {
+        Reply::Auth(Err(rejection)) => Some(rejection),
         _ => None,
     };
     let denied = Some(Refusal::PermissionDenied);
-    assert_eq!(told(rig.apply(earlier.clone())), denied);
-    assert_eq!(rig.change(grant_role("ann", "app")), Ok(()));
-    assert_eq!(told(rig.apply(earlier.clone())), None);
-    // Another ann is not this one.
-    assert_eq!(rig.change(Change::DeleteUser("ann".to_owned())), Ok(()));
-    assert_eq!(told(rig.apply(earlier.clone())), denied);
-    assert_eq!(rig.change(add_user("ann")), Ok(()));
-    assert_eq!(rig.change(grant_role("ann", "app")), Ok(()));
-    assert_eq!(told(rig.apply(earlier)), Some(Refusal::OldRevision));
-    assert_eq!(rig.denied("ann", &command), None);
+    assert_eq!(auth_error(fixture.apply(earlier.clone())), denied);
+    assert_eq!(fixture.change(grant_role("ann", "app")), Ok(()));
+    assert_eq!(auth_error(fixture.apply(earlier.clone())), None);
+    // A recreated user is a different user.
+    assert_eq!(fixture.change(Change::DeleteUser("ann".to_owned())), Ok(()));
+    assert_eq!(auth_error(fixture.apply(earlier.clone())), denied);
+    assert_eq!(fixture.change(add_user("ann")), Ok(()));
+    assert_eq!(fixture.change(grant_role("ann", "app")), Ok(()));
+    assert_eq!(
+        auth_error(fixture.apply(earlier)),
+        Some(Refusal::OldRevision)
+    );
+    assert_eq!(fixture.denied("ann", &command), None);
 }
 
 #[test]
-fn a_deleted_role_is_taken_from_its_users() {
-    let mut rig = Rig::restricted();
+fn deleting_role_revokes_it_from_users() {
+    let mut fixture = Fixture::with_auth();
     let command = machine::encode_put(put("w/a"));
-    assert_eq!(rig.change(Change::DeleteRole("app".to_owned())), Ok(()));
-    assert_eq!(rig.denied("ann", &command), Some(Refusal::PermissionDenied));
-    assert_eq!(rig.change(Change::AddRole("app".to_owned())), Ok(()));
-    let again = grant("app", Type::Write, "w/", "w0");
-    assert_eq!(rig.change(again), Ok(()));
+    assert_eq!(fixture.change(Change::DeleteRole("app".to_owned())), Ok(()));
     assert_eq!(
-        rig.denied("ann", &command),
+        fixture.denied("ann", &command),
+        Some(Refusal::PermissionDenied)
+    );
+    assert_eq!(fixture.change(Change::AddRole("app".to_owned())), Ok(()));
+    let again = grant("app", Type::Write, "w/", "w0");
+    assert_eq!(fixture.change(again), Ok(()));
+    assert_eq!(
+        fixture.denied("ann", &command),
         Some(Refusal::PermissionDenied),
-        "a new role of the old name is not granted to anybody"
+        "a recreated role has no users"
     );
 }
 
@@ -413,21 +427,21 @@ fn login(token: u8) -> Bytes {
 }
 
 #[test]
-fn a_member_that_catches_up_passes_over_logins_that_ended_long_ago() {
-    let mut rig = Rig::restricted();
+fn replay_skips_expired_logins() {
+    let mut fixture = Fixture::with_auth();
     let now_ms = get_current_timestamp() * 1000;
     let life_ms = u64::try_from(AuthConfig::default().token_ttl.as_millis()).expect("short");
-    rig.apply_of(now_ms - 2 * life_ms, login(1));
-    assert!(rig.shown.auth.tokens().is_empty());
-    rig.apply_of(now_ms - life_ms / 2, login(2));
-    // The clock of the leader may be ahead.
-    rig.apply_of(now_ms + life_ms, login(3));
-    assert_eq!(rig.shown.auth.tokens().len(), 2);
+    fixture.apply_at(now_ms - 2 * life_ms, login(1));
+    assert!(fixture.shown.auth.tokens().is_empty());
+    fixture.apply_at(now_ms - life_ms / 2, login(2));
+    // The leader's clock may be ahead.
+    fixture.apply_at(now_ms + life_ms, login(3));
+    assert_eq!(fixture.shown.auth.tokens().len(), 2);
 }
 
 #[test]
-fn clusters_are_changed_by_members_and_by_users() {
-    let mut rig = Rig::restricted();
+fn placement_commands_allow_members_and_users() {
+    let mut fixture = Fixture::with_auth();
     let cluster = machine::encode_placement(&scheduler::Command::CreateCluster {
         name: "main".to_owned(),
         kind: "log".to_owned(),
@@ -438,66 +452,69 @@ fn clusters_are_changed_by_members_and_by_users() {
         reason: String::new(),
     });
     for command in [cluster, registry] {
-        let own = rig.apply(command.clone());
+        let own = fixture.apply(command.clone());
         assert!(!matches!(own, Reply::Auth(_)), "{own:?}");
-        assert_eq!(rig.denied("ann", &command), None);
-        // Somebody whom a member let in that did not know of the restriction yet.
-        let nobody = rig.apply(machine::signed(&command, Author::default()));
+        assert_eq!(fixture.denied("ann", &command), None);
+        // An anonymous client admitted by a member that did not yet know authentication was enabled.
+        let anonymous = fixture.apply(machine::signed(&command, Author::default()));
         assert!(
-            matches!(nobody, Reply::Auth(Err(Refusal::UserEmpty))),
-            "{nobody:?}"
+            matches!(anonymous, Reply::Auth(Err(Refusal::UserEmpty))),
+            "{anonymous:?}"
         );
     }
 }
 
 #[test]
-fn members_go_on_without_a_user() {
-    let mut rig = Rig::restricted();
+fn internal_commands_need_no_user() {
+    let mut fixture = Fixture::with_auth();
     let expire = machine::encode_lease_expire(1, Vec::new());
-    assert!(matches!(rig.apply(expire), Reply::Decided(true)));
+    assert!(matches!(fixture.apply(expire), Reply::Decided(true)));
     let forget = machine::encode_forget(1);
-    assert!(matches!(rig.apply(forget), Reply::Compact(Ok(_))));
-    // What clients ask for is another command, and needs a user.
+    assert!(matches!(fixture.apply(forget), Reply::Compact(Ok(_))));
+    // Client-requested compaction is a different command and needs a user.
     let compact = machine::encode_compact(CompactionRequest::default());
-    assert!(matches!(rig.apply(compact), Reply::Auth(Err(_))));
+    assert!(matches!(fixture.apply(compact), Reply::Auth(Err(_))));
     let now_ms = get_current_timestamp() * 1000;
     assert!(matches!(
-        rig.apply_of(now_ms, login(7)),
+        fixture.apply_at(now_ms, login(7)),
         Reply::Auth(Ok(()))
     ));
-    assert_eq!(rig.shown.auth.tokens().len(), 1);
-    // With the end of restrictions all tokens go.
-    assert_eq!(rig.change(Change::Enable(false)), Ok(()));
-    assert!(rig.shown.auth.tokens().is_empty());
+    assert_eq!(fixture.shown.auth.tokens().len(), 1);
+    // Disabling authentication drops all tokens.
+    assert_eq!(fixture.change(Change::Enable(false)), Ok(()));
+    assert!(fixture.shown.auth.tokens().is_empty());
 }
 
 #[test]
-fn changes_are_known_before_what_follows_them_can_be_read() {
-    let mut rig = Rig::restricted();
-    let change = rig.by("root", &machine::encode_auth(revoke_role("ann", "app")));
-    let index = rig.stores.state.applied().index + 1;
+fn change_is_published_before_commit() {
+    let mut fixture = Fixture::with_auth();
+    let change = fixture.as_user("root", &machine::encode_auth(revoke_role("ann", "app")));
+    let index = fixture.stores.state.applied().index + 1;
     let context = ApplyContext {
         index,
         term: 1,
         time_ms: 0,
     };
-    let mut batch = rig.stores.writer.begin();
-    let reply = rig.machine.apply(context, change, &mut batch);
+    let mut batch = fixture.stores.writer.begin();
+    let reply = fixture.machine.apply(context, change, &mut batch);
     assert!(matches!(reply, Ok(Reply::Auth(Ok(())))));
-    // Nothing is committed yet: a key written behind the change in the same batch cannot be seen before it.
-    let seen = rig.shown.auth.state().expect("it is known");
+    // The change is visible before the commit, and so before any later write in the same batch.
+    let seen = fixture.shown.auth.state().expect("it is known");
     assert!(seen.user("ann").is_some_and(|ann| ann.roles().is_empty()));
     drop(batch);
 }
 
 #[test]
-fn nobody_is_let_in_while_the_state_is_replaced() {
-    let mut rig = Rig::on(storage::memory_stores(machine::FAMILIES));
-    assert!(!rig.shown.auth.is_restricted());
-    rig.machine.replacing();
-    assert!(rig.shown.auth.is_restricted() && rig.shown.auth.state().is_none());
-    rig.machine.restored(&rig.stores.state).expect("the same");
-    assert!(!rig.shown.auth.is_restricted());
-    let reply = rig.apply(machine::encode_put(put("k")));
+fn auth_is_closed_during_snapshot_install() {
+    let mut fixture = Fixture::on(storage::memory_stores(machine::FAMILIES));
+    assert!(!fixture.shown.auth.is_restricted());
+    fixture.machine.replacing();
+    assert!(fixture.shown.auth.is_restricted() && fixture.shown.auth.state().is_none());
+    fixture
+        .machine
+        .restored(&fixture.stores.state)
+        .expect("the same");
+    assert!(!fixture.shown.auth.is_restricted());
+    let reply = fixture.apply(machine::encode_put(put("k")));
     assert!(matches!(reply, Reply::Put(Ok(_))), "{reply:?}");
 }

@@ -1,6 +1,5 @@
-//! Tokens of users who logged in. Every member keeps its own table, in memory alone: a login is told to all by an
-//! entry of the log that holds the hash of the token. The entry says nothing to whoever reads the log, and as tokens
-//! are found by their hash, neither does the time that it takes to find one.
+//! Random (non-JWT) login tokens. Each member keeps its own in-memory table, filled by log entries that carry the
+//! token's hash. The log therefore never reveals a token, and because lookups are by hash, neither does their timing.
 
 use super::Author;
 use super::jwt::SKEW_SECONDS;
@@ -14,22 +13,22 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Tokens that a member knows at the same time, some 200 bytes each. The oldest makes room for one more.
+/// Table capacity, at about 200 bytes per token. When full, the oldest token is evicted.
 const TOKENS_MAX: usize = 100_000;
-/// Random bytes of a token.
+/// Token length before hex encoding.
 const RANDOM_BYTES: usize = 16;
 
 type Hash = [u8; 32];
 
-/// A token as its user gets it. Does not print.
+/// A token as issued to the user. `Debug` output hides it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token(String);
 
 impl Token {
-    /// A new one.
+    /// Generates a random token.
     ///
     /// # Errors
-    /// When the system gives no random numbers.
+    /// When the system random source fails.
     pub fn random() -> std::io::Result<Token> {
         let bytes: [u8; RANDOM_BYTES] = crate::peer::random()?;
         Ok(Token(
@@ -37,17 +36,17 @@ impl Token {
         ))
     }
 
-    /// One that says by itself whose it is.
+    /// Wraps a JWT.
     pub(super) fn signed(text: String) -> Token {
         Token(text)
     }
 
-    /// What the others are told of it.
+    /// The hash that is replicated to other members.
     pub fn hash(&self) -> Vec<u8> {
         hash(&self.0).to_vec()
     }
 
-    /// The text, for the user alone.
+    /// The secret text. Send it only to the user.
     pub fn into_text(self) -> String {
         self.0
     }
@@ -63,36 +62,36 @@ fn hash(text: &str) -> Hash {
     Sha256::digest(text.as_bytes()).into()
 }
 
-/// The tokens that one member knows.
+/// One member's token table.
 pub struct Tokens {
     started: Instant,
-    /// A token that nobody uses for so long is forgotten.
-    life_ms: AtomicU64,
+    /// Idle time after which a token expires.
+    ttl_ms: AtomicU64,
     table: RwLock<Table>,
 }
 
 #[derive(Default)]
 struct Table {
-    held: HashMap<Hash, Held>,
-    /// Every token once, by about when it ends.
-    ends: VecDeque<(u64, Hash)>,
-    /// Logins up to this index of the log are of an earlier run.
-    forgotten: u64,
+    held: HashMap<Hash, TokenEntry>,
+    /// One entry per token, roughly ordered by expiry.
+    expiry_queue: VecDeque<(u64, Hash)>,
+    /// Logins up to this log index predate this process and are ignored.
+    ignored_up_to: u64,
 }
 
-struct Held {
+struct TokenEntry {
     author: Author,
-    /// Index of the entry that told of it.
+    /// Log index of the login.
     index: u64,
     /// In ms since [`Tokens::started`].
-    ends_ms: AtomicU64,
+    expires_ms: AtomicU64,
 }
 
 impl Default for Tokens {
     fn default() -> Tokens {
         Tokens {
             started: Instant::now(),
-            life_ms: AtomicU64::new(millis(AuthConfig::default().token_ttl)),
+            ttl_ms: AtomicU64::new(millis(AuthConfig::default().token_ttl)),
             table: RwLock::default(),
         }
     }
@@ -109,32 +108,32 @@ impl Tokens {
         millis(self.started.elapsed())
     }
 
-    /// Says how long tokens live from now on.
+    /// Sets the TTL for subsequent logins and uses.
     pub fn set_life(&self, life: Duration) {
-        self.life_ms.store(millis(life), Relaxed);
+        self.ttl_ms.store(millis(life), Relaxed);
     }
 
-    /// The end of a token that is used now.
-    fn end_ms(&self, now_ms: u64) -> u64 {
-        now_ms.saturating_add(self.life_ms.load(Relaxed))
+    /// Expiry time of a token used at `now_ms`.
+    fn expiry_from(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_add(self.ttl_ms.load(Relaxed))
     }
 
-    /// How many there are, ended ones included that nobody looked at since.
+    /// Number of tokens, including expired ones not yet swept.
     pub fn len(&self) -> usize {
         self.table.read().held.len()
     }
 
-    /// Whether there is none.
+    /// Whether the table is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Takes up a token of which the entry at `index` tells, of a login at `time_ms` by the clock of a member.
+    /// Adds the token of the login at log `index`, proposed at wall-clock `time_ms`.
     pub fn add(&self, author: Author, token_hash: &[u8], (index, time_ms): (u64, u64)) {
         let now = Duration::from_secs(get_current_timestamp().saturating_sub(SKEW_SECONDS));
         let age_ms = millis(now).saturating_sub(time_ms);
-        // A member that catches up reads of logins long after they have ended.
-        if age_ms < self.life_ms.load(Relaxed) {
+        // A member that is catching up replays logins that expired long ago.
+        if age_ms < self.ttl_ms.load(Relaxed) {
             self.add_at(self.now_ms(), author, token_hash, index);
         }
     }
@@ -143,23 +142,23 @@ impl Tokens {
         let Ok(hash) = Hash::try_from(token_hash) else {
             return;
         };
-        let ends_ms = self.end_ms(now_ms);
+        let expires_ms = self.expiry_from(now_ms);
         let mut table = self.table.write();
-        if index <= table.forgotten {
+        if index <= table.ignored_up_to {
             return;
         }
         table.sweep(now_ms);
-        let held = Held {
+        let held = TokenEntry {
             author,
             index,
-            ends_ms: AtomicU64::new(ends_ms),
+            expires_ms: AtomicU64::new(expires_ms),
         };
         if table.held.insert(hash, held).is_none() {
-            table.ends.push_back((ends_ms, hash));
+            table.expiry_queue.push_back((expires_ms, hash));
         }
     }
 
-    /// Whose token it is, and prolongs its life.
+    /// Returns the token's user and extends its lifetime.
     pub fn find(&self, text: &str) -> Option<Author> {
         self.find_at(self.now_ms(), text)
     }
@@ -167,40 +166,43 @@ impl Tokens {
     fn find_at(&self, now_ms: u64, text: &str) -> Option<Author> {
         let table = self.table.read();
         let held = table.held.get(&hash(text))?;
-        if held.ends_ms.load(Relaxed) <= now_ms {
+        if held.expires_ms.load(Relaxed) <= now_ms {
             return None;
         }
-        held.ends_ms.store(self.end_ms(now_ms), Relaxed);
+        held.expires_ms.store(self.expiry_from(now_ms), Relaxed);
         Some(held.author.clone())
     }
 
-    /// Forgets the logins up to `index`. After a start they are read from the log once more, long after they ended.
+    /// Drops and ignores logins up to `index`. After a restart they are replayed from the log, possibly long expired.
     pub fn forget_up_to(&self, index: u64) {
         let mut table = self.table.write();
-        table.forgotten = index;
+        table.ignored_up_to = index;
         table.held.retain(|_, held| held.index > index);
     }
 
-    /// Forgets all.
+    /// Drops all tokens.
     pub fn forget_all(&self) {
         let mut table = self.table.write();
         table.held.clear();
-        table.ends.clear();
+        table.expiry_queue.clear();
     }
 }
 
 impl Table {
-    /// Forgets the tokens that have ended, and one more if there is no room.
+    /// Removes expired tokens, and evicts one if the table is full.
     fn sweep(&mut self, now_ms: u64) {
-        while let Some((ends_ms, hash)) = self.ends.front().copied() {
+        while let Some((expires_ms, hash)) = self.expiry_queue.front().copied() {
             let is_full = self.held.len() >= TOKENS_MAX;
-            if ends_ms > now_ms && !is_full {
+            if expires_ms > now_ms && !is_full {
                 return;
             }
-            self.ends.pop_front();
-            let prolonged = self.held.get(&hash).map(|held| held.ends_ms.load(Relaxed));
-            match prolonged.filter(|ends_ms| *ends_ms > now_ms && !is_full) {
-                Some(ends_ms) => self.ends.push_back((ends_ms, hash)),
+            self.expiry_queue.pop_front();
+            let extended = self
+                .held
+                .get(&hash)
+                .map(|held| held.expires_ms.load(Relaxed));
+            match extended.filter(|expires_ms| *expires_ms > now_ms && !is_full) {
+                Some(expires_ms) => self.expiry_queue.push_back((expires_ms, hash)),
                 None => {
                     self.held.remove(&hash);
                 }
@@ -217,7 +219,7 @@ fn millis(time: Duration) -> u64 {
 mod tests {
     use super::*;
 
-    const LIFE_MS: u64 = 1000;
+    const TTL_MS: u64 = 1000;
 
     fn author() -> Author {
         Author {
@@ -233,27 +235,27 @@ mod tests {
     }
 
     #[test]
-    fn a_token_lives_as_long_as_it_is_used() {
+    fn use_extends_token_lifetime() {
         let tokens = Tokens::default();
-        tokens.set_life(Duration::from_millis(LIFE_MS));
+        tokens.set_life(Duration::from_millis(TTL_MS));
         let (used, unused) = (login(&tokens, 0, 1), login(&tokens, 0, 2));
         let mut now_ms = 0;
         for _ in 0..3 {
-            now_ms += LIFE_MS / 2;
+            now_ms += TTL_MS / 2;
             assert_eq!(tokens.find_at(now_ms, &used.0), Some(author()));
         }
         assert_eq!(tokens.find_at(now_ms, &unused.0), None);
         login(&tokens, now_ms, 3);
-        assert_eq!(tokens.len(), 2, "the unused one takes no more memory");
-        assert!(tokens.find_at(now_ms + LIFE_MS - 1, &used.0).is_some());
-        assert_eq!(tokens.find_at(now_ms + 2 * LIFE_MS, &used.0), None);
+        assert_eq!(tokens.len(), 2, "the unused token was swept");
+        assert!(tokens.find_at(now_ms + TTL_MS - 1, &used.0).is_some());
+        assert_eq!(tokens.find_at(now_ms + 2 * TTL_MS, &used.0), None);
         for wrong in ["", "x", &"0".repeat(32)] {
             assert_eq!(tokens.find_at(now_ms, wrong), None);
         }
     }
 
     #[test]
-    fn logins_of_an_earlier_run_do_not_come_back() {
+    fn replayed_logins_are_ignored() {
         let tokens = Tokens::default();
         let before = login(&tokens, 0, 7);
         tokens.forget_up_to(8);
@@ -272,12 +274,12 @@ mod tests {
             tokens.add_at(0, author(), &hash(&number.to_string()), 2);
         }
         assert_eq!(tokens.len(), TOKENS_MAX);
-        assert_eq!(tokens.find(&first.0), None, "the oldest made room");
+        assert_eq!(tokens.find(&first.0), None, "the oldest was evicted");
         assert!(tokens.find("0").is_some());
     }
 
     #[test]
-    fn a_token_does_not_print() {
+    fn debug_hides_token() {
         let token = Token("planted".to_owned());
         assert!(!format!("{token:?}").contains("planted"));
     }

@@ -1,35 +1,34 @@
-//! The newest versions of the keys that were written lately. A key that is written again, as offsets and
-//! states of brokers are, needs no search of the store for the version it replaces.
+//! Cache of the latest versions of recently written keys. Rewriting a key, as is common for offsets and broker state,
+//! then needs no store lookup for the version it replaces.
 //!
-//! Two generations: writes go to the young one, and when it is full it takes the place of the old one. What is
-//! here changes no answer, only what it costs.
+//! Writes go to the young generation, which replaces the old one when full. The cache affects only cost, never results.
 
-use super::snapshot::Found;
+use super::snapshot::OwnedRecord;
 use std::collections::HashMap;
 
-/// Memory of one generation. Tests make do with a tiny one, so that few keys meet every case.
+/// Memory limit of one generation. Tiny in tests, so that a few keys cover every case.
 const GENERATION_BYTES_MAX: usize = if cfg!(test) { 512 } else { 8 << 20 };
-/// What an entry takes beside its key and its version, roughly.
+/// Estimated overhead per entry.
 const ENTRY_BYTES: usize = 96;
 
-type Generation = HashMap<Box<[u8]>, Found>;
+type Generation = HashMap<Box<[u8]>, OwnedRecord>;
 
-/// Newest versions by key; it always agrees with the batch that is being applied.
+/// Latest versions by key. Always consistent with the batch being applied.
 #[derive(Debug, Default)]
-pub(super) struct Warm {
+pub(super) struct LatestVersionCache {
     young: Generation,
     old: Generation,
     young_bytes: usize,
 }
 
-impl Warm {
-    /// The newest version of `key`, if it is remembered.
-    pub(super) fn get(&self, key: &[u8]) -> Option<&Found> {
+impl LatestVersionCache {
+    /// The latest version of `key`, if cached.
+    pub(super) fn get(&self, key: &[u8]) -> Option<&OwnedRecord> {
         self.young.get(key).or_else(|| self.old.get(key))
     }
 
-    /// Remembers a version that was just written.
-    pub(super) fn written(&mut self, key: &[u8], version: Found) {
+    /// Caches a version that was just written.
+    pub(super) fn insert(&mut self, key: &[u8], version: OwnedRecord) {
         let bytes = version.encoded().len();
         if let Some(slot) = self.young.get_mut(key) {
             self.young_bytes = self.young_bytes + bytes - slot.encoded().len();
@@ -44,17 +43,17 @@ impl Warm {
         }
     }
 
-    /// Forgets a key that was just deleted.
-    pub(super) fn deleted(&mut self, key: &[u8]) {
+    /// Evicts a key that was just deleted.
+    pub(super) fn remove(&mut self, key: &[u8]) {
         self.old.remove(key);
         if let Some((key, version)) = self.young.remove_entry(key) {
             self.young_bytes -= ENTRY_BYTES + key.len() + version.encoded().len();
         }
     }
 
-    /// Everything remembered, newer versions first.
+    /// All valid entries, young generation first.
     #[cfg(test)]
-    pub(super) fn entries(&self) -> impl Iterator<Item = (&[u8], &Found)> {
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&[u8], &OwnedRecord)> {
         let old = self
             .old
             .iter()
@@ -71,8 +70,8 @@ mod tests {
     use super::*;
     use crate::kv::record::Record;
 
-    fn version(revision: i64, value: &[u8]) -> Found {
-        Found::of(&Record {
+    fn version(revision: i64, value: &[u8]) -> OwnedRecord {
+        OwnedRecord::of(&Record {
             create_revision: 1,
             mod_revision: revision,
             sub: 0,
@@ -82,32 +81,32 @@ mod tests {
         })
     }
 
-    fn revision(warm: &Warm, key: &[u8]) -> Option<i64> {
-        let found = warm.get(key)?;
+    fn revision(cache: &LatestVersionCache, key: &[u8]) -> Option<i64> {
+        let found = cache.get(key)?;
         Some(found.record().expect("a record").mod_revision)
     }
 
     #[test]
-    fn the_newest_version_counts_in_whichever_generation_it_lies() {
-        let mut warm = Warm::default();
-        warm.written(b"key", version(2, b"first"));
+    fn latest_version_wins_across_generations() {
+        let mut cache = LatestVersionCache::default();
+        cache.insert(b"key", version(2, b"first"));
         // Pushes the first version into the old generation.
-        warm.written(b"large", version(3, &[7; GENERATION_BYTES_MAX]));
-        assert_eq!(revision(&warm, b"key"), Some(2));
-        warm.written(b"key", version(4, b"second"));
-        assert_eq!(revision(&warm, b"key"), Some(4));
-        warm.deleted(b"key");
-        assert_eq!(revision(&warm, b"key"), None, "neither generation has it");
+        cache.insert(b"large", version(3, &[7; GENERATION_BYTES_MAX]));
+        assert_eq!(revision(&cache, b"key"), Some(2));
+        cache.insert(b"key", version(4, b"second"));
+        assert_eq!(revision(&cache, b"key"), Some(4));
+        cache.remove(b"key");
+        assert_eq!(revision(&cache, b"key"), None, "neither generation has it");
     }
 
     #[test]
-    fn memory_is_bounded_however_many_keys_are_written() {
-        let mut warm = Warm::default();
+    fn memory_is_bounded() {
+        let mut cache = LatestVersionCache::default();
         for number in 0..10_000_u32 {
             let key = (number % 100).to_be_bytes();
-            warm.written(&key, version(i64::from(number) + 1, b"value"));
+            cache.insert(&key, version(i64::from(number) + 1, b"value"));
             if number % 3 == 0 {
-                warm.deleted(&key);
+                cache.remove(&key);
             }
             let counted = |generation: &Generation| {
                 let sizes = generation
@@ -115,9 +114,9 @@ mod tests {
                     .map(|(key, version)| ENTRY_BYTES + key.len() + version.encoded().len());
                 sizes.sum::<usize>()
             };
-            assert_eq!(warm.young_bytes, counted(&warm.young));
-            assert!(counted(&warm.young) <= GENERATION_BYTES_MAX);
-            assert!(counted(&warm.old) <= GENERATION_BYTES_MAX + 256);
+            assert_eq!(cache.young_bytes, counted(&cache.young));
+            assert!(counted(&cache.young) <= GENERATION_BYTES_MAX);
+            assert!(counted(&cache.old) <= GENERATION_BYTES_MAX + 256);
         }
     }
 }

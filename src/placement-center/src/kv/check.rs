@@ -1,18 +1,18 @@
-//! What can be said of a request without the store. Services check before they propose or read; the
-//! machine checks the rules its invariants rest on once more, because the log outlives its writers.
-//! The order of the checks decides which message a client sees, and is etcd's.
+//! Request validation that needs no store access. Services validate before proposing or reading. The state machine
+//! rechecks the rules its invariants depend on, because the log outlives the code that wrote it. The order of checks
+//! determines which error a client sees and matches etcd's.
 
 use super::Refusal;
 use protocol::etcdserverpb::range_request::{SortOrder, SortTarget};
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 
-/// Transactions within transactions go no deeper, so that recursion over them is bounded.
+/// Maximum nesting depth of transactions, which bounds recursion.
 pub(super) const TXN_DEPTH_MAX: usize = 8;
 
 type Checked = Result<(), Refusal>;
 
-/// Checks a range request at the edge.
+/// Validates a range request.
 pub fn check_range(request: &RangeRequest) -> Checked {
     key(&request.key)?;
     SortOrder::try_from(request.sort_order).map_err(|_| Refusal::InvalidSortOption)?;
@@ -20,7 +20,7 @@ pub fn check_range(request: &RangeRequest) -> Checked {
     Ok(())
 }
 
-/// Checks a put request at the edge.
+/// Validates a put request.
 pub fn check_put(request: &PutRequest) -> Checked {
     key(&request.key)?;
     if request.ignore_value && !request.value.is_empty() {
@@ -32,13 +32,13 @@ pub fn check_put(request: &PutRequest) -> Checked {
     Ok(())
 }
 
-/// Checks a delete request at the edge.
+/// Validates a delete request.
 pub fn check_delete_range(request: &DeleteRangeRequest) -> Checked {
     key(&request.key)
 }
 
-/// Checks a transaction at the edge: its size, each operation, then that no key can change twice.
-/// `ops_max` bounds what one run can make it do, with all transactions within.
+/// Validates a transaction: its size, then each operation, then that no key can be written twice. `ops_max` bounds the
+/// operations of one execution, including nested transactions.
 pub fn check_txn(request: &TxnRequest, ops_max: usize) -> Checked {
     let cost = cost(request, 1).filter(|cost| *cost <= ops_max);
     cost.ok_or(Refusal::TooManyOperations)?;
@@ -55,7 +55,7 @@ fn key(key: &[u8]) -> Checked {
     }
 }
 
-/// Comparisons or operations of the dearer branch, whichever are more; `None` for transactions too deep.
+/// The larger of the comparison count and the operation count of the costlier branch; `None` if nested too deeply.
 fn cost(request: &TxnRequest, depth: usize) -> Option<usize> {
     if depth > TXN_DEPTH_MAX {
         return None;
@@ -69,11 +69,11 @@ fn cost(request: &TxnRequest, depth: usize) -> Option<usize> {
             Some(sum.saturating_add(1).saturating_add(within))
         })
     };
-    let dearer = branch(&request.success)?.max(branch(&request.failure)?);
-    Some(dearer.max(request.compare.len()))
+    let costlier = branch(&request.success)?.max(branch(&request.failure)?);
+    Some(costlier.max(request.compare.len()))
 }
 
-/// Checks each operation; the depth was checked with the cost.
+/// Validates each operation. `cost` has already checked the depth.
 fn operations(request: &TxnRequest) -> Checked {
     request
         .compare
@@ -95,22 +95,22 @@ fn both_branches(request: &TxnRequest) -> impl Iterator<Item = &RequestOp> {
     request.success.iter().chain(&request.failure)
 }
 
-/// Whether every operation of both branches is a range, so that the transaction may run as a read. A
-/// transaction within makes it false, whatever it holds.
+/// Whether both branches contain only ranges, so that the transaction can run as a read. Always false with a nested
+/// transaction.
 pub fn is_read_only(request: &TxnRequest) -> bool {
     both_branches(request)
         .all(|operation| matches!(operation.request, Some(Request::RequestRange(_))))
 }
 
-/// Whether a local, perhaps old, answer will do: read-only, at least one range, every range
-/// serializable. A transaction that only compares is linearized, because nothing in it asked for less.
+/// Whether a possibly stale local read suffices: the transaction has at least one operation and all are serializable
+/// ranges. A compare-only transaction is linearizable, because nothing in it opts out.
 pub fn is_serializable(request: &TxnRequest) -> bool {
     let serializable = |operation: &RequestOp| matches!(&operation.request, Some(Request::RequestRange(range)) if range.serializable);
     both_branches(request).next().is_some() && both_branches(request).all(serializable)
 }
 
-/// Whether the transaction may make the store larger (a put in any branch, at any depth): such
-/// requests are refused over quota.
+/// Whether the transaction may grow the store (a put in any branch, at any depth). Such requests are rejected when over
+/// quota.
 pub fn grows(request: &TxnRequest) -> bool {
     grows_within(request, 1)
 }
@@ -118,7 +118,7 @@ pub fn grows(request: &TxnRequest) -> bool {
 fn grows_within(request: &TxnRequest, depth: usize) -> bool {
     both_branches(request).any(|operation| match &operation.request {
         Some(Request::RequestPut(_)) => true,
-        // Deeper than is allowed: whoever asks before checking gets the safe answer.
+        // Too deep: return the conservative result in case the request has not been validated yet.
         Some(Request::RequestTxn(nested)) => {
             depth >= TXN_DEPTH_MAX || grows_within(nested, depth + 1)
         }

@@ -1,4 +1,4 @@
-//! Evaluates the comparisons of a transaction, and with them which branches run.
+//! Evaluates a transaction's comparisons to select the branches to run.
 
 use super::key::Span;
 use super::record::Record;
@@ -11,16 +11,16 @@ use std::ops::ControlFlow;
 use storage::Read;
 use storage::Result;
 
-/// Which branch of a transaction runs, and of the transactions within that branch. Decided for all of
-/// them before anything runs: a transaction within compares against the state before its outer one.
-pub(super) struct Chosen<'t> {
+/// The selected branch of a transaction and of its nested transactions. All are selected before anything runs, so a
+/// nested transaction compares against the state before the outer one.
+pub(super) struct Branch<'t> {
     pub(super) succeeded: bool,
     pub(super) operations: &'t [RequestOp],
     /// One for each transaction among `operations`, in order.
-    pub(super) nested: Vec<Chosen<'t>>,
+    pub(super) nested: Vec<Branch<'t>>,
 }
 
-impl<'t> Chosen<'t> {
+impl<'t> Branch<'t> {
     pub(super) fn choose<R: Read>(
         snapshot: &Snapshot<'_, R>,
         request: &'t TxnRequest,
@@ -43,7 +43,7 @@ impl<'t> Chosen<'t> {
                 nested.push(Self::choose(snapshot, request)?);
             }
         }
-        Ok(Chosen {
+        Ok(Branch {
             succeeded,
             operations,
             nested,
@@ -51,8 +51,8 @@ impl<'t> Chosen<'t> {
     }
 }
 
-/// Whether the comparison holds for every key it names. Without any key it is made once against a key
-/// that was never written, except that a value which does not exist compares to nothing.
+/// Whether the comparison holds for every key in its range. If there is none, it is evaluated once against a
+/// never-written key, except that a value comparison then always fails.
 fn holds<R: Read>(snapshot: &Snapshot<'_, R>, compare: &Compare) -> Result<bool> {
     let span = Span::new(&compare.key, &compare.range_end);
     let (mut found, mut holds) = (false, true);
@@ -84,7 +84,7 @@ fn holds<R: Read>(snapshot: &Snapshot<'_, R>, compare: &Compare) -> Result<bool>
 }
 
 fn holds_for(compare: &Compare, record: &Record<'_>) -> bool {
-    // An operand of another kind than the target, or none, counts as zero.
+    // A missing operand, or one whose type differs from the target, counts as zero.
     let operand = compare.target_union.as_ref();
     let ordering = match CompareTarget::try_from(compare.target) {
         Ok(CompareTarget::Version) => record.version.cmp(&match operand {
@@ -114,7 +114,7 @@ fn holds_for(compare: &Compare, record: &Record<'_>) -> bool {
         Ok(CompareResult::NotEqual) => ordering.is_ne(),
         Ok(CompareResult::Greater) => ordering.is_gt(),
         Ok(CompareResult::Less) => ordering.is_lt(),
-        // etcd lets a result it does not know pass.
+        // etcd treats an unknown operator as true.
         Err(_) => true,
     }
 }

@@ -1,13 +1,13 @@
-//! Counts living keys of the newest revision: the whole buckets of the range are summed, the two edges
-//! that cut a bucket are scanned.
+//! Counts live keys at the latest revision: sums the buckets fully inside the range and scans the two partial buckets
+//! at its edges.
 
-use super::counts::{Visit, each_of_page};
+use super::counts::{Visit, visit_page};
 use super::key::Span;
 use super::{COUNT, CURRENT};
 use std::ops::ControlFlow;
 use storage::{Cursor, Order, Read, Result};
 
-/// Living keys of `span`.
+/// Counts the live keys in `span`.
 pub(super) fn count<R: Read>(reader: &R, span: Span<'_>) -> Result<u64> {
     match span {
         Span::Key(key) => Ok(u64::from(reader.exists(CURRENT, key)?)),
@@ -20,7 +20,7 @@ pub(super) fn count<R: Read>(reader: &R, span: Span<'_>) -> Result<u64> {
     }
 }
 
-/// Living keys from where `cursor` (a forward scan of the current family that stops at `end`) stands.
+/// Counts the remaining keys of `cursor`, a forward scan of `CURRENT` that ends at `end`.
 pub(super) fn count_rest<R: Read>(
     reader: &R,
     mut cursor: Cursor<'_>,
@@ -31,10 +31,10 @@ pub(super) fn count_rest<R: Read>(
     };
     let first = first.to_vec();
     let mut total = 0;
-    // The bucket whose end is not seen yet, and the bucket behind the range.
+    // The bucket whose end has not been seen yet, and the first bucket after the range.
     let mut open: Option<(Vec<u8>, u64)> = None;
     let mut next = None;
-    each_from(reader, &first, &mut |start, keys| {
+    visit_buckets_from(reader, &first, &mut |start, keys| {
         if end.is_some_and(|end| start >= end) {
             next = Some(start.to_vec());
             return Ok(ControlFlow::Break(()));
@@ -60,13 +60,13 @@ pub(super) fn count_rest<R: Read>(
     Ok(total + count_until(&mut cursor, None)?)
 }
 
-/// Visits the buckets that start at or behind `first`, in order, until told to stop.
-fn each_from<R: Read>(reader: &R, first: &[u8], visit: &mut impl Visit) -> Result<()> {
-    // The page that `first` falls into starts at or before it.
-    let behind = [first, &[0]].concat();
-    let cursor = reader.scan(COUNT, &[], Some(&behind), Order::Reverse)?;
+/// Visits the buckets that start at or after `first`, in order, until the visitor breaks.
+fn visit_buckets_from<R: Read>(reader: &R, first: &[u8], visit: &mut impl Visit) -> Result<()> {
+    // The page containing `first` starts at or before it.
+    let after = [first, &[0]].concat();
+    let cursor = reader.scan(COUNT, &[], Some(&after), Order::Reverse)?;
     if let Some((start, page)) = cursor.entry() {
-        let flow = each_of_page(start, page, &mut |start, keys| match start < first {
+        let flow = visit_page(start, page, &mut |start, keys| match start < first {
             true => Ok(ControlFlow::Continue(())),
             false => visit(start, keys),
         })?;
@@ -74,9 +74,9 @@ fn each_from<R: Read>(reader: &R, first: &[u8], visit: &mut impl Visit) -> Resul
             return Ok(());
         }
     }
-    let mut cursor = reader.scan(COUNT, &behind, None, Order::Forward)?;
+    let mut cursor = reader.scan(COUNT, &after, None, Order::Forward)?;
     while let Some((start, page)) = cursor.entry() {
-        if each_of_page(start, page, visit)?.is_break() {
+        if visit_page(start, page, visit)?.is_break() {
             break;
         }
         cursor.advance()?;
@@ -84,8 +84,8 @@ fn each_from<R: Read>(reader: &R, first: &[u8], visit: &mut impl Visit) -> Resul
     Ok(())
 }
 
-/// Whether a range that ends at `end` takes in all keys below `next`. One look at the key behind the
-/// end spares the scan of an edge in the common case, a range that ends where keys of its kind end.
+/// Whether a range ending at `end` includes all keys below `next`. One seek past the end avoids scanning an edge bucket
+/// in the common case of a prefix range.
 fn reaches<R: Read>(reader: &R, end: Option<&[u8]>, next: Option<&[u8]>) -> Result<bool> {
     let Some(end) = end else {
         return Ok(true);

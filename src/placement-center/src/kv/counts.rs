@@ -1,11 +1,10 @@
-//! The number of living keys in each bucket of the key space, so that a range can be counted without a walk. Keeps the
-//! buckets up to date and small; `counting` reads them.
+//! Live-key counts per bucket of the key space, so that a range can be counted without a full scan. This module
+//! maintains and splits the buckets; `counting` reads them.
 //!
-//! Buckets lie many to a row (a page), because a row that changes often costs a reader far more than its bytes until
-//! the engine has dropped its old versions. Derived data: the same keys may lie in different buckets on two nodes, and
-//! mean the same.
+//! Several buckets share one row (a page), because a frequently rewritten row is expensive to read until the engine
+//! drops its old versions. This is derived data: bucket boundaries may differ between members.
 
-use super::error::Damaged;
+use super::error::Corruption;
 use super::record::number;
 use super::{COUNT, CURRENT};
 use bytes::{Buf, BufMut};
@@ -15,32 +14,31 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::ControlFlow;
 use storage::{ApplyBatch, Order, Read, Result};
 
-// Tests make do with tiny buckets and pages, so that few keys meet every case.
+// Tests use tiny buckets and pages, so that a few keys cover every case.
 
-/// A bucket beyond this is split by housekeeping. Small, because each edge of a count scans up to one bucket.
+/// Housekeeping splits larger buckets. Kept small because a count scans up to one bucket at each edge.
 const BUCKET_KEYS_MAX: u64 = if cfg!(test) { 4 } else { 64 };
-/// A bucket beyond this is split by the change that filled it: housekeeping has not come round under
-/// load, and counts must not degrade into walks.
+/// Larger buckets are split inline by the write, so that counting stays fast when load starves housekeeping.
 const BUCKET_KEYS_URGENT: u64 = if cfg!(test) { 8 } else { 256 };
-/// About this many keys go into each bucket of a split, so that it has room to grow.
+/// Target bucket size after a split, leaving room to grow.
 const BUCKET_KEYS_SPLIT: u64 = if cfg!(test) { 2 } else { 32 };
-/// A page of more than one bucket beyond this is cut in two. Creating a key writes one page.
+/// A larger page with several buckets is split. Creating a key rewrites one page.
 const PAGE_BYTES_MAX: usize = if cfg!(test) { 32 } else { 1024 };
 
-/// Bytes of a bucket in a page beyond its start, at most: the length of the start and the count.
+/// Maximum per-bucket overhead in a page: the length of its start key and its count.
 const PAGE_ENTRY_BYTES: usize = 20;
 
-/// First byte of a page; another one is damage.
+/// First byte of a page; any other value is corruption.
 const LAYOUT_V1: u8 = 1;
 
-/// The writer's copy of all buckets: a change finds its bucket without touching the store.
+/// The writer's in-memory copy of all buckets, so that a write finds its bucket without reading the store.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
-    /// First key a bucket may hold -> living keys in it. A bucket ends where the next begins.
+    /// Bucket start key -> number of live keys. A bucket ends where the next starts.
     buckets: BTreeMap<Vec<u8>, u64>,
-    /// The buckets that begin a page.
+    /// Start keys of the buckets that begin a page.
     pages: BTreeSet<Vec<u8>>,
-    /// Buckets beyond `BUCKET_KEYS_MAX`.
+    /// Buckets larger than `BUCKET_KEYS_MAX`.
     oversized: BTreeSet<Vec<u8>>,
 }
 
@@ -50,8 +48,8 @@ impl Counts {
         let mut cursor = reader.scan(COUNT, &[], None, Order::Forward)?;
         while let Some((start, page)) = cursor.entry() {
             counts.pages.insert(start.to_vec());
-            let _ = each_of_page(start, page, &mut |start, keys| {
-                counts.remember(start.to_vec(), keys);
+            let _ = visit_page(start, page, &mut |start, keys| {
+                counts.set_count(start.to_vec(), keys);
                 Ok(ControlFlow::Continue(()))
             })?;
             cursor.advance()?;
@@ -64,7 +62,7 @@ impl Counts {
         &self.buckets
     }
 
-    /// Living keys in all buckets; `None` when the rows are damaged and name more than there can be.
+    /// Total number of live keys; `None` on overflow, which means the rows are corrupt.
     pub(super) fn total(&self) -> Option<u64> {
         let mut counted = self.buckets.values();
         counted.try_fold(0_u64, |sum, keys| sum.checked_add(*keys))
@@ -74,7 +72,7 @@ impl Counts {
     pub(super) fn created(&mut self, batch: &mut ApplyBatch<'_>, key: &[u8]) -> Result<()> {
         let (start, keys) = self.bucket(key);
         let keys = keys + 1;
-        self.remember(start.clone(), keys);
+        self.set_count(start.clone(), keys);
         if keys > BUCKET_KEYS_URGENT {
             return self.split(batch, &start);
         }
@@ -82,7 +80,7 @@ impl Counts {
         Ok(())
     }
 
-    /// Counts keys, in ascending order, that the batch just deleted.
+    /// Subtracts keys that the batch just deleted. They must be in ascending order.
     pub(super) fn deleted<'k>(
         &mut self,
         batch: &mut ApplyBatch<'_>,
@@ -90,23 +88,23 @@ impl Counts {
     ) -> Result<()> {
         let mut keys = keys.peekable();
         while let Some(first) = keys.next() {
-            let (start, held) = self.bucket(first);
+            let (start, count) = self.bucket(first);
             let end = self.end(&start);
-            let mut gone = 1;
+            let mut removed = 1;
             while keys
                 .next_if(|key| end.as_deref().is_none_or(|end| *key < end))
                 .is_some()
             {
-                gone += 1;
+                removed += 1;
             }
-            let left = held.checked_sub(gone).ok_or(Damaged {
+            let remaining = count.checked_sub(removed).ok_or(Corruption {
                 family: COUNT,
                 reason: "a bucket held fewer keys than were deleted",
             })?;
-            if left == 0 && !start.is_empty() {
+            if remaining == 0 && !start.is_empty() {
                 self.drop_bucket(batch, &start);
             } else {
-                self.remember(start.clone(), left);
+                self.set_count(start.clone(), remaining);
                 self.save(batch, &start);
             }
         }
@@ -122,9 +120,9 @@ impl Counts {
     }
 
     fn split(&mut self, batch: &mut ApplyBatch<'_>, start: &[u8]) -> Result<()> {
-        let held = self.buckets.get(start).copied().unwrap_or(0);
-        let pieces = (held / BUCKET_KEYS_SPLIT).max(2);
-        let size = held.div_ceil(pieces).max(1);
+        let count = self.buckets.get(start).copied().unwrap_or(0);
+        let pieces = (count / BUCKET_KEYS_SPLIT).max(2);
+        let size = count.div_ceil(pieces).max(1);
         let mut starts = vec![(start.to_vec(), 0)];
         let end = self.end(start);
         let mut cursor = batch.scan(CURRENT, start, end.as_deref(), Order::Forward)?;
@@ -138,33 +136,32 @@ impl Counts {
             cursor.advance()?;
         }
         drop(cursor);
-        if starts.iter().map(|(_, keys)| keys).sum::<u64>() != held {
-            return Err(Damaged {
+        if starts.iter().map(|(_, keys)| keys).sum::<u64>() != count {
+            return Err(Corruption {
                 family: COUNT,
-                reason: "a bucket does not hold the keys it counts",
+                reason: "bucket count does not match its keys",
             }
             .into());
         }
         for (start, keys) in &starts {
-            self.remember(start.clone(), *keys);
+            self.set_count(start.clone(), *keys);
         }
         self.save(batch, start);
         Ok(())
     }
 
-    /// Removes an empty bucket: its part of the key space belongs to the bucket before it. The first
-    /// bucket has none before it, and stays.
+    /// Removes an empty bucket, merging its key range into the previous one. The first bucket is never removed.
     fn drop_bucket(&mut self, batch: &mut ApplyBatch<'_>, start: &[u8]) {
         self.buckets.remove(start);
         self.oversized.remove(start);
         if self.pages.remove(start) {
-            // What is left of the page joins the page before it.
+            // The rest of the page merges into the previous page.
             batch.delete(COUNT, start);
         }
         self.save(batch, start);
     }
 
-    /// Writes the page that `key` belongs to, cut until its pieces are small enough.
+    /// Writes the page containing `key`, splitting it as needed.
     fn save(&mut self, batch: &mut ApplyBatch<'_>, key: &[u8]) {
         let start = last_up_to(&self.pages, key).cloned().unwrap_or_default();
         self.pages.insert(start.clone());
@@ -195,7 +192,7 @@ impl Counts {
         batch.put(COUNT, &page, &out);
     }
 
-    /// Start and keys of the bucket that `key` belongs to; the first bucket exists from the first key on.
+    /// Start key and count of the bucket containing `key`. The first bucket is created with the first key.
     fn bucket(&self, key: &[u8]) -> (Vec<u8>, u64) {
         let found = self
             .buckets
@@ -211,7 +208,7 @@ impl Counts {
             .map(|(next, _)| next.clone())
     }
 
-    fn remember(&mut self, start: Vec<u8>, keys: u64) {
+    fn set_count(&mut self, start: Vec<u8>, keys: u64) {
         if keys > BUCKET_KEYS_MAX {
             self.oversized.insert(start.clone());
         } else {
@@ -227,23 +224,23 @@ fn last_up_to<'s>(starts: &'s BTreeSet<Vec<u8>>, key: &[u8]) -> Option<&'s Vec<u
         .next_back()
 }
 
-/// What is called for each bucket, with its start and its keys.
+/// Bucket visitor, called with the start key and the count.
 pub(super) trait Visit: FnMut(&[u8], u64) -> Result<ControlFlow<()>> {}
 impl<F: FnMut(&[u8], u64) -> Result<ControlFlow<()>>> Visit for F {}
 
-/// Visits the buckets of one page: the first starts where the page does.
-pub(super) fn each_of_page(
+/// Visits the buckets of one page. The first bucket starts at the page's key.
+pub(super) fn visit_page(
     start: &[u8],
     page: &[u8],
     visit: &mut impl Visit,
 ) -> Result<ControlFlow<()>> {
-    let damaged = |reason| Damaged {
+    let corrupt = |reason| Corruption {
         family: COUNT,
         reason,
     };
     let mut rest = page;
     if rest.try_get_u8() != Ok(LAYOUT_V1) {
-        return Err(damaged("unknown record layout").into());
+        return Err(corrupt("unknown record layout").into());
     }
     let mut start = start;
     loop {
@@ -258,6 +255,6 @@ pub(super) fn each_of_page(
         let split = usize::try_from(length)
             .ok()
             .and_then(|length| rest.split_at_checked(length));
-        (start, rest) = split.ok_or_else(|| damaged("the start of a bucket is cut off"))?;
+        (start, rest) = split.ok_or_else(|| corrupt("truncated bucket start key"))?;
     }
 }

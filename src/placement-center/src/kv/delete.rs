@@ -1,12 +1,12 @@
-//! Deletes keys. What they held stays readable in the history, and there may be more of it than memory takes. So a
-//! delete goes in steps, and a step that is full copies the values ahead of the change itself: as long as a key lives,
-//! nobody looks for its newest version in the history.
+//! Key deletion. Deleted values stay readable in the history and may not fit in memory, so a delete proceeds in steps,
+//! and a full step writes its values to the history ahead of the batch. This is safe because readers never look in the
+//! history for the latest version of a live key.
 
-use super::event::Changed;
+use super::event::NewEvent;
 use super::key::{Span, history_key};
 use super::record::{Change, Record, TOMBSTONE, version_bytes};
 use super::select::memory_of;
-use super::snapshot::Found;
+use super::snapshot::OwnedRecord;
 use super::write::{Writer, key_value};
 use super::{CURRENT, HISTORY};
 use bytes::Bytes;
@@ -14,18 +14,18 @@ use protocol::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse};
 use std::ops::ControlFlow;
 use storage::Result;
 
-/// Memory of the keys and values of one step. (Little in tests, so that small deletes have many steps.)
+/// Memory limit for the keys and values of one step. Small in tests, to force many steps.
 const STEP_BYTES_MAX: usize = if cfg!(test) { 512 } else { 4 << 20 };
 
-/// Living keys that are deleted together, in order.
+/// Live keys that are deleted together, in order.
 #[derive(Default)]
 struct Step {
-    keys: Vec<(Bytes, Found)>,
+    keys: Vec<(Bytes, OwnedRecord)>,
     bytes: usize,
 }
 
 impl Step {
-    fn add(&mut self, key: Bytes, found: Found) {
+    fn add(&mut self, key: Bytes, found: OwnedRecord) {
         self.bytes += memory_of(&key, found.encoded());
         self.keys.push((key, found));
     }
@@ -34,7 +34,7 @@ impl Step {
         self.bytes >= STEP_BYTES_MAX
     }
 
-    /// Where the next step begins; `None` when this one had room for more keys.
+    /// Start key of the next step; `None` if this step is not full.
     fn rest(&self) -> Option<Bytes> {
         let (last, _) = self.keys.last().filter(|_| self.is_full())?;
         Some([&last[..], &[0]].concat().into())
@@ -42,7 +42,7 @@ impl Step {
 }
 
 impl Writer<'_, '_> {
-    /// Deletes the living keys that `request` names.
+    /// Deletes the live keys in the requested range.
     pub(super) fn delete_range(
         &mut self,
         request: &DeleteRangeRequest,
@@ -50,7 +50,7 @@ impl Writer<'_, '_> {
         let (mut deleted, mut prev_kvs) = (0_usize, Vec::new());
         let mut from = request.key.clone();
         loop {
-            let step = self.doomed(Span::new(&from, &request.range_end))?;
+            let step = self.collect_step(Span::new(&from, &request.range_end))?;
             self.remove(&step)?;
             deleted += step.keys.len();
             let rest = step.rest().filter(|_| !request.range_end.is_empty());
@@ -71,7 +71,7 @@ impl Writer<'_, '_> {
         })
     }
 
-    /// Deletes keys by name, in the order given; those that do not live are passed over.
+    /// Deletes the given keys in order, skipping those that do not exist.
     pub(super) fn delete_keys(&mut self, keys: &[Bytes]) -> Result<()> {
         let mut step = Step::default();
         for key in keys {
@@ -85,8 +85,8 @@ impl Writer<'_, '_> {
         self.remove(&step)
     }
 
-    /// The living keys of `span`, as many as one step takes.
-    fn doomed(&self, span: Span<'_>) -> Result<Step> {
+    /// Collects live keys of `span`, up to the size of one step.
+    fn collect_step(&self, span: Span<'_>) -> Result<Step> {
         let mut step = Step::default();
         if let Span::Key(key) = span {
             if let Some(found) = self.newest(key)? {
@@ -99,7 +99,7 @@ impl Writer<'_, '_> {
             span,
             snapshot.revision,
             &mut |key: &[u8], record: &Record<'_>| {
-                step.add(Bytes::copy_from_slice(key), Found::of(record));
+                step.add(Bytes::copy_from_slice(key), OwnedRecord::of(record));
                 match step.is_full() {
                     true => ControlFlow::Break(()),
                     false => ControlFlow::Continue(()),
@@ -109,7 +109,7 @@ impl Writer<'_, '_> {
         Ok(step)
     }
 
-    /// Deletes living keys.
+    /// Deletes the keys of one step.
     fn remove(&mut self, step: &Step) -> Result<()> {
         if step.is_full() {
             self.copy_ahead(step)?;
@@ -122,15 +122,15 @@ impl Writer<'_, '_> {
                 false => self.retire(key, found, &old),
             };
             self.batch.delete(CURRENT, key);
-            self.store.warm.deleted(key);
+            self.store.cache.remove(key);
             history_key(key, self.next.main, &mut self.store.scratch.key);
             let tombstone = Bytes::from_static(&TOMBSTONE);
             self.batch
                 .put_shared(HISTORY, &self.store.scratch.key, tombstone);
             self.store.meta.logical_bytes += version_bytes(key.len(), 0);
             self.store.meta.keys -= 1;
-            if self.store.events.is_on() {
-                self.store.events.add(Changed {
+            if self.store.events.is_enabled() {
+                self.store.events.add(NewEvent {
                     key,
                     revision: self.next.main,
                     version: None,
@@ -147,21 +147,21 @@ impl Writer<'_, '_> {
         self.store.counts.deleted(self.batch, keys)
     }
 
-    /// Copies the versions of a step to the history at once, so that the batch need not keep them. Only committed ones:
-    /// a crash may lose the batch and keep the copies.
+    /// Writes a step's versions to the history immediately, so that the batch need not hold them. Only committed
+    /// versions qualify, because a crash may lose the batch but keep these copies.
     fn copy_ahead(&mut self, step: &Step) -> Result<()> {
         let mut copies: Vec<(Bytes, Bytes)> = Vec::with_capacity(step.keys.len());
         for (key, found) in &step.keys {
             if self.is_committed(key) {
-                let mut place = Vec::new();
-                history_key(key, found.record()?.mod_revision, &mut place);
-                copies.push((place.into(), found.shared()));
+                let mut row_key = Vec::new();
+                history_key(key, found.record()?.mod_revision, &mut row_key);
+                copies.push((row_key.into(), found.shared()));
             }
         }
         self.batch.put_ahead(HISTORY, &copies)
     }
 
-    /// Whether the newest version of a living key was there before this batch.
+    /// Whether the latest version of a live key predates this batch.
     fn is_committed(&self, key: &[u8]) -> bool {
         !self.batch.touches(CURRENT, key)
     }

@@ -1,41 +1,40 @@
-//! What goes wrong below the store: bytes on disk that nobody wrote, and how a reader learns of it.
-//! Never a client's doing.
+//! Read errors, including on-disk corruption, which a client can never cause.
 
 use super::Refusal;
 use storage::Family;
 
-/// Bytes in the store that no version of this program wrote.
+/// Stored bytes that no version of this program could have written.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 #[error("{reason}, in {}", family.0)]
-pub(super) struct Damaged {
-    /// Where the record is.
+pub(super) struct Corruption {
+    /// The column family of the record.
     pub(super) family: Family,
     /// What is wrong with it.
     pub(super) reason: &'static str,
 }
 
-impl From<Damaged> for storage::Error {
-    fn from(damaged: Damaged) -> Self {
-        storage::Error::Corrupt(damaged.to_string())
+impl From<Corruption> for storage::Error {
+    fn from(corrupt: Corruption) -> Self {
+        storage::Error::Corrupt(corrupt.to_string())
     }
 }
 
-/// Why a read gave no result.
+/// Why a read failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadFailure {
-    /// The request is at fault.
+    /// The request is invalid.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// The answer would take more memory than it may.
-    #[error("the answer is too long")]
+    /// The response would exceed its memory limit.
+    #[error("the response is too large")]
     TooLong,
-    /// The storage engine failed, or answered with nonsense.
+    /// The storage engine failed or returned corrupt data.
     #[error("read the key-value store")]
     Storage(#[from] storage::Error),
 }
 
-impl From<Damaged> for ReadFailure {
-    fn from(damaged: Damaged) -> Self {
-        ReadFailure::Storage(damaged.into())
+impl From<Corruption> for ReadFailure {
+    fn from(corrupt: Corruption) -> Self {
+        ReadFailure::Storage(corrupt.into())
     }
 }

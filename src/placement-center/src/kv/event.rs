@@ -1,5 +1,4 @@
-//! Changes of keys as those who watch them see them. An event is encoded once for all of them, by whoever
-//! needs it first.
+//! Watch events. Each event is encoded lazily, once, and shared by all watchers.
 
 use super::CURRENT;
 use super::record::Record;
@@ -9,12 +8,11 @@ use protocol::mvccpb::event::EventType;
 use protocol::mvccpb::{self, KeyValue};
 use std::sync::{Arc, OnceLock};
 
-/// What an event takes beside its bytes: the structures around them.
+/// Estimated per-event memory overhead.
 const EVENT_OVERHEAD_BYTES: usize = 200;
-/// Copies of its bytes that an event may come to hold: as it is stored, and encoded without and with the
-/// version before it.
+/// Maximum number of copies an event holds: the stored form, and the encodings with and without the previous version.
 const COPIES_MAX: usize = 3;
-/// Memory of the events of one revision that are kept for those who watch. They read a larger one from the store.
+/// Memory limit for the buffered events of one revision. Watchers read larger revisions from the store.
 const KEPT_BYTES_MAX: usize = 32 << 20;
 
 /// One change of one key.
@@ -22,15 +20,15 @@ const KEPT_BYTES_MAX: usize = 32 << 20;
 pub struct Event {
     key: Bytes,
     revision: i64,
-    /// The new version as it is stored, checked when the event was made; `None` when the key was deleted.
+    /// The new version in stored form, already validated; `None` for a delete.
     version: Option<Bytes>,
-    /// The version before it, likewise.
+    /// The previous version, in the same form.
     previous: Option<Bytes>,
     encoded: OnceLock<Bytes>,
     encoded_with_previous: OnceLock<Bytes>,
 }
 
-/// The changes of one revision, in their order; at least one.
+/// The events of one revision, in order. Never empty.
 #[derive(Debug)]
 pub struct Revision {
     number: i64,
@@ -54,7 +52,7 @@ impl Event {
         self.version.is_none()
     }
 
-    /// The encoded `mvccpb.Event`, with the version before the change or without.
+    /// The encoded `mvccpb.Event`, optionally with the previous version.
     pub fn encoded(&self, with_previous: bool) -> Bytes {
         let slot = match with_previous && self.previous.is_some() {
             true => &self.encoded_with_previous,
@@ -64,7 +62,7 @@ impl Event {
         slot.get_or_init(encode).clone()
     }
 
-    /// The event as a message; values share the memory of the event.
+    /// Builds the proto message. Values share the event's memory.
     pub fn to_message(&self, with_previous: bool) -> mvccpb::Event {
         let (kind, kv) = match &self.version {
             #[cfg(feature = "mutants")]
@@ -78,12 +76,12 @@ impl Event {
             }
             Some(version) => (EventType::Put, self.key_value(version)),
             None => {
-                let gone = KeyValue {
+                let deleted = KeyValue {
                     key: self.key.clone(),
                     mod_revision: self.revision,
                     ..KeyValue::default()
                 };
-                (EventType::Delete, gone)
+                (EventType::Delete, deleted)
             }
         };
         let previous = self.previous.as_ref().filter(|_| with_previous);
@@ -109,22 +107,22 @@ impl Event {
 }
 
 impl Revision {
-    /// The revision.
+    /// The revision number.
     pub fn number(&self) -> i64 {
         self.number
     }
 
-    /// Its changes, in order.
+    /// The events, in order.
     pub fn events(&self) -> &[Event] {
         &self.events
     }
 
-    /// Memory that it keeps, rounded up.
+    /// Upper estimate of the memory held.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Its changes, each as if it were all of the revision: for a planted bug.
+    /// Splits the revision into one per event. Used only by a mutant.
     #[cfg(feature = "mutants")]
     pub fn parts(&self) -> Vec<Arc<Revision>> {
         let parts = self.events.iter().map(|event| {
@@ -146,22 +144,22 @@ impl Revision {
     }
 }
 
-/// Gathers the events of one revision after the other.
+/// Collects events, one revision at a time.
 #[derive(Debug)]
 pub(super) struct Collector {
-    is_on: bool,
-    /// A revision beyond this is left out.
+    is_enabled: bool,
+    /// Larger revisions are dropped.
     bytes_max: usize,
     open: Vec<Event>,
     open_bytes: usize,
     done: Vec<Arc<Revision>>,
 }
 
-/// One that gathers nothing yet, and then what is worth its memory.
+/// Starts disabled, with the standard memory limit.
 impl Default for Collector {
     fn default() -> Collector {
         Collector {
-            is_on: false,
+            is_enabled: false,
             bytes_max: KEPT_BYTES_MAX,
             open: Vec::new(),
             open_bytes: 0,
@@ -170,8 +168,8 @@ impl Default for Collector {
     }
 }
 
-/// A change, for the collector. Both versions must have been decoded, or come from the encoder.
-pub(super) struct Changed<'a> {
+/// Input to the collector. Both versions must already be validated or freshly encoded.
+pub(super) struct NewEvent<'a> {
     pub(super) key: &'a [u8],
     pub(super) revision: i64,
     /// `None` when the key was deleted.
@@ -180,26 +178,26 @@ pub(super) struct Changed<'a> {
 }
 
 impl Collector {
-    /// One that gathers everything.
-    pub(super) fn gathering() -> Collector {
+    /// An enabled collector without a memory limit.
+    pub(super) fn unbounded() -> Collector {
         Collector {
-            is_on: true,
+            is_enabled: true,
             bytes_max: usize::MAX,
             ..Collector::default()
         }
     }
 
-    /// Whether another event is gathered; asked before anything is copied for one.
-    pub(super) fn is_on(&self) -> bool {
-        self.is_on && self.open_bytes <= self.bytes_max
+    /// Whether the next event would be kept. Check before copying anything for it.
+    pub(super) fn is_enabled(&self) -> bool {
+        self.is_enabled && self.open_bytes <= self.bytes_max
     }
 
-    /// Begins to gather, or ceases to. Between revisions alone, or one would be gathered by half.
-    pub(super) fn switch(&mut self, is_on: bool) {
-        self.is_on = is_on;
+    /// Enables or disables collection. Call only between revisions, or one would be incomplete.
+    pub(super) fn set_enabled(&mut self, is_enabled: bool) {
+        self.is_enabled = is_enabled;
     }
 
-    pub(super) fn add(&mut self, changed: Changed<'_>) {
+    pub(super) fn add(&mut self, changed: NewEvent<'_>) {
         let event = Event {
             key: Bytes::copy_from_slice(changed.key),
             revision: changed.revision,
@@ -215,7 +213,7 @@ impl Collector {
         }
     }
 
-    /// Ends a revision. One that gathered nothing, or too much, is left out.
+    /// Ends a revision. An empty or oversized one is dropped.
     pub(super) fn close(&mut self, number: i64) {
         let bytes = std::mem::take(&mut self.open_bytes);
         if self.open.is_empty() {
@@ -229,12 +227,12 @@ impl Collector {
         }));
     }
 
-    /// Bytes of the revision that is being gathered.
+    /// Size of the revision being collected.
     pub(super) fn open_bytes(&self) -> usize {
         self.open_bytes
     }
 
-    /// The revisions that ended since the last call.
+    /// Takes the revisions completed since the last call.
     pub(super) fn take(&mut self) -> Vec<Arc<Revision>> {
         std::mem::take(&mut self.done)
     }

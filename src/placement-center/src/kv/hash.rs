@@ -1,12 +1,12 @@
-//! etcd's hash over the keys and their history: equal to that of any etcd, and of any other member, with the
-//! same history, whatever lies where on the disk.
+//! etcd's hash of the key history. It is equal on any member or etcd server with the same history, regardless of disk
+//! layout.
 //!
-//! It is the CRC-32C over the name of etcd's bucket and then, in the order of changes, each change's place (its
-//! key in that bucket) and what it made of the key. Of the changes up to the compacted revision only those count
-//! that still show at the revision asked for; where none does, etcd counts those that the compaction kept.
+//! It is the CRC-32C of etcd's bucket name followed, in revision order, by each change's bucket key and resulting
+//! key-value. Changes up to the compacted revision count only if they are still visible at the requested revision. If
+//! no key is live there, etcd counts the changes that the compaction kept.
 
 use super::REVISION;
-use super::error::{Damaged, ReadFailure};
+use super::error::{Corruption, ReadFailure};
 use super::key::{Position, Span};
 use super::record::{Change, Record};
 use super::snapshot::Snapshot;
@@ -19,30 +19,30 @@ use storage::{Order, Read, Result};
 /// Name of the bucket in which etcd keeps its keys.
 const BUCKET: &[u8] = b"key";
 
-/// Rows between two looks whether anybody still wants the hash.
-const ROWS_BETWEEN_LOOKS: u32 = 1024;
+/// Rows between two cancellation checks.
+const CANCEL_CHECK_ROWS: u32 = 1024;
 
-/// A hash and what it stands for.
+/// A history hash and the revisions it covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryHash {
     /// The hash.
     pub hash: u32,
-    /// The changes up to this revision are in it.
+    /// The last revision included.
     pub hashed_revision: i64,
-    /// The compacted revision, which is part of what is hashed; -1 before the first compaction.
+    /// The compacted revision, which affects the hash; -1 before the first compaction.
     pub compacted_revision: i64,
-    /// Revision of the newest change.
+    /// The latest revision.
     pub revision: i64,
 }
 
-/// Hashes the changes up to `revision`, 0 being the newest; `None` when `go_on` said no.
+/// Hashes the changes up to `revision` (0: latest); `None` if `keep_going` returned false.
 pub(super) fn hash<R: Read>(
     snapshot: &Snapshot<'_, R>,
     revision: i64,
-    go_on: impl Fn() -> bool,
+    keep_going: impl Fn() -> bool,
 ) -> std::result::Result<Option<HistoryHash>, ReadFailure> {
     let at = snapshot.resolve(revision)?;
-    let kept_at = match lives_anything(snapshot, at)? {
+    let kept_at = match has_live_keys(snapshot, at)? {
         true => at,
         false => snapshot.compacted,
     };
@@ -58,14 +58,14 @@ pub(super) fn hash<R: Read>(
     let mut number = 0_u32;
     while let Some((key, row)) = rows.entry() {
         number = number.wrapping_add(1);
-        if number.is_multiple_of(ROWS_BETWEEN_LOOKS) && !go_on() {
+        if number.is_multiple_of(CANCEL_CHECK_ROWS) && !keep_going() {
             return Ok(None);
         }
         let (position, change) = (Position::decode(key)?, Change::decode(row)?);
-        if let Some(made) = made(snapshot, position, &change, kept_at)? {
-            hash = crc32c::crc32c_append(hash, &place(position, change.is_tombstone));
+        if let Some(kv) = hashed_value(snapshot, position, &change, kept_at)? {
+            hash = crc32c::crc32c_append(hash, &bucket_key(position, change.is_tombstone));
             encoded.clear();
-            made.encode_raw(&mut encoded);
+            kv.encode_raw(&mut encoded);
             hash = crc32c::crc32c_append(hash, &encoded);
         }
         rows.advance()?;
@@ -78,21 +78,21 @@ pub(super) fn hash<R: Read>(
     }))
 }
 
-fn lives_anything<R: Read>(snapshot: &Snapshot<'_, R>, at: i64) -> Result<bool> {
+fn has_live_keys<R: Read>(snapshot: &Snapshot<'_, R>, at: i64) -> Result<bool> {
     let all = Span::Range {
         start: &[],
         end: None,
     };
-    let mut lives = false;
+    let mut found = false;
     snapshot.walk(all, at, &mut |_: &[u8], _: &Record<'_>| {
-        lives = true;
+        found = true;
         ControlFlow::Break(())
     })?;
-    Ok(lives)
+    Ok(found)
 }
 
-/// What a change made of its key, as etcd stores it; `None` when it does not count.
-fn made<R: Read>(
+/// The key-value that etcd stores for a change; `None` if it is excluded from the hash.
+fn hashed_value<R: Read>(
     snapshot: &Snapshot<'_, R>,
     position: Position,
     change: &Change<'_>,
@@ -116,24 +116,24 @@ fn made<R: Read>(
         Some(found) if found.record()?.position() == position => found,
         _ if is_compacted => return Ok(None),
         _ => {
-            let reason = "a change without the version it made";
+            let reason = "a change has no version";
             let family = REVISION;
-            return Err(Damaged { family, reason }.into());
+            return Err(Corruption { family, reason }.into());
         }
     };
     Ok(Some(found.record()?.to_key_value(key, found.value()?)))
 }
 
 /// The key of a change in etcd's bucket.
-fn place(position: Position, is_tombstone: bool) -> Vec<u8> {
-    let mut place = Vec::with_capacity(18);
-    place.extend_from_slice(&position.main.to_be_bytes());
-    place.push(b'_');
-    place.extend_from_slice(&position.sub.to_be_bytes());
+fn bucket_key(position: Position, is_tombstone: bool) -> Vec<u8> {
+    let mut key = Vec::with_capacity(18);
+    key.extend_from_slice(&position.main.to_be_bytes());
+    key.push(b'_');
+    key.extend_from_slice(&position.sub.to_be_bytes());
     if is_tombstone {
-        place.push(b't');
+        key.push(b't');
     }
-    place
+    key
 }
 
 #[cfg(test)]

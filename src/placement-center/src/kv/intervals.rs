@@ -1,5 +1,5 @@
-//! The rule that one transaction changes a key at most once. The history family relies on it: it has
-//! room for one version of a key per revision.
+//! Enforces that a transaction changes each key at most once. `HISTORY` depends on this, because it holds one version
+//! per key and revision.
 
 use super::Refusal;
 use super::key::Span;
@@ -8,16 +8,15 @@ use protocol::etcdserverpb::request_op::Request;
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
-/// What one list of operations may change.
+/// The keys that a list of operations may change.
 #[derive(Default)]
 struct Changes<'a> {
     puts: BTreeSet<&'a [u8]>,
     deletes: Vec<Span<'a>>,
 }
 
-/// Refuses a list of operations in which a key could be put twice, or be put and deleted. Deleting
-/// twice is harmless: the second finds nothing. The two branches of a transaction within may name the
-/// same keys, since only one of them runs. The list must have passed the checks on depth.
+/// Rejects operations that could put a key twice, or both put and delete it. Deleting twice is harmless. The two
+/// branches of a nested transaction may overlap, since only one runs. The nesting depth must already be validated.
 pub(super) fn check(operations: &[RequestOp]) -> Result<(), Refusal> {
     changes(operations).map(|_| ())
 }
@@ -53,10 +52,10 @@ fn changes(operations: &[RequestOp]) -> Result<Changes<'_>, Refusal> {
 }
 
 impl<'a> Changes<'a> {
-    /// Takes in changes that happen beside the ones held.
+    /// Merges the changes of a sibling operation, failing on a conflict.
     fn add(&mut self, other: Changes<'a>) -> Result<(), Refusal> {
         let twice = other.puts.iter().any(|key| self.puts.contains(key));
-        if twice || hits(&self.deletes, &other.puts) || hits(&other.deletes, &self.puts) {
+        if twice || overlaps(&self.deletes, &other.puts) || overlaps(&other.deletes, &self.puts) {
             return Err(Refusal::DuplicateKey);
         }
         self.puts.extend(other.puts);
@@ -65,7 +64,7 @@ impl<'a> Changes<'a> {
     }
 }
 
-fn hits(deletes: &[Span<'_>], puts: &BTreeSet<&[u8]>) -> bool {
+fn overlaps(deletes: &[Span<'_>], puts: &BTreeSet<&[u8]>) -> bool {
     deletes.iter().any(|span| match *span {
         Span::Key(key) => puts.contains(key),
         _ if span.is_empty() => false,

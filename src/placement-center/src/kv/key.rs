@@ -1,10 +1,9 @@
-//! Shapes of keys: ranges as clients name them, and the keys of the history and revision families.
-//! Knows the order of bytes, not what is stored under them.
+//! Key formats: client key ranges, and the row keys of the `HISTORY` and `REVISION` column families.
 
-use super::error::Damaged;
+use super::error::Corruption;
 use super::{HISTORY, REVISION};
 
-/// The keys a request names: from `start` on, below `end` (`None`: without end).
+/// The keys a request targets: one key, or `start..end` (`None`: unbounded).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Span<'a> {
     Key(&'a [u8]),
@@ -15,7 +14,7 @@ pub(super) enum Span<'a> {
 }
 
 impl<'a> Span<'a> {
-    /// Reads the wire form: no `range_end` is the single key, one zero byte is no end at all.
+    /// Parses the wire form: an empty `range_end` means the single key, and a single zero byte means unbounded.
     pub(super) fn new(key: &'a [u8], range_end: &'a [u8]) -> Self {
         match range_end {
             [] => Span::Key(key),
@@ -37,8 +36,8 @@ impl<'a> Span<'a> {
         }
     }
 
-    /// Whether both can hold one key.
-    pub(super) fn meets(&self, other: &Span<'_>) -> bool {
+    /// Whether the two spans may share a key.
+    pub(super) fn overlaps(&self, other: &Span<'_>) -> bool {
         match (*self, *other) {
             (Span::Key(key), other) => other.contains(key),
             (own, Span::Key(key)) => own.contains(key),
@@ -55,14 +54,13 @@ impl<'a> Span<'a> {
         }
     }
 
-    /// An inverted range holds nothing.
+    /// An inverted range is empty.
     pub(super) fn is_empty(&self) -> bool {
         matches!(self, Span::Range { start, end: Some(end) } if start >= end)
     }
 }
 
-/// Where a change stands in the one order of all changes: the revision, and the index of the change
-/// within the transaction that made the revision.
+/// A change's position in the total order: its revision and its index within that revision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Position {
     pub(super) main: i64,
@@ -70,7 +68,7 @@ pub(super) struct Position {
 }
 
 impl Position {
-    /// Key in the revision family; big-endian, so that rows lie in the order of changes.
+    /// Row key in `REVISION`. Big-endian, so that rows sort in change order.
     pub(super) fn encode(self) -> [u8; 16] {
         let mut key = [0; 16];
         key[..8].copy_from_slice(&self.main.to_be_bytes());
@@ -78,12 +76,12 @@ impl Position {
         key
     }
 
-    pub(super) fn decode(key: &[u8]) -> Result<Self, Damaged> {
+    pub(super) fn decode(key: &[u8]) -> Result<Self, Corruption> {
         let parts = key
             .split_first_chunk::<8>()
             .and_then(|(main, rest)| Some((main, rest.first_chunk::<8>()?, rest.len())));
         let Some((main, sub, 8)) = parts else {
-            return Err(Damaged {
+            return Err(Corruption {
                 family: REVISION,
                 reason: "the key is not 16 bytes",
             });
@@ -93,7 +91,7 @@ impl Position {
             sub: i64::from_be_bytes(*sub),
         };
         if position.main < 0 || position.sub < 0 {
-            return Err(Damaged {
+            return Err(Corruption {
                 family: REVISION,
                 reason: "the revision is negative",
             });
@@ -102,9 +100,9 @@ impl Position {
     }
 }
 
-/// Ends an escaped user key. Sorts below an escaped zero byte, so that a key sorts before its extensions.
+/// Terminates an escaped user key. Sorts below an escaped zero byte, so a key sorts before its extensions.
 const END: [u8; 2] = [0x00, 0x00];
-/// Stands for a zero byte inside a user key.
+/// Escape for a zero byte inside a user key.
 const ESCAPED_ZERO: [u8; 2] = [0x00, 0xFF];
 /// Sorts after every version of a key and before every version of the next key.
 const AFTER: [u8; 2] = [0x00, 0x01];
@@ -115,13 +113,13 @@ pub(super) fn history_prefix(user_key: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(&END);
 }
 
-/// Key in the history family: newest version of a user key first.
+/// Row key in `HISTORY`. The versions of a user key sort newest first.
 pub(super) fn history_key(user_key: &[u8], revision: i64, out: &mut Vec<u8>) {
     history_prefix(user_key, out);
     out.extend_from_slice(&(!revision).to_be_bytes());
 }
 
-/// The position right behind every version of `user_key`.
+/// The first position after all versions of `user_key`.
 pub(super) fn history_after(user_key: &[u8], out: &mut Vec<u8>) {
     escape(user_key, out);
     out.extend_from_slice(&AFTER);
@@ -139,9 +137,9 @@ fn escape(user_key: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(rest);
 }
 
-/// Splits a history key: the user key goes to `user_key`, the revision is returned.
-pub(super) fn split_history_key(key: &[u8], user_key: &mut Vec<u8>) -> Result<i64, Damaged> {
-    let damaged = |reason| Damaged {
+/// Splits a history key, writing the user key to `user_key` and returning the revision.
+pub(super) fn split_history_key(key: &[u8], user_key: &mut Vec<u8>) -> Result<i64, Corruption> {
+    let corrupt = |reason| Corruption {
         family: HISTORY,
         reason,
     };
@@ -151,26 +149,26 @@ pub(super) fn split_history_key(key: &[u8], user_key: &mut Vec<u8>) -> Result<i6
         let zero = rest
             .iter()
             .position(|byte| *byte == 0)
-            .ok_or_else(|| damaged("the key has no end mark"))?;
+            .ok_or_else(|| corrupt("the key has no terminator"))?;
         user_key.extend_from_slice(&rest[..zero]);
         let mark = rest
             .get(zero..zero + 2)
-            .ok_or_else(|| damaged("the key has no end mark"))?;
+            .ok_or_else(|| corrupt("the key has no terminator"))?;
         rest = &rest[zero + 2..];
         if mark == END {
             break;
         }
         if mark != ESCAPED_ZERO {
-            return Err(damaged("the key has an unknown escape"));
+            return Err(corrupt("the key has an unknown escape"));
         }
         user_key.push(0);
     }
     let inverted: [u8; 8] = rest
         .try_into()
-        .map_err(|_| damaged("the key does not end in a revision"))?;
+        .map_err(|_| corrupt("the key does not end in a revision"))?;
     let revision = !i64::from_be_bytes(inverted);
     if revision < 0 {
-        return Err(damaged("the revision is negative"));
+        return Err(corrupt("the revision is negative"));
     }
     Ok(revision)
 }

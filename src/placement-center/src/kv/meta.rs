@@ -1,7 +1,7 @@
-//! The counters of the store: one record, written in the batch of the change that moved them.
+//! The store's counters: one record, written in the same batch as the change that updates them.
 
 use super::META;
-use super::error::Damaged;
+use super::error::Corruption;
 use super::key::Position;
 use super::record::number;
 use bytes::{Buf, BufMut};
@@ -11,30 +11,30 @@ use storage::{ApplyBatch, Read, Result};
 const KEY: &[u8] = b"counters";
 const LAYOUT_V1: u8 = 1;
 
-/// Where the store stands.
+/// Revisions, size and sweep progress of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Meta {
-    /// Revision of the newest change; a store that never changed is at 1.
+    /// The latest revision; 1 for a new store.
     pub(super) revision: i64,
     /// Lowest readable revision; -1 before the first compaction, so that compacting at 0 is accepted once.
     pub(super) compacted: i64,
-    /// Everything that a compaction at this revision forgets is gone from the disk.
+    /// All versions compacted at this revision have been removed from disk.
     pub(super) swept: i64,
-    /// The sweep under way, persisted so that a restart resumes it instead of starting anew.
+    /// The sweep in progress, persisted so that it resumes after a restart.
     pub(super) sweep: Option<Sweep>,
     /// Logical size of all retained versions.
     pub(super) logical_bytes: u64,
-    /// Keys that live at `revision`.
+    /// Number of live keys at `revision`.
     pub(super) keys: u64,
 }
 
 /// A sweep in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Sweep {
-    /// The compacted revision it works for. Fixed for the whole sweep, because it decides which
-    /// tombstones stay; a compaction meanwhile gets a sweep of its own.
+    /// The compacted revision being swept. Fixed for the whole sweep, because it decides which tombstones stay; a later
+    /// compaction gets its own sweep.
     pub(super) target: i64,
-    /// The first row of the order of changes not yet looked at.
+    /// The first `REVISION` row not yet processed.
     pub(super) next: Position,
 }
 
@@ -70,7 +70,7 @@ impl Meta {
             target: -1,
             next: Position::default(),
         });
-        // Revisions that may be -1 are stored one higher.
+        // Revisions that may be -1 are stored plus one.
         for number in [
             self.revision,
             self.compacted + 1,
@@ -86,14 +86,14 @@ impl Meta {
         out
     }
 
-    fn decode(bytes: &[u8]) -> std::result::Result<Self, Damaged> {
-        let damaged = |reason| Damaged {
+    fn decode(bytes: &[u8]) -> std::result::Result<Self, Corruption> {
+        let corrupt = |reason| Corruption {
             family: META,
             reason,
         };
         let mut rest = bytes;
         if rest.try_get_u8() != Ok(LAYOUT_V1) {
-            return Err(damaged("unknown record layout"));
+            return Err(corrupt("unknown record layout"));
         }
         let mut number = || number(META, &mut rest);
         let (revision, compacted, swept) = (number()?, number()? - 1, number()? - 1);
@@ -106,10 +106,10 @@ impl Meta {
         );
         let (logical_bytes, keys) = (number()?.unsigned_abs(), number()?.unsigned_abs());
         if !rest.is_empty() {
-            return Err(damaged("bytes behind the counters"));
+            return Err(corrupt("trailing bytes after the counters"));
         }
         if revision < 1 || compacted > revision || swept > compacted || target > compacted {
-            return Err(damaged("the counters contradict each other"));
+            return Err(corrupt("inconsistent counters"));
         }
         let sweep = (target >= 0).then_some(Sweep { target, next });
         Ok(Meta {

@@ -1,11 +1,10 @@
-//! The multi-version key-value store with etcd's semantics, as a pure state machine: no clock, no
-//! randomness, no channel that anything waits on, no iteration order of hash maps. Writes go through
-//! the [`storage::ApplyBatch`] of the command they belong to; reads work on any [`storage::Read`].
+//! The MVCC key-value store with etcd's semantics, as a pure state machine: no clock, randomness, blocking channels or
+//! dependence on hash map order. Writes go through their command's [`storage::ApplyBatch`]; reads work on any
+//! [`storage::Read`].
 //!
-//! A living key's newest version is one record of the current family, so a range is one sequential
-//! scan whatever the number of old versions. A version moves to the history family when it is
-//! overwritten or deleted. The revision family lists all changes in order, for compaction and for watches.
-//! See `docs/decisions/0002-current-and-history.md`.
+//! The latest version of each live key is one row in `CURRENT`, so a range is one sequential scan however many old
+//! versions exist. A version moves to `HISTORY` when it is overwritten or deleted. `REVISION` lists all changes in
+//! order, for compaction and watches. See `docs/decisions/0002-current-and-history.md`.
 
 mod cache;
 mod check;
@@ -54,24 +53,24 @@ use protocol::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnRespons
 use snapshot::Snapshot;
 use storage::{Family, Read};
 
-/// User key -> newest version, of living keys only.
+/// User key -> latest version. Live keys only.
 const CURRENT: Family = Family("kv_current");
 /// Escaped user key, inverted revision -> replaced version or tombstone.
 const HISTORY: Family = Family("kv_history");
 /// Main and sub-revision -> what changed, and what it replaced.
 const REVISION: Family = Family("kv_revision");
-/// First key of a bucket -> living keys in it.
+/// Start key of a page -> live-key counts of its buckets.
 const COUNT: Family = Family("kv_count");
 /// The counters of the store.
 pub(crate) const META: Family = Family("kv_meta");
 
-/// Families of this sub state machine; the state store is opened with them.
+/// The column families owned by this state machine.
 pub const FAMILIES: &[Family] = &[CURRENT, HISTORY, REVISION, COUNT, META];
 
-/// Answers a range request; of the header only the revision is filled.
+/// Serves a range request. Only the revision is set in the header.
 ///
 /// # Errors
-/// Among others [`ReadFailure::TooLong`], when the answer would take more than `bytes_max` of memory.
+/// Includes [`ReadFailure::TooLong`] when the response would exceed `bytes_max` of memory.
 pub fn range<R: Read>(
     reader: &R,
     request: &RangeRequest,
@@ -87,18 +86,18 @@ pub fn page<R: Read>(reader: &R, request: &PageRequest) -> Result<Page, ReadFail
     page::page(&Snapshot::open(reader)?, request)
 }
 
-/// Hashes the changes up to `revision`, 0 being the newest, as etcd does; gives up with `None` once `go_on` says no.
+/// Computes etcd's hash of the changes up to `revision` (0: latest). Returns `None` if `keep_going` returns false.
 pub fn history_hash<R: Read>(
     reader: &R,
     revision: i64,
-    go_on: impl Fn() -> bool,
+    keep_going: impl Fn() -> bool,
 ) -> Result<Option<HistoryHash>, ReadFailure> {
     skipped::check(reader, revision)?;
-    hash::hash(&Snapshot::open(reader)?, revision, go_on)
+    hash::hash(&Snapshot::open(reader)?, revision, keep_going)
 }
 
-/// Answers a transaction of ranges; of the header only the revision is filled. `bytes_max` as for [`range()`], for all
-/// of them together.
+/// Serves a read-only transaction. Only the revision is set in the header. `bytes_max` is as for [`range()`] and covers
+/// all ranges together.
 ///
 /// # Panics
 /// When [`is_read_only`] is false for the request.

@@ -1,5 +1,5 @@
-//! Reads a range piece by piece: keys in order from a place on, bounded by number and by bytes. Does not
-//! count the range, so that reading all of it in pages costs one walk and not one for each page.
+//! Paginated range reads, bounded by key count and bytes. The range is not counted, so reading all pages costs one scan
+//! in total.
 
 use super::ReadFailure;
 use super::key::Span;
@@ -10,31 +10,31 @@ use protocol::mvccpb::KeyValue;
 use std::ops::ControlFlow;
 use storage::Read;
 
-/// Which keys a page holds.
+/// A request for one page.
 #[derive(Clone, Debug)]
 pub struct PageRequest {
-    /// First key, and the end, as a range request has them.
+    /// Start key, as in a range request.
     pub key: Bytes,
-    /// See `key`.
+    /// End key, as in a range request.
     pub range_end: Bytes,
-    /// Revision to read at; 0 reads the newest.
+    /// Revision to read at; 0 means the latest.
     pub revision: i64,
-    /// Keys of the page at most.
+    /// Maximum number of keys.
     pub keys_max: usize,
-    /// The page ends with the key that brings keys and values to this many bytes.
+    /// The page ends with the entry that brings its keys and values to this size.
     pub bytes_max: usize,
-    /// Leave the values out.
+    /// Omit values.
     pub keys_only: bool,
 }
 
-/// Keys in order.
+/// One page of keys, in order.
 #[derive(Clone, Debug, Default)]
 pub struct Page {
-    /// Revision the page was read at: pins the next ones.
+    /// The revision that was read. Request later pages at the same revision.
     pub read_at: i64,
     /// The keys.
     pub kvs: Vec<KeyValue>,
-    /// Whether the range holds more keys behind the last.
+    /// Whether the range has more keys.
     pub more: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Counts the keys of a past revision without a walk where it can: the count of the newest revision,
-//! corrected by the changes since.
+//! Counts keys at a past revision. Where that is cheaper than a scan, it takes the latest count and corrects it by the
+//! changes since.
 
 use super::REVISION;
 use super::counting;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use storage::{Order, Read, Result};
 
-/// Keys of `span` that live at `at`, a readable revision.
+/// Counts the keys of `span` that were live at `at`, which must be readable.
 pub(super) fn count<R: Read>(snapshot: &Snapshot<'_, R>, span: Span<'_>, at: i64) -> Result<u64> {
     let newest = counting::count(snapshot.reader, span)?;
     if at >= snapshot.revision {
@@ -22,15 +22,15 @@ pub(super) fn count<R: Read>(snapshot: &Snapshot<'_, R>, span: Span<'_>, at: i64
     }
 }
 
-/// Of the keys of `span` that changed since `at`: how many lived then, and how many live now. Gives up
-/// after `rows_max` changes anywhere, when a walk would have cost no more.
+/// Among the keys of `span` changed since `at`, returns how many were live then and how many are live now. Returns
+/// `None` after `rows_max` changes to any key, at which point a scan is no more expensive.
 fn changes_since<R: Read>(
     snapshot: &Snapshot<'_, R>,
     span: Span<'_>,
     at: i64,
     rows_max: u64,
 ) -> Result<Option<(u64, u64)>> {
-    // Key -> whether it lived before its first change, whether it lives after its last.
+    // Key -> (live before its first change, live after its last).
     let mut changed: BTreeMap<Vec<u8>, (bool, bool)> = BTreeMap::new();
     let from = Position {
         main: at + 1,

@@ -1,4 +1,4 @@
-//! Answers a range request: reads its options, chooses how the keys are found, wraps the answer.
+//! Serves a range request: normalizes its options, picks a read strategy and builds the response.
 
 use super::error::ReadFailure;
 use super::key::Span;
@@ -11,8 +11,8 @@ use protocol::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use protocol::mvccpb::KeyValue;
 use storage::{Read, Result};
 
-/// Answers `request` from what `snapshot` sees, unless that is more than `bytes_left`, from which it is taken; the
-/// header holds the revision alone.
+/// Serves `request` from `snapshot` and subtracts the response size from `bytes_left`, failing if it does not fit. Only
+/// the revision is set in the header.
 pub(super) fn range<R: Read>(
     snapshot: &Snapshot<'_, R>,
     request: &RangeRequest,
@@ -43,47 +43,47 @@ fn find<R: Read>(
     plan: &Plan,
 ) -> Result<Selection> {
     let is_newest = at >= snapshot.revision;
-    match (span, plan.shape) {
+    match (span, plan.strategy) {
         _ if request.count_only => Ok(Selection {
             count: past::count(snapshot, span, at)?,
             ..Selection::default()
         }),
         (Span::Key(_), _) => select::single(snapshot, request, plan, at),
-        (Span::Range { start, end }, Shape::Ascending) if is_newest => {
+        (Span::Range { start, end }, Strategy::Ascending) if is_newest => {
             select::ascending(snapshot, start, end, plan)
         }
-        (Span::Range { end, .. }, Shape::Ascending) => {
+        (Span::Range { end, .. }, Strategy::Ascending) => {
             select::ascending_past(snapshot, span, end, at, plan)
         }
-        (Span::Range { start, end }, Shape::Descending) if is_newest => {
+        (Span::Range { start, end }, Strategy::Descending) if is_newest => {
             select::descending(snapshot, start, end, plan)
         }
         _ => select::selected(snapshot, span, at, plan),
     }
 }
 
-/// Whether the answer holds the first keys of the range, or the last, whatever is stored under them.
+/// Whether the result is a prefix or suffix of the range, independent of the stored values and revisions.
 pub(super) fn is_by_key(request: &RangeRequest) -> bool {
-    Plan::new(request, 0).shape != Shape::Selected
+    Plan::new(request, 0).strategy != Strategy::Selected
 }
 
-/// How the keys of an answer are found.
+/// The read strategy for a range.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Shape {
-    /// In key order, all of them.
+enum Strategy {
+    /// Unfiltered, in key order.
     Ascending,
-    /// Against key order, all of them.
+    /// Unfiltered, in reverse key order.
     Descending,
-    /// Filtered, or in another order than that of keys.
+    /// Filtered, or sorted by something other than the key.
     Selected,
 }
 
-/// The options of a request, made unambiguous.
+/// The normalized options of a request.
 pub(super) struct Plan {
-    shape: Shape,
+    strategy: Strategy,
     pub(super) limit: usize,
     pub(super) keys_only: bool,
-    /// An answer that takes more memory is given up.
+    /// Memory limit for the response.
     pub(super) bytes_max: usize,
     pub(super) target: SortTarget,
     descends: bool,
@@ -93,7 +93,7 @@ pub(super) struct Plan {
 
 impl Plan {
     fn new(request: &RangeRequest, bytes_max: usize) -> Self {
-        // Orders and targets that do not exist are refused at the edge; here they mean the default.
+        // Validation rejects unknown orders and targets; here they fall back to the default.
         let target = SortTarget::try_from(request.sort_target).unwrap_or(SortTarget::Key);
         let descends = SortOrder::try_from(request.sort_order) == Ok(SortOrder::Descend);
         let bound = |max: i64| if max == 0 { i64::MAX } else { max };
@@ -103,18 +103,18 @@ impl Plan {
             bound(request.max_create_revision),
         );
         let everything = |(min, max): (i64, i64)| min <= 0 && max == i64::MAX;
-        let shape = match (target, descends) {
-            _ if !everything(mod_revisions) || !everything(create_revisions) => Shape::Selected,
-            (SortTarget::Key, false) => Shape::Ascending,
-            (SortTarget::Key, true) => Shape::Descending,
-            _ => Shape::Selected,
+        let strategy = match (target, descends) {
+            _ if !everything(mod_revisions) || !everything(create_revisions) => Strategy::Selected,
+            (SortTarget::Key, false) => Strategy::Ascending,
+            (SortTarget::Key, true) => Strategy::Descending,
+            _ => Strategy::Selected,
         };
         let limit = usize::try_from(request.limit)
             .ok()
             .filter(|limit| *limit > 0)
             .unwrap_or(usize::MAX);
         Plan {
-            shape,
+            strategy,
             limit,
             keys_only: request.keys_only,
             bytes_max,
@@ -125,7 +125,7 @@ impl Plan {
         }
     }
 
-    pub(super) fn takes(&self, record: &Record<'_>) -> bool {
+    pub(super) fn matches_filters(&self, record: &Record<'_>) -> bool {
         let within = |(min, max): (i64, i64), revision: i64| min <= revision && revision <= max;
         within(self.mod_revisions, record.mod_revision)
             && within(self.create_revisions, record.create_revision)
@@ -135,7 +135,7 @@ impl Plan {
         self.target == SortTarget::Key && !self.descends
     }
 
-    /// Sorts what was collected in key order; stable, so equal values keep key order.
+    /// Sorts entries that were collected in key order. Stable, so ties keep key order.
     pub(super) fn sort(&self, kvs: &mut [KeyValue]) {
         let number: fn(&KeyValue) -> i64 = match self.target {
             SortTarget::Version => |kv| kv.version,

@@ -1,25 +1,24 @@
-//! What readers outside the apply thread may know of the store without touching it.
+//! Store counters that other threads can read without accessing the store.
 
 use super::meta::Meta;
 use super::skipped::Skipped;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use tokio::sync::watch;
 
-/// Figures of the newest committed state. Each is exact; two of them read one after the other may be
-/// from different moments.
+/// Counters of the latest committed state. Each is exact, but two separate reads may see different commits.
 #[derive(Debug)]
 pub struct Published {
     revision: AtomicI64,
-    /// The same, for those who wait for one.
+    /// The same revision, for waiters.
     reached: watch::Sender<i64>,
     compacted_revision: AtomicI64,
     logical_bytes: AtomicU64,
     keys: AtomicU64,
     swept: watch::Sender<i64>,
     skipped: watch::Sender<Skipped>,
-    /// Compactions that this node had made by itself.
+    /// Auto-compactions initiated by this member.
     pub auto_compactions: AtomicU64,
-    /// Such compactions that failed.
+    /// Auto-compactions that failed.
     pub auto_compaction_failures: AtomicU64,
 }
 
@@ -56,7 +55,7 @@ impl Published {
             .send_if_modified(|swept| std::mem::replace(swept, meta.swept) != meta.swept);
     }
 
-    /// Revision of the newest change.
+    /// The latest revision.
     pub fn revision(&self) -> i64 {
         self.revision.load(Ordering::Acquire)
     }
@@ -66,40 +65,39 @@ impl Published {
         self.compacted_revision.load(Ordering::Acquire)
     }
 
-    /// The revisions that were skipped, at least up to the revision read before this call.
+    /// The skipped revisions, complete at least up to any revision read before this call.
     pub fn skipped(&self) -> Skipped {
         self.skipped.borrow().clone()
     }
 
-    /// Logical bytes of all retained versions (keys, values and a fixed overhead for each); what the quota counts.
+    /// Logical size of all retained versions (key, value and a fixed overhead each). The quota applies to this.
     pub fn logical_bytes(&self) -> u64 {
         self.logical_bytes.load(Ordering::Acquire)
     }
 
-    /// Living keys.
+    /// Number of live keys.
     pub fn keys(&self) -> u64 {
         self.keys.load(Ordering::Acquire)
     }
 
-    /// Resolves when the newest change is at `revision` or beyond. Never resolves while nobody writes: give
-    /// it a deadline. Cancel-safe.
+    /// Waits until the store reaches `revision`. May never resolve, so apply a deadline. Cancel-safe.
     pub async fn reached(&self, revision: i64) {
         if self.revision() >= revision {
             return;
         }
         let mut newest = self.reached.subscribe();
         if newest.wait_for(|newest| *newest >= revision).await.is_err() {
-            // The sender lives in `self`, so it cannot be gone while this borrows it.
+            // Unreachable: `self` owns the sender.
             std::future::pending::<()>().await;
         }
     }
 
-    /// Resolves when the versions that a compaction at `revision` forgets are physically gone. Never
-    /// resolves for a revision nobody compacts at: give it a deadline. Cancel-safe.
+    /// Waits until the versions compacted at `revision` are physically removed. May never resolve, so apply a deadline.
+    /// Cancel-safe.
     pub async fn swept(&self, revision: i64) {
         let mut swept = self.swept.subscribe();
         if swept.wait_for(|swept| *swept >= revision).await.is_err() {
-            // The sender lives in `self`, so it cannot be gone while this borrows it.
+            // Unreachable: `self` owns the sender.
             std::future::pending::<()>().await;
         }
     }

@@ -1,36 +1,35 @@
-//! What is stored under a key: versions of a user key, and rows of the order of changes. Encoding only;
-//! decoding borrows, so that a scan copies nothing it does not return.
+//! Encoding of key versions and `REVISION` rows. Decoding borrows, so a scan copies only what it returns.
 
 use super::REVISION;
-use super::error::Damaged;
+use super::error::Corruption;
 use super::key::Position;
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{decode_varint, encode_varint};
 use protocol::mvccpb::KeyValue;
 use storage::Family;
 
-/// What one retained version counts beyond its key and value: the metadata of the version, the row of the
-/// order of changes with its second copy of the key's name, and the engine's own cost, rounded up.
+/// Per-version overhead beyond key and value: its metadata, its `REVISION` row with a second copy of the key, and
+/// engine overhead, rounded up.
 pub(super) const VERSION_OVERHEAD_BYTES: u64 = 64;
 
-/// Logical size of one version; what the quota counts. A tombstone has no value.
+/// Logical size of one version, as counted by the quota. A tombstone has no value.
 pub(super) fn version_bytes(key_bytes: usize, value_bytes: u64) -> u64 {
     key_bytes as u64 + value_bytes + VERSION_OVERHEAD_BYTES
 }
 
-/// Layout numbers, the first byte of every record. A new layout takes a new number; an unknown one is damage.
+/// Layout tags, the first byte of every record. A new layout needs a new tag; an unknown tag is corruption.
 const LIVE_V1: u8 = 1;
 const TOMBSTONE_V1: u8 = 2;
 
-/// Room for the numbers of a record, most of which are small.
+/// Capacity reserved for a record's varints, which are mostly small.
 const NUMBERS_BYTES: usize = 32;
 
-/// A version of a key that lives at its revision.
+/// A version of a key that is not a tombstone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Record<'a> {
     pub(super) create_revision: i64,
     pub(super) mod_revision: i64,
-    /// Index of the change within its transaction: with `mod_revision` the key of its row in the revision family.
+    /// Index of the change within its revision. Together with `mod_revision`, the key of its `REVISION` row.
     pub(super) sub: i64,
     pub(super) version: i64,
     pub(super) lease: i64,
@@ -54,22 +53,25 @@ impl<'a> Record<'a> {
         out
     }
 
-    /// Decodes a record of a family that holds no tombstones.
-    pub(super) fn decode(family: Family, bytes: &'a [u8]) -> Result<Self, Damaged> {
-        Self::decode_version(family, bytes)?.ok_or(Damaged {
+    /// Decodes a record that must not be a tombstone.
+    pub(super) fn decode(family: Family, bytes: &'a [u8]) -> Result<Self, Corruption> {
+        Self::decode_version(family, bytes)?.ok_or(Corruption {
             family,
-            reason: "a tombstone where none may be",
+            reason: "unexpected tombstone",
         })
     }
 
     /// Decodes a version; `None` is a tombstone.
-    pub(super) fn decode_version(family: Family, bytes: &'a [u8]) -> Result<Option<Self>, Damaged> {
+    pub(super) fn decode_version(
+        family: Family,
+        bytes: &'a [u8],
+    ) -> Result<Option<Self>, Corruption> {
         let mut rest = bytes;
         match rest.try_get_u8() {
             Ok(LIVE_V1) => {}
             Ok(TOMBSTONE_V1) if rest.is_empty() => return Ok(None),
             _ => {
-                return Err(Damaged {
+                return Err(Corruption {
                     family,
                     reason: "unknown record layout",
                 });
@@ -78,15 +80,15 @@ impl<'a> Record<'a> {
         let mut number = || number(family, &mut rest);
         let (create_revision, mod_revision, sub) = (number()?, number()?, number()?);
         let version = number()?;
-        // Any number but 0 may be the id of a lease, also a negative one.
-        let lease = decode_varint(&mut rest).map_err(|_| Damaged {
+        // A lease id may be any non-zero number, including a negative one.
+        let lease = decode_varint(&mut rest).map_err(|_| Corruption {
             family,
-            reason: "a number is cut off",
+            reason: "truncated varint",
         })?;
         if create_revision < 1 || create_revision > mod_revision || version < 1 {
-            return Err(Damaged {
+            return Err(Corruption {
                 family,
-                reason: "the revisions of a record contradict each other",
+                reason: "inconsistent revisions in a record",
             });
         }
         Ok(Some(Record {
@@ -106,7 +108,7 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// What the change that replaces this version says of it.
+    /// The reference to this version that the replacing change stores.
     pub(super) fn replaced(&self) -> Replaced {
         Replaced {
             position: self.position(),
@@ -114,7 +116,7 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// The wire form; `key` and `value` are given because the caller knows whether they can be shared.
+    /// Builds the wire form. The caller passes `key` and `value` because it knows whether their memory can be shared.
     pub(super) fn to_key_value(self, key: Bytes, value: Bytes) -> KeyValue {
         KeyValue {
             key,
@@ -127,17 +129,17 @@ impl<'a> Record<'a> {
     }
 }
 
-/// The record that says "deleted here".
+/// The encoded tombstone.
 pub(super) const TOMBSTONE: [u8; 1] = [TOMBSTONE_V1];
 
-/// The version that a change replaced, with what the sweep needs to forget it without reading it.
+/// The version that a change replaced, with enough detail for the sweep to remove it without reading it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Replaced {
     pub(super) position: Position,
     pub(super) value_bytes: u64,
 }
 
-/// A row of the order of changes.
+/// A row of the `REVISION` column family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Change<'a> {
     pub(super) key: &'a [u8],
@@ -154,7 +156,7 @@ impl<'a> Change<'a> {
         } else {
             LIVE_V1
         });
-        // Revision 0 never holds a change, so it can say "replaced nothing".
+        // Revision 0 never holds a change, so 0 encodes "replaced nothing".
         encode_varint(
             self.replaced
                 .map_or(0, |replaced| replaced.position.main as u64),
@@ -167,13 +169,13 @@ impl<'a> Change<'a> {
         out.put_slice(self.key);
     }
 
-    pub(super) fn decode(bytes: &'a [u8]) -> Result<Self, Damaged> {
+    pub(super) fn decode(bytes: &'a [u8]) -> Result<Self, Corruption> {
         let mut rest = bytes;
         let is_tombstone = match rest.try_get_u8() {
             Ok(LIVE_V1) => false,
             Ok(TOMBSTONE_V1) => true,
             _ => {
-                return Err(Damaged {
+                return Err(Corruption {
                     family: REVISION,
                     reason: "unknown record layout",
                 });
@@ -191,7 +193,7 @@ impl<'a> Change<'a> {
             }),
         };
         if is_tombstone && replaced.is_none() {
-            return Err(Damaged {
+            return Err(Corruption {
                 family: REVISION,
                 reason: "a tombstone that replaced nothing",
             });
@@ -204,15 +206,15 @@ impl<'a> Change<'a> {
     }
 }
 
-/// One non-negative number.
-pub(super) fn number(family: Family, bytes: &mut &[u8]) -> Result<i64, Damaged> {
-    let number = decode_varint(bytes).map_err(|_| Damaged {
+/// Decodes one non-negative varint.
+pub(super) fn number(family: Family, bytes: &mut &[u8]) -> Result<i64, Corruption> {
+    let number = decode_varint(bytes).map_err(|_| Corruption {
         family,
-        reason: "a number is cut off",
+        reason: "truncated varint",
     })?;
-    i64::try_from(number).map_err(|_| Damaged {
+    i64::try_from(number).map_err(|_| Corruption {
         family,
-        reason: "a number is too large",
+        reason: "varint out of range",
     })
 }
 

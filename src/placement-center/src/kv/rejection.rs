@@ -1,14 +1,14 @@
-//! Why a well-formed store says no. A refusal changes nothing and is an ordinary reply; it is not a
-//! failure of the store. How it travels (gRPC code, HTTP status) is the business of the services.
+//! Reasons for rejecting a request. A rejection changes nothing and is an ordinary reply, not a store failure. The
+//! services map it to a gRPC code or HTTP status.
 
-/// A request the store refuses. `Display` is etcd's message without its `etcdserver: ` prefix,
-/// because clients match on that text.
+/// A rejected request. `Display` is etcd's message without the `etcdserver: ` prefix, because clients match on that
+/// text.
 #[derive(Clone, Copy, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum Refusal {
     /// The key of an operation or of a comparison is empty.
     #[error("key is not provided")]
     EmptyKey,
-    /// `ignore_value` or `ignore_lease` on a missing key, or an operation of a transaction that says nothing.
+    /// `ignore_value` or `ignore_lease` on a missing key, or an empty operation in a transaction.
     #[error("key not found")]
     KeyNotFound,
     /// `ignore_value` together with a value.
@@ -35,19 +35,19 @@ pub enum Refusal {
     /// The lease to attach, to revoke or to renew does not exist.
     #[error("requested lease not found")]
     LeaseNotFound,
-    /// A lease of that id lives.
+    /// A lease with that id already exists.
     #[error("lease already exists")]
     LeaseExists,
-    /// A TTL longer than any lease may have.
+    /// The TTL exceeds the maximum.
     #[error("too large lease TTL")]
     LeaseTtlTooLarge,
-    /// The broker that writes does not serve any more under the registration that it names.
+    /// The registration under which the broker writes is no longer in service.
     #[error("the broker was fenced")]
     Fenced,
-    /// A write that would tell more of the store than one answer holds.
+    /// The response to a write would exceed the size limit.
     #[error("the answer of the write is too long: read before it, with a limit or as a stream")]
     AnswerTooLong,
-    /// A write that would delete more keys than one revision takes.
+    /// A write would delete more keys than one revision allows.
     #[error("too many keys to delete at once: delete them in parts")]
     TooManyKeys,
 }

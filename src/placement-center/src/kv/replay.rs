@@ -1,7 +1,7 @@
-//! Reads past changes from the store, for those who watch from a revision that memory no longer holds.
+//! Reads past changes from the store, for watches that start before the in-memory buffer.
 
-use super::error::Damaged;
-use super::event::{Changed, Collector, Revision};
+use super::error::Corruption;
+use super::event::{Collector, NewEvent, Revision};
 use super::key::{Position, history_key};
 use super::record::{Change, Record};
 use super::skipped::Skipped;
@@ -11,50 +11,50 @@ use bytes::Bytes;
 use std::sync::Arc;
 use storage::{Order, Read, Result};
 
-/// A revision whose events take more memory is told without the versions before its last changes: it is read as a
-/// whole, and a delete may reach very many keys.
+/// Once a revision's events exceed this size, the rest omit their previous versions. A revision is read whole, and one
+/// delete may cover very many keys.
 const PREVIOUS_BYTES_MAX: usize = if cfg!(test) { 64 << 10 } else { 256 << 20 };
 
-/// How much of the past to read.
+/// Start and limits of a replay.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplayRequest {
     /// First revision.
     pub from: i64,
-    /// Revisions that hold something wanted.
+    /// Maximum number of revisions with matching events.
     pub revisions_max: usize,
-    /// Changes looked at, wanted or not.
+    /// Maximum number of changes scanned, matching or not.
     pub rows_max: usize,
-    /// Memory of the events, as [`Revision::bytes`] counts it.
+    /// Memory limit for the events, as counted by [`Revision::bytes`].
     pub bytes_max: usize,
 }
 
-/// What a change is to whom the replay is for.
+/// What the caller wants for one change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interest {
     /// Nothing.
     Skip,
     /// An event.
     Event,
-    /// An event with the version before it.
+    /// An event with the previous version.
     WithPrevious,
 }
 
-/// Some of the past.
+/// The result of a replay.
 #[derive(Debug)]
 pub struct Replayed {
-    /// Revisions that hold something wanted, with nothing else in them.
+    /// Revisions with matching events, containing only those events.
     pub revisions: Vec<Arc<Revision>>,
-    /// Everything wanted up to this revision is there.
+    /// The result is complete up to this revision.
     pub upto: i64,
-    /// Newest revision of the store that was read.
+    /// The store's latest revision at the time of the read.
     pub newest: i64,
-    /// Lowest revision that could be read; the replay began there if the request began below.
+    /// The lowest readable revision. A request that starts below it is replayed from here.
     pub compacted: i64,
     /// Revisions at which no watch may start.
     pub skipped: Skipped,
 }
 
-/// Reads the changes from a revision on, each revision whole, until a bound is passed.
+/// Reads whole revisions starting at `request.from` until a limit is reached.
 ///
 /// # Errors
 /// When the store cannot be read.
@@ -67,7 +67,7 @@ pub fn replay<R: Read>(
     let from = request.from.max(snapshot.compacted).max(0);
     let start = Position { main: from, sub: 0 }.encode();
     let mut cursor = reader.scan(REVISION, &start, None, Order::Forward)?;
-    let mut collector = Collector::gathering();
+    let mut collector = Collector::unbounded();
     let mut revisions: Vec<Arc<Revision>> = Vec::new();
     let (mut rows, mut bytes, mut at) = (0, 0, from - 1);
     let mut upto = snapshot.revision.max(from - 1);
@@ -120,7 +120,7 @@ fn add<R: Read>(
         Some(replaced) => Some(past_version(reader, change.key, replaced.position.main)?),
         None => None,
     };
-    collector.add(Changed {
+    collector.add(NewEvent {
         key: change.key,
         revision: position.main,
         version,
@@ -129,7 +129,7 @@ fn add<R: Read>(
     Ok(())
 }
 
-/// The version that the change at `revision` made.
+/// The version written at `revision`.
 fn version<R: Read>(reader: &R, key: &[u8], revision: i64) -> Result<Bytes> {
     if let Some(bytes) = reader.get(CURRENT, key)?
         && Record::decode(CURRENT, &bytes)?.mod_revision == revision
@@ -139,12 +139,12 @@ fn version<R: Read>(reader: &R, key: &[u8], revision: i64) -> Result<Bytes> {
     past_version(reader, key, revision)
 }
 
-/// A version that was replaced since.
+/// A version that has since been replaced.
 fn past_version<R: Read>(reader: &R, key: &[u8], revision: i64) -> Result<Bytes> {
     let mut history = Vec::new();
     history_key(key, revision, &mut history);
     let found = reader.get(HISTORY, &history)?;
-    let bytes = found.ok_or(Damaged {
+    let bytes = found.ok_or(Corruption {
         family: HISTORY,
         reason: "a change has no version",
     })?;

@@ -1,17 +1,17 @@
-//! Which rows of the store are the same on all members at the same log index. Each member sweeps compacted history and
-//! splits count buckets at its own pace, so those rows are not.
+//! Identifies the rows that are identical on all members at a given log index. Compacted history and count buckets are
+//! not, because each member sweeps and splits them at its own pace.
 
 use super::key::{Position, split_history_key};
 use super::meta::Meta;
 use super::{COUNT, HISTORY, META, REVISION};
 use storage::{Family, Read, Result};
 
-/// Selects those rows in one state.
+/// Selects the replicated rows of one state.
 #[derive(Debug)]
 pub struct ReplicatedRows(Meta);
 
 impl ReplicatedRows {
-    /// Reads how far this state is compacted.
+    /// Reads the state's compacted revision.
     ///
     /// # Errors
     /// When the counters cannot be read.
@@ -19,7 +19,7 @@ impl ReplicatedRows {
         Meta::load(reader).map(ReplicatedRows)
     }
 
-    /// The counters that all members share; their row also holds the progress of the sweep.
+    /// The counters that all members share. Their row also holds sweep progress, which differs.
     pub fn counters(&self) -> Vec<u8> {
         let Meta {
             revision,

@@ -1,8 +1,8 @@
-//! Bounds what a write may tell of the store: the ranges of a transaction, and the versions before a change. A write
-//! is applied in one piece and its answer is built meanwhile, so the bound is checked before anything is written.
+//! Limits the size of a write's response (ranges in a transaction, previous values). A write is applied atomically
+//! while its response is built, so the limit is checked before anything is written.
 
 use super::Refusal;
-use super::compare::Chosen;
+use super::compare::Branch;
 use super::counting;
 use super::error::ReadFailure;
 use super::key::Span;
@@ -15,18 +15,18 @@ use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{DeleteRangeRequest, RangeRequest};
 use storage::Read;
 
-/// Memory of all that a write answers. Part of what the log means, because every member must refuse the same: to change
-/// it takes a new version of the commands. An answer of this length fits into one frame between members.
+/// Maximum in-memory size of a write's response. Part of the log's semantics, because all members must reject the same
+/// writes: changing it requires a new command version. A response of this size fits in one peer frame.
 pub(super) const BYTES_MAX: usize = 8 << 20;
-/// So many single keys fit in any case, because no value is longer than a request. Spares ordinary transactions a
-/// second look at what they read.
+/// This many single keys always fit, because no value is larger than a request. Saves ordinary transactions a second
+/// read.
 const SINGLE_KEYS_MAX: usize = 4;
 
-/// Keys that one write may delete: each takes a kilobyte or more until the write is committed, on every member. Part of
-/// what the log means, as `BYTES_MAX` is.
+/// Maximum number of keys one write may delete. Each costs every member a kilobyte or more until the commit. Part of
+/// the log's semantics, like `BYTES_MAX`.
 const DELETED_MAX: u64 = if cfg!(test) { 1000 } else { 500_000 };
 
-/// Refuses a write that would delete too many of the `keys` that there are, given the deletes that are part of it.
+/// Rejects a write whose `deletes` would remove too many keys. `keys` is the total number of live keys.
 pub(super) fn check_deleted<'r, R: Read>(
     snapshot: &Snapshot<'_, R>,
     keys: u64,
@@ -35,16 +35,16 @@ pub(super) fn check_deleted<'r, R: Read>(
     if keys <= DELETED_MAX {
         return Ok(());
     }
-    let mut left = DELETED_MAX;
+    let mut remaining = DELETED_MAX;
     for delete in deletes {
         let span = Span::new(&delete.key, &delete.range_end);
         let deleted = counting::count(snapshot.reader, span)?;
-        left = left.checked_sub(deleted).ok_or(Refusal::TooManyKeys)?;
+        remaining = remaining.checked_sub(deleted).ok_or(Refusal::TooManyKeys)?;
     }
     Ok(())
 }
 
-/// Refuses a delete that would tell too much of what it deletes.
+/// Rejects a delete whose previous values exceed the response limit.
 pub(super) fn check_delete<R: Read>(
     snapshot: &Snapshot<'_, R>,
     request: &DeleteRangeRequest,
@@ -52,31 +52,31 @@ pub(super) fn check_delete<R: Read>(
     if !request.prev_kv || request.range_end.is_empty() {
         return Ok(());
     }
-    let told = all(&request.key, &request.range_end);
-    range(snapshot, &told, &mut { BYTES_MAX }).map(drop)
+    let read = all(&request.key, &request.range_end);
+    range(snapshot, &read, &mut { BYTES_MAX }).map(drop)
 }
 
-/// Refuses a transaction whose answer would be too long. Exact, or on the safe side where a range reads what the
-/// transaction itself changes.
+/// Rejects a transaction whose response would be too large. Exact, except that it overestimates when a range reads keys
+/// that the transaction itself changes.
 pub(super) fn check<R: Read>(
     snapshot: &Snapshot<'_, R>,
-    chosen: &Chosen<'_>,
+    branch: &Branch<'_>,
 ) -> Result<(), ReadFailure> {
-    if is_short(chosen)? {
+    if is_short(branch)? {
         return Ok(());
     }
-    let mut left = BYTES_MAX;
+    let mut remaining = BYTES_MAX;
     let mut written: Vec<&Request> = Vec::new();
-    each(chosen, &mut |request| {
-        if let Some(told) = told(request) {
-            let is_past = (1..snapshot.revision).contains(&told.revision);
-            let span = Span::new(&told.key, &told.range_end);
+    each(branch, &mut |request| {
+        if let Some(read) = returned_range(request) {
+            let is_past = (1..snapshot.revision).contains(&read.revision);
+            let span = Span::new(&read.key, &read.range_end);
             let own = written.iter().copied();
-            let own = own.filter(|request| !is_past && changed(request).meets(&span));
+            let own = own.filter(|request| !is_past && changed(request).overlaps(&span));
             let own: Vec<&Request> = own.collect();
-            range(snapshot, &counted(&told, &own), &mut left)?;
-            let bytes = own.into_iter().map(|request| added(&told, request));
-            left = left
+            range(snapshot, &upper_bound(&read, &own), &mut remaining)?;
+            let bytes = own.into_iter().map(|request| added(&read, request));
+            remaining = remaining
                 .checked_sub(bytes.sum::<usize>())
                 .ok_or(ReadFailure::TooLong)?;
         }
@@ -87,7 +87,7 @@ pub(super) fn check<R: Read>(
     })
 }
 
-/// The keys that a write names; none of anything else.
+/// The keys a write targets; empty for other operations.
 fn changed(request: &Request) -> Span<'_> {
     match request {
         Request::RequestPut(put) => Span::Key(&put.key),
@@ -96,38 +96,38 @@ fn changed(request: &Request) -> Span<'_> {
     }
 }
 
-/// The range that is as long as what `told` answers behind the writes `own`, or longer, if what they put is added. A
-/// delete may bring any other key into a range with a limit, and so may a put where more than the names of keys
-/// decides.
-fn counted(told: &RangeRequest, own: &[&Request]) -> RangeRequest {
+/// A range whose size, plus the puts in `own`, is an upper bound for the response of `read` after those writes. A
+/// delete can pull any other key into a limited range, and so can a put if the selection depends on more than key
+/// names.
+fn upper_bound(read: &RangeRequest, own: &[&Request]) -> RangeRequest {
     let puts_only = || {
         let mut own = own.iter();
         own.all(|request| matches!(request, Request::RequestPut(_)))
     };
-    if own.is_empty() || (is_by_key(told) && puts_only()) {
-        return told.clone();
+    if own.is_empty() || (is_by_key(read) && puts_only()) {
+        return read.clone();
     }
     RangeRequest {
-        keys_only: told.keys_only,
-        ..all(&told.key, &told.range_end)
+        keys_only: read.keys_only,
+        ..all(&read.key, &read.range_end)
     }
 }
 
-/// What a write may add to the answer.
-fn added(told: &RangeRequest, request: &Request) -> usize {
+/// Upper bound on the bytes a write adds to the response.
+fn added(read: &RangeRequest, request: &Request) -> usize {
     match request {
-        Request::RequestPut(put) if told.keys_only => memory_of(&put.key, &[]),
+        Request::RequestPut(put) if read.keys_only => memory_of(&put.key, &[]),
         Request::RequestPut(put) => memory_of(&put.key, &put.value),
         _ => 0,
     }
 }
 
-/// Whether a transaction tells of a few single keys at most.
-fn is_short(chosen: &Chosen<'_>) -> Result<bool, ReadFailure> {
+/// Whether the response contains at most a few single keys.
+fn is_short(branch: &Branch<'_>) -> Result<bool, ReadFailure> {
     let (mut keys, mut ranges) = (0, 0);
-    each(chosen, &mut |request| {
-        if let Some(told) = told(request) {
-            match told.range_end.is_empty() {
+    each(branch, &mut |request| {
+        if let Some(read) = returned_range(request) {
+            match read.range_end.is_empty() {
                 true => keys += 1,
                 false => ranges += 1,
             }
@@ -137,8 +137,8 @@ fn is_short(chosen: &Chosen<'_>) -> Result<bool, ReadFailure> {
     Ok(ranges == 0 && keys <= SINGLE_KEYS_MAX)
 }
 
-/// What an operation tells of the store, as a range.
-fn told(request: &Request) -> Option<RangeRequest> {
+/// The stored data an operation returns, expressed as a range.
+fn returned_range(request: &Request) -> Option<RangeRequest> {
     match request {
         Request::RequestRange(range) if !range.count_only => Some(range.clone()),
         Request::RequestPut(put) if put.prev_kv => Some(all(&put.key, &Bytes::new())),

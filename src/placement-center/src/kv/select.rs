@@ -1,5 +1,5 @@
-//! Finds the keys of an answer. In key order at the newest revision this is one scan of the keys that
-//! are returned; everything else walks the range, in bounded memory where there is a limit.
+//! Collects the keys of a range response. In key order at the latest revision, only the returned keys are scanned. All
+//! other cases scan the whole range, in bounded memory if there is a limit.
 
 use super::CURRENT;
 use super::counting;
@@ -15,18 +15,18 @@ use protocol::mvccpb::KeyValue;
 use std::ops::ControlFlow;
 use storage::{Order, Read, Result};
 
-/// Keys that a sorted, limited selection collects beyond its limit before it drops the worst.
+/// Extra keys that a sorted, limited selection collects before it sorts and truncates.
 const SELECTION_SLACK: usize = 1024;
-/// Memory that it takes beyond what it keeps before it does so. (Little in tests, which are to see that.)
+/// Extra memory that it uses before truncating. Small in tests, to exercise this path.
 const SELECTION_SLACK_BYTES: usize = if cfg!(test) { 1024 } else { 8 << 20 };
 
-/// What an answer holds, before the header.
+/// The body of a range response.
 #[derive(Default)]
 pub(super) struct Selection {
     pub(super) kvs: Vec<KeyValue>,
     pub(super) more: bool,
     pub(super) count: u64,
-    /// Memory of the keys. Over the bound of the plan, the selection is not whole, and no answer.
+    /// Memory used by `kvs`. If it exceeds the plan's limit, the selection is incomplete and must not be returned.
     pub(super) bytes: usize,
 }
 
@@ -36,7 +36,7 @@ impl Selection {
         self.kvs.push(kv);
     }
 
-    /// Adds a key. Breaks when that was one too many.
+    /// Adds a key, and breaks if that exceeds the memory limit.
     fn take(&mut self, kv: KeyValue, plan: &Plan) -> ControlFlow<()> {
         self.add(kv);
         match self.bytes > plan.bytes_max {
@@ -56,11 +56,11 @@ fn memory(kv: &KeyValue) -> usize {
     memory_of(&kv.key, &kv.value)
 }
 
-/// What one key of an answer takes beside its bytes. Not the size of the type, which is another one on other machines:
-/// by this number all members must come to the same decision about a write.
+/// Per-key overhead in a response. A constant rather than `size_of`, which varies by platform: all members must agree
+/// on whether a write's response is too large.
 const KEY_BYTES: usize = 96;
 
-/// What one key of an answer takes.
+/// Accounted size of one key-value in a response.
 pub(super) fn memory_of(key: &[u8], value: &[u8]) -> usize {
     KEY_BYTES + key.len() + value.len()
 }
@@ -79,7 +79,7 @@ pub(super) fn single<R: Read>(
         count: 1,
         ..Selection::default()
     };
-    if plan.takes(&record) {
+    if plan.matches_filters(&record) {
         let value = if plan.keys_only {
             Bytes::new()
         } else {
@@ -176,8 +176,8 @@ pub(super) fn descending<R: Read>(
     Ok(selection)
 }
 
-/// Walks the whole range: filters, then sorts, then limits. A limited selection holds at most its limit
-/// and some slack, whatever the size of the range. It is too long when the keys that it has to keep are.
+/// Scans the whole range: filter, sort, then limit. With a limit, it holds at most the limit plus some slack, whatever
+/// the range size. It exceeds the memory limit only if the keys it must keep do.
 pub(super) fn selected<R: Read>(
     snapshot: &Snapshot<'_, R>,
     span: Span<'_>,
@@ -187,11 +187,11 @@ pub(super) fn selected<R: Read>(
     let mut selection = Selection::default();
     let (mut taken, mut kept_bytes) = (0_usize, 0_usize);
     let full = plan.limit.saturating_mul(2).saturating_add(SELECTION_SLACK);
-    // Values are sorted by even when they are not asked for.
+    // Sorting by value needs the values even with `keys_only`.
     let with_values = !plan.keys_only || plan.target == SortTarget::Value;
     snapshot.walk(span, at, &mut |key: &[u8], record: &Record<'_>| {
         selection.count += 1;
-        if plan.takes(record) {
+        if plan.matches_filters(record) {
             taken += 1;
             if !plan.is_sorted_by_walk() || selection.kvs.len() < plan.limit {
                 selection.add(key_value(key, record, with_values));

@@ -1,10 +1,10 @@
 //! Revisions that the store jumped over after a restore, a forced recovery or an import. Clients may remember them from
-//! a history that this store does not have, so a read or a watch at one of them is refused as compacted.
+//! a history that this store does not have, so a read or a watch at one of them is rejected as compacted.
 //!
 //! Applying a command never depends on these ranges. An older member that receives them in a snapshot ignores them and
 //! still reaches the same state.
 
-use super::error::{Damaged, ReadFailure};
+use super::error::{Corruption, ReadFailure};
 use super::{META, Refusal};
 use crate::versioned::{decode, encode};
 use protocol::etcdserverpb::TxnRequest;
@@ -17,7 +17,7 @@ const KEY: &[u8] = b"skipped";
 /// The highest revision to which the store may jump. It leaves room for any number of writes.
 pub const REVISION_MAX: i64 = 1 << 62;
 
-/// A revision that every version of the store refuses as compacted inside a transaction.
+/// A revision that every version of the store rejects as compacted inside a transaction.
 const ALWAYS_COMPACTED: i64 = -2;
 
 /// The skipped ranges in ascending order.
@@ -33,7 +33,7 @@ impl Skipped {
             let bounds = ranges.iter().flat_map(|range| [range.start, range.end]);
             [1].into_iter().chain(bounds).is_sorted()
         };
-        let ranges = decode(&bytes).ok().filter(is_valid).ok_or(Damaged {
+        let ranges = decode(&bytes).ok().filter(is_valid).ok_or(Corruption {
             family: META,
             reason: "the skipped revisions cannot be decoded",
         })?;
@@ -81,7 +81,7 @@ impl Skipped {
     }
 }
 
-/// Refuses a read at a skipped revision. A read of the newest revision costs no lookup.
+/// Rejects a read at a skipped revision. A read of the latest revision costs no lookup.
 pub(super) fn check<R: Read>(reader: &R, revision: i64) -> std::result::Result<(), ReadFailure> {
     if revision > 0 && Skipped::load(reader)?.next_after(revision).is_some() {
         return Err(Refusal::Compacted.into());

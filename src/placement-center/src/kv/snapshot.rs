@@ -1,5 +1,5 @@
-//! Reads of single keys and of key ranges at any retained revision, over a view or over the batch being
-//! applied. Hands out versions in key order; what a request makes of them is `range`'s business.
+//! Point and range reads at any retained revision, over a view or the batch being applied. Yields versions in key
+//! order; `range` applies the request's options.
 
 use super::key::{Span, history_after, history_key, history_prefix, split_history_key};
 use super::meta::Meta;
@@ -10,23 +10,23 @@ use std::cmp::Ordering;
 use std::ops::ControlFlow;
 use storage::{Cursor, Order, Read, Result};
 
-/// The store as one reader sees it.
+/// One reader's consistent view of the store.
 pub(super) struct Snapshot<'r, R> {
     pub(super) reader: &'r R,
-    /// Revision of the newest change the reader sees.
+    /// The latest revision visible to the reader.
     pub(super) revision: i64,
     pub(super) compacted: i64,
 }
 
-/// One visible version, with its value as its own handle.
+/// An encoded version that owns its bytes.
 #[derive(Clone, Debug)]
-pub(super) struct Found {
+pub(super) struct OwnedRecord {
     bytes: Bytes,
 }
 
-impl Found {
+impl OwnedRecord {
     pub(super) fn of(record: &Record<'_>) -> Self {
-        Found {
+        OwnedRecord {
             bytes: record.encode().into(),
         }
     }
@@ -35,12 +35,12 @@ impl Found {
         Ok(Record::decode(CURRENT, &self.bytes)?)
     }
 
-    /// The stored record as it is.
+    /// The encoded record.
     pub(super) fn encoded(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// The stored record, sharing its memory.
+    /// The encoded record as a shared buffer.
     pub(super) fn shared(&self) -> Bytes {
         self.bytes.clone()
     }
@@ -51,17 +51,17 @@ impl Found {
     }
 }
 
-/// What a walk calls for each visible key, in key order.
+/// Visitor called for each visible key, in key order.
 pub(super) trait Visit: FnMut(&[u8], &Record<'_>) -> ControlFlow<()> {}
 impl<F: FnMut(&[u8], &Record<'_>) -> ControlFlow<()>> Visit for F {}
 
 impl<'r, R: Read> Snapshot<'r, R> {
-    /// The newest state that `reader` holds.
+    /// Opens the latest state of `reader`.
     pub(super) fn open(reader: &'r R) -> Result<Self> {
         Ok(Self::new(reader, &reader.derived(Meta::load)?))
     }
 
-    /// Like `open`, for a caller that knows the counters.
+    /// Like `open`, with the counters already known.
     pub(super) fn new(reader: &'r R, meta: &Meta) -> Self {
         Snapshot {
             reader,
@@ -70,7 +70,7 @@ impl<'r, R: Read> Snapshot<'r, R> {
         }
     }
 
-    /// The revision to read at for the one a request names; 0 and below name the newest.
+    /// Resolves a requested revision; 0 or less means the latest.
     pub(super) fn resolve(&self, requested: i64) -> std::result::Result<i64, Refusal> {
         match requested {
             ..=0 => Ok(self.revision),
@@ -81,12 +81,12 @@ impl<'r, R: Read> Snapshot<'r, R> {
     }
 
     /// The version of `key` at revision `at`.
-    pub(super) fn get(&self, key: &[u8], at: i64) -> Result<Option<Found>> {
+    pub(super) fn get(&self, key: &[u8], at: i64) -> Result<Option<OwnedRecord>> {
         let current = self.reader.get(CURRENT, key)?;
         if let Some(bytes) = current {
             let visible = Record::decode(CURRENT, &bytes)?.mod_revision <= at;
             if visible {
-                return Ok(Some(Found { bytes }));
+                return Ok(Some(OwnedRecord { bytes }));
             }
         }
         if at >= self.revision {
@@ -102,12 +102,12 @@ impl<'r, R: Read> Snapshot<'r, R> {
             return Ok(None);
         };
         let is_alive = Record::decode_version(HISTORY, bytes)?.is_some();
-        Ok(is_alive.then(|| Found {
+        Ok(is_alive.then(|| OwnedRecord {
             bytes: Bytes::copy_from_slice(bytes),
         }))
     }
 
-    /// Visits every key of `span` that lives at revision `at`, until told to stop.
+    /// Visits each key of `span` that is live at revision `at`, until the visitor breaks.
     pub(super) fn walk(&self, span: Span<'_>, at: i64, visit: &mut impl Visit) -> Result<()> {
         match span {
             Span::Key(key) => {
@@ -125,7 +125,7 @@ impl<'r, R: Read> Snapshot<'r, R> {
         }
     }
 
-    /// Walks the current and the history family side by side, in key order.
+    /// Merges scans of `CURRENT` and `HISTORY` in key order.
     fn walk_past(
         &self,
         start: &[u8],
@@ -178,12 +178,12 @@ fn walk_current(mut cursor: Cursor<'_>, visit: &mut impl Visit) -> Result<()> {
     Ok(())
 }
 
-/// A position among the keys of the history family.
+/// A cursor over the user keys in `HISTORY`.
 struct History<'r> {
     cursor: Cursor<'r>,
     /// User key under the cursor, unescaped; meaningless past the end.
     key: Vec<u8>,
-    /// Where a seek is going; kept to reuse its memory.
+    /// Reusable buffer for seek keys.
     target: Vec<u8>,
 }
 
@@ -213,8 +213,8 @@ impl<'r> History<'r> {
         self.cursor.entry().is_some().then_some(&self.key[..])
     }
 
-    /// Visits the version of the present key at `at`, if it lived then. Leaves the cursor somewhere
-    /// among or behind the versions of that key; `next_key` must follow.
+    /// Visits the current key's version at `at`, if it was live then. Leaves the cursor within or after that key's
+    /// versions, so `next_key` must follow.
     fn visit(&mut self, at: i64, visit: &mut impl Visit) -> Result<ControlFlow<()>> {
         history_key(&self.key, at, &mut self.target);
         self.cursor.seek(&self.target)?;

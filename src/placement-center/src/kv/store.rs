@@ -1,9 +1,9 @@
-//! The store as its single writer holds it: applies requests to a batch, keeps the counters, sweeps.
-//! Deterministic, apart from housekeeping, which changes no answer.
+//! The store's single writer: applies requests to a batch, maintains the counters and sweeps. Deterministic except for
+//! housekeeping, which affects no response.
 
-use super::cache::Warm;
+use super::cache::LatestVersionCache;
 use super::counts::Counts;
-use super::error::{Damaged, ReadFailure};
+use super::error::{Corruption, ReadFailure};
 use super::event::{Collector, Revision};
 use super::meta::Meta;
 use super::skipped::Skipped;
@@ -17,44 +17,44 @@ use protocol::etcdserverpb::*;
 use std::sync::Arc;
 use storage::{ApplyBatch, Read, Result};
 
-/// The writer's side of the key-value store. What it keeps in memory is what the newest batch says; it
-/// must not outlive a batch that was dropped instead of committed.
+/// The write side of the key-value store. Its in-memory state reflects the latest batch, so it must be discarded if
+/// that batch is dropped instead of committed.
 #[derive(Debug)]
 pub struct Store {
     pub(super) meta: Meta,
     skipped: Skipped,
     pub(super) counts: Counts,
-    /// Changes for those who watch; whether they are gathered changes no answer.
+    /// Events for watchers. Collecting them affects no response.
     pub(super) events: Collector,
-    pub(super) warm: Warm,
+    pub(super) cache: LatestVersionCache,
     pub(super) scratch: Scratch,
 }
 
-/// Outcome of a request: the response, or why it changed nothing.
+/// A response, or the reason the request was rejected without effect.
 type Reply<T> = std::result::Result<T, Refusal>;
 
-/// A write that changed nothing, and why.
-fn refused<T>(failure: ReadFailure) -> Result<Reply<T>> {
+/// Converts a failed precheck into the result of a write.
+fn rejected<T>(failure: ReadFailure) -> Result<Reply<T>> {
     match failure {
-        ReadFailure::Refused(refusal) => Ok(Err(refusal)),
+        ReadFailure::Refused(rejection) => Ok(Err(rejection)),
         ReadFailure::TooLong => Ok(Err(Refusal::AnswerTooLong)),
         ReadFailure::Storage(error) => Err(error),
     }
 }
 
 impl Store {
-    /// Reads the counters and the key counts; cost grows with the number of keys divided by some hundred.
+    /// Loads the counters and key counts. Reads about one row per few hundred keys.
     pub fn open<R: Read>(reader: &R) -> Result<Self> {
         let store = Store {
             meta: Meta::load(reader)?,
             skipped: Skipped::load(reader)?,
             counts: Counts::load(reader)?,
             events: Collector::default(),
-            warm: Warm::default(),
+            cache: LatestVersionCache::default(),
             scratch: Scratch::default(),
         };
         if store.counts.total() != Some(store.meta.keys) {
-            return Err(Damaged {
+            return Err(Corruption {
                 family: META,
                 reason: "the key counts do not add up to the number of keys",
             }
@@ -63,22 +63,22 @@ impl Store {
         Ok(store)
     }
 
-    /// What readers may know, to be kept up to date with [`Store::publish`].
+    /// Creates the read side; keep it current with [`Store::publish`].
     pub fn published(&self) -> Published {
         Published::new(&self.meta, &self.skipped)
     }
 
-    /// Tells readers of the committed state.
+    /// Publishes the committed state to readers.
     pub fn publish(&self, published: &Published) {
         published.publish(&self.meta, &self.skipped);
     }
 
-    /// Whether the changes of the next request are kept for [`Store::take_changes`].
+    /// Sets whether the events of later requests are kept for [`Store::take_changes`].
     pub fn keep_changes(&mut self, wanted: bool) {
-        self.events.switch(wanted);
+        self.events.set_enabled(wanted);
     }
 
-    /// The changes kept since the last call, a revision each.
+    /// Takes the events kept since the last call, grouped by revision.
     pub fn take_changes(&mut self) -> Vec<Arc<Revision>> {
         self.events.take()
     }
@@ -92,13 +92,13 @@ impl Store {
     ) -> Result<Reply<PutResponse>> {
         let has_lease = |id| leases.exists(id);
         let checked = check_put(request).and_then(|()| txn::check_lease(request, &has_lease));
-        if let Err(refusal) = checked {
-            return Ok(Err(refusal));
+        if let Err(rejection) = checked {
+            return Ok(Err(rejection));
         }
         let mut writer = Writer::new(self, leases, batch);
         let previous = writer.newest(&request.key)?;
-        if let Err(refusal) = txn::check_key_kept(request, previous.is_some()) {
-            return Ok(Err(refusal));
+        if let Err(rejection) = txn::check_key_kept(request, previous.is_some()) {
+            return Ok(Err(rejection));
         }
         let response = writer.put(request, previous.as_ref())?;
         writer.finish();
@@ -112,22 +112,22 @@ impl Store {
         leases: &mut lease::Store,
         batch: &mut ApplyBatch<'_>,
     ) -> Result<Reply<DeleteRangeResponse>> {
-        if let Err(refusal) = check_delete_range(request) {
-            return Ok(Err(refusal));
+        if let Err(rejection) = check_delete_range(request) {
+            return Ok(Err(rejection));
         }
         let mut writer = Writer::new(self, leases, batch);
         let (snapshot, keys) = (writer.snapshot(), writer.store.meta.keys);
         let checked = response_limit::check_deleted(&snapshot, keys, [request])
             .and_then(|()| response_limit::check_delete(&snapshot, request));
         if let Err(failure) = checked {
-            return refused(failure);
+            return rejected(failure);
         }
         let response = writer.delete_range(request)?;
         writer.finish();
         Ok(Ok(response))
     }
 
-    /// Deletes the living ones of `keys` in one revision, in the order given. Returns the revision afterwards.
+    /// Deletes those of `keys` that exist, in order and in one revision. Returns the resulting revision.
     pub fn delete_keys(
         &mut self,
         keys: &[Bytes],
@@ -140,7 +140,7 @@ impl Store {
         Ok(self.meta.revision)
     }
 
-    /// Revision of the newest change.
+    /// The latest revision.
     pub fn revision(&self) -> i64 {
         self.meta.revision
     }
@@ -152,9 +152,9 @@ impl Store {
         leases: &mut lease::Store,
         batch: &mut ApplyBatch<'_>,
     ) -> Result<Reply<TxnResponse>> {
-        // The size limit is configuration and may differ between nodes, so it binds only at the edge.
-        if let Err(refusal) = check_txn(request, usize::MAX) {
-            return Ok(Err(refusal));
+        // The size limit is configurable and may differ between members, so only the services enforce it.
+        if let Err(rejection) = check_txn(request, usize::MAX) {
+            return Ok(Err(rejection));
         }
         let mut writer = Writer::new(self, leases, batch);
         match txn::txn(&mut writer, request) {
@@ -162,11 +162,11 @@ impl Store {
                 writer.finish();
                 Ok(Ok(response))
             }
-            Err(failure) => refused(failure),
+            Err(failure) => rejected(failure),
         }
     }
 
-    /// Applies a compaction: from now on older revisions cannot be read. Space follows in housekeeping.
+    /// Applies a compaction. Older revisions become unreadable at once; housekeeping reclaims the space later.
     pub fn compact(
         &mut self,
         request: &CompactionRequest,
@@ -198,7 +198,7 @@ impl Store {
         }
     }
 
-    /// One bounded step of housekeeping; false when there was nothing to do.
+    /// Runs one bounded housekeeping step; false if there was nothing to do.
     pub fn housekeep(&mut self, batch: &mut ApplyBatch<'_>) -> Result<bool> {
         Ok(self.counts.split_one(batch)? || sweep::step(&mut self.meta, batch)?)
     }

@@ -1,5 +1,5 @@
-//! Forgets compacted versions, in steps too small to delay a write. The rows of the order of changes
-//! say what each change replaced, so that a step deletes by key and looks nothing up.
+//! Removes compacted versions in steps small enough not to delay writes. Each `REVISION` row names the version it
+//! replaced, so a step deletes by key without lookups.
 
 use super::key::{Position, history_key};
 use super::meta::{Meta, Sweep};
@@ -7,11 +7,10 @@ use super::record::{Change, Replaced, version_bytes};
 use super::{HISTORY, REVISION};
 use storage::{ApplyBatch, Order, Read, Result};
 
-/// Rows looked at in one step: a fraction of a millisecond of work. (Few in tests, so that small
-/// sweeps have many steps.)
+/// Rows per step, a fraction of a millisecond of work. Small in tests, to force many steps.
 const STEP_ROWS: usize = if cfg!(test) { 3 } else { 200 };
 
-/// Does one step; false when nothing was left to do.
+/// Runs one step; false if there was nothing to do.
 pub(super) fn step(meta: &mut Meta, batch: &mut ApplyBatch<'_>) -> Result<bool> {
     let Some(sweep) = meta.sweep.or_else(|| begin(meta)) else {
         return Ok(false);
@@ -45,8 +44,8 @@ pub(super) fn step(meta: &mut Meta, batch: &mut ApplyBatch<'_>) -> Result<bool> 
     Ok(true)
 }
 
-/// The sweep that the newest compaction calls for. It starts at the revision the last one ended with,
-/// where tombstones may have been left.
+/// The sweep needed for the latest compaction, if any. It starts at the previous sweep's target, where tombstones may
+/// remain.
 fn begin(meta: &Meta) -> Option<Sweep> {
     let next = Position {
         main: meta.swept.max(0),
@@ -75,15 +74,15 @@ fn rows(batch: &ApplyBatch<'_>, sweep: Sweep) -> Result<Vec<(Position, Vec<u8>)>
     Ok(rows)
 }
 
-/// The versions that the change at `position` lets go, now that revisions below `target` are forgotten
-/// and a sweep up to `swept` has been.
+/// The versions that the change at `position` makes removable, given a compaction at `target` and a completed sweep up
+/// to `swept`.
 fn released(
     position: Position,
     change: &Change<'_>,
     swept: i64,
     target: i64,
 ) -> impl Iterator<Item = Replaced> {
-    // Changes up to `swept` let go of what they replaced in an earlier sweep.
+    // An earlier sweep already removed the versions replaced up to `swept`.
     let replaced = change.replaced.filter(|_| position.main > swept);
     // A tombstone at the compacted revision itself stays: a watch may still start there and must see it.
     let tombstone = (change.is_tombstone && position.main < target).then_some(Replaced {

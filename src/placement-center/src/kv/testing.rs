@@ -1,4 +1,4 @@
-//! Short forms of requests, shared by the tests of this module.
+//! Request builders shared by this module's tests.
 
 use bytes::Bytes;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};

@@ -1,8 +1,8 @@
-//! Runs transactions: decides the branches, checks what could refuse them, then runs the operations in
-//! order. After the checks nothing refuses, so a transaction changes everything it says or nothing.
+//! Executes transactions: selects the branches, runs all checks, then runs the operations in order. Nothing can be
+//! rejected after the checks, so a transaction is atomic.
 
 use super::Refusal;
-use super::compare::Chosen;
+use super::compare::Branch;
 use super::error::ReadFailure;
 use super::range::range;
 use super::response_limit;
@@ -16,34 +16,34 @@ use protocol::etcdserverpb::{
 use storage::Read;
 use storage::Result;
 
-/// Runs a checked transaction that may write.
+/// Runs a validated transaction that may write.
 pub(super) fn txn(
     writer: &mut Writer<'_, '_>,
     request: &TxnRequest,
 ) -> std::result::Result<TxnResponse, ReadFailure> {
     let snapshot = writer.snapshot();
-    let chosen = Chosen::choose(&snapshot, request)?;
+    let branch = Branch::choose(&snapshot, request)?;
     let has_lease = |id| writer.has_lease(id);
-    check_puts(&snapshot, &chosen, &has_lease)?;
-    check_ranges(&snapshot, &chosen)?;
+    check_puts(&snapshot, &branch, &has_lease)?;
+    check_ranges(&snapshot, &branch)?;
     let mut deletes = Vec::new();
-    each(&chosen, &mut |request| {
+    each(&branch, &mut |request| {
         if let Request::RequestDeleteRange(delete) = request {
             deletes.push(delete);
         }
         Ok(())
     })?;
     response_limit::check_deleted(&snapshot, writer.store.meta.keys, deletes)?;
-    response_limit::check(&snapshot, &chosen)?;
-    let responses = run(writer, &chosen)?;
+    response_limit::check(&snapshot, &branch)?;
+    let responses = run(writer, &branch)?;
     Ok(TxnResponse {
         header: writer.header(),
-        succeeded: chosen.succeeded,
+        succeeded: branch.succeeded,
         responses,
     })
 }
 
-/// Runs a checked transaction whose operations are all ranges.
+/// Runs a validated read-only transaction.
 pub(super) fn read<R: Read>(
     snapshot: &Snapshot<'_, R>,
     request: &TxnRequest,
@@ -53,13 +53,13 @@ pub(super) fn read<R: Read>(
         super::is_read_only(request),
         "a transaction that may write goes through the log"
     );
-    let chosen = Chosen::choose(snapshot, request)?;
-    check_ranges(snapshot, &chosen)?;
-    let mut responses = Vec::with_capacity(chosen.operations.len());
-    for operation in chosen.operations {
+    let branch = Branch::choose(snapshot, request)?;
+    check_ranges(snapshot, &branch)?;
+    let mut responses = Vec::with_capacity(branch.operations.len());
+    for operation in branch.operations {
         if let Some(Request::RequestRange(request)) = &operation.request {
-            let answer = range(snapshot, request, &mut bytes_left)?;
-            responses.push(response(Response::ResponseRange(answer)));
+            let result = range(snapshot, request, &mut bytes_left)?;
+            responses.push(response(Response::ResponseRange(result)));
         }
     }
     let header = Some(ResponseHeader {
@@ -68,13 +68,13 @@ pub(super) fn read<R: Read>(
     });
     Ok(TxnResponse {
         header,
-        succeeded: chosen.succeeded,
+        succeeded: branch.succeeded,
         responses,
     })
 }
 
-/// Whether a put, with `exists` telling of its key, refers to something that is missing. The caller
-/// looks the lease and the key up in the order in which etcd would complain.
+/// Rejects `ignore_value` or `ignore_lease` if the key does not exist. Callers order this and `check_lease` to match
+/// etcd's error precedence.
 pub(super) fn check_key_kept(
     request: &PutRequest,
     exists: bool,
@@ -87,7 +87,7 @@ pub(super) fn check_key_kept(
     }
 }
 
-/// Refuses a put onto a lease that does not exist.
+/// Rejects a put with a lease that does not exist.
 pub(super) fn check_lease(
     request: &PutRequest,
     has_lease: &impl Fn(i64) -> bool,
@@ -99,14 +99,14 @@ pub(super) fn check_lease(
     }
 }
 
-/// Checks what only the state can tell, along the branches that will run, before any of them runs: all
-/// puts first, then, in `check_ranges`, all ranges.
+/// Checks the puts of the selected branches against the current state before any operation runs. `check_ranges` then
+/// does the same for the ranges.
 fn check_puts<R: Read>(
     snapshot: &Snapshot<'_, R>,
-    chosen: &Chosen<'_>,
+    branch: &Branch<'_>,
     has_lease: &impl Fn(i64) -> bool,
 ) -> std::result::Result<(), ReadFailure> {
-    each(chosen, &mut |request| {
+    each(branch, &mut |request| {
         if let Request::RequestPut(put) = request {
             if put.ignore_value || put.ignore_lease {
                 let found = snapshot.get(&put.key, snapshot.revision)?;
@@ -120,12 +120,12 @@ fn check_puts<R: Read>(
 
 fn check_ranges<R: Read>(
     snapshot: &Snapshot<'_, R>,
-    chosen: &Chosen<'_>,
+    branch: &Branch<'_>,
 ) -> std::result::Result<(), ReadFailure> {
-    each(chosen, &mut |request| {
+    each(branch, &mut |request| {
         if let Request::RequestRange(range) = request {
-            // Outside a transaction a negative revision reads the newest; inside one, etcd takes it for
-            // what it is: older than anything kept.
+            // Outside a transaction, a negative revision means the latest. Inside one, etcd compares it with the
+            // compacted revision.
             if range.revision < 0 && range.revision < snapshot.compacted {
                 return Err(Refusal::Compacted.into());
             }
@@ -137,11 +137,11 @@ fn check_ranges<R: Read>(
 
 /// Calls `check` for each operation that will run, in order.
 pub(super) fn each<'t>(
-    chosen: &Chosen<'t>,
+    branch: &Branch<'t>,
     check: &mut impl FnMut(&'t Request) -> std::result::Result<(), ReadFailure>,
 ) -> std::result::Result<(), ReadFailure> {
-    let mut nested = chosen.nested.iter();
-    for operation in chosen.operations {
+    let mut nested = branch.nested.iter();
+    for operation in branch.operations {
         match &operation.request {
             Some(Request::RequestTxn(_)) => each(next(&mut nested), check)?,
             Some(request) => check(request)?,
@@ -151,16 +151,16 @@ pub(super) fn each<'t>(
     Ok(())
 }
 
-fn next<'c, 't>(nested: &mut std::slice::Iter<'c, Chosen<'t>>) -> &'c Chosen<'t> {
+fn next<'c, 't>(nested: &mut std::slice::Iter<'c, Branch<'t>>) -> &'c Branch<'t> {
     nested
         .next()
-        .expect("a choice was made for every transaction within")
+        .expect("every nested transaction has a selected branch")
 }
 
-fn run(writer: &mut Writer<'_, '_>, chosen: &Chosen<'_>) -> Result<Vec<ResponseOp>> {
-    let mut nested = chosen.nested.iter();
-    let mut responses = Vec::with_capacity(chosen.operations.len());
-    for RequestOp { request } in chosen.operations {
+fn run(writer: &mut Writer<'_, '_>, branch: &Branch<'_>) -> Result<Vec<ResponseOp>> {
+    let mut nested = branch.nested.iter();
+    let mut responses = Vec::with_capacity(branch.operations.len());
+    for RequestOp { request } in branch.operations {
         responses.push(response(match request {
             Some(Request::RequestRange(request)) => {
                 Response::ResponseRange(read_within(writer, request)?)
@@ -173,13 +173,13 @@ fn run(writer: &mut Writer<'_, '_>, chosen: &Chosen<'_>) -> Result<Vec<ResponseO
                 Response::ResponseDeleteRange(writer.delete_range(request)?)
             }
             Some(Request::RequestTxn(_)) => {
-                let chosen = next(&mut nested);
-                // The header of a transaction within is present and empty, as etcd's.
+                let branch = next(&mut nested);
+                // As in etcd, a nested transaction has a present but empty header.
                 let header = Some(ResponseHeader::default());
                 Response::ResponseTxn(TxnResponse {
                     header,
-                    succeeded: chosen.succeeded,
-                    responses: run(writer, chosen)?,
+                    succeeded: branch.succeeded,
+                    responses: run(writer, branch)?,
                 })
             }
             None => continue,
@@ -188,16 +188,16 @@ fn run(writer: &mut Writer<'_, '_>, chosen: &Chosen<'_>) -> Result<Vec<ResponseO
     Ok(responses)
 }
 
-/// A range among writes sees the changes before it.
+/// Runs a range inside a write transaction. It sees the preceding changes.
 fn read_within(
     writer: &Writer<'_, '_>,
     request: &protocol::etcdserverpb::RangeRequest,
 ) -> Result<protocol::etcdserverpb::RangeResponse> {
-    // What was written before it stands, so nothing may refuse it. `answer` made sure that it fits.
+    // Earlier writes cannot be undone, so this must not be rejected. `response_limit` has checked that it fits.
     let mut unbounded = usize::MAX;
     range(&writer.snapshot(), request, &mut unbounded).map_err(|failure| match failure {
         ReadFailure::Storage(error) => error,
-        refused => unreachable!("refused after the checks passed: {refused}"),
+        error => unreachable!("rejected after the checks passed: {error}"),
     })
 }
 

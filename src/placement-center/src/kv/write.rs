@@ -1,10 +1,10 @@
-//! Changes keys. One [`Writer`] is one revision: every change it makes gets the same main revision and
-//! the next sub-revision, and the revision counter moves only if there was a change. Deletes are in `delete`.
+//! Key writes. One [`Writer`] produces one revision: its changes share the main revision and get consecutive
+//! sub-revisions. The revision advances only if something changed. Deletes are in `delete`.
 
-use super::event::Changed;
+use super::event::NewEvent;
 use super::key::{Position, history_key};
 use super::record::{Change, Record, Replaced, version_bytes};
-use super::snapshot::{Found, Snapshot};
+use super::snapshot::{OwnedRecord, Snapshot};
 use super::store::Store;
 use super::{CURRENT, HISTORY, REVISION};
 use crate::lease;
@@ -19,11 +19,11 @@ pub(super) struct Writer<'w, 'b> {
     pub(super) store: &'w mut Store,
     leases: &'w mut lease::Store,
     pub(super) batch: &'w mut ApplyBatch<'b>,
-    /// Where the next change goes.
+    /// Position of the next change.
     pub(super) next: Position,
 }
 
-/// Buffers for encoding, reused from change to change.
+/// Reusable encoding buffers.
 #[derive(Debug, Default)]
 pub(super) struct Scratch {
     pub(super) key: Vec<u8>,
@@ -48,9 +48,9 @@ impl<'w, 'b> Writer<'w, 'b> {
         }
     }
 
-    /// The newest version of a key, the changes made so far included.
-    pub(super) fn newest(&self, key: &[u8]) -> Result<Option<Found>> {
-        match self.store.warm.get(key) {
+    /// The latest version of a key, including this writer's changes.
+    pub(super) fn newest(&self, key: &[u8]) -> Result<Option<OwnedRecord>> {
+        match self.store.cache.get(key) {
             Some(found) => Ok(Some(found.clone())),
             None => {
                 let snapshot = self.snapshot();
@@ -59,14 +59,14 @@ impl<'w, 'b> Writer<'w, 'b> {
         }
     }
 
-    /// What a read between the changes sees: the changes made so far.
+    /// A snapshot that includes this writer's changes.
     pub(super) fn snapshot(&self) -> Snapshot<'_, ApplyBatch<'b>> {
         let mut seen = self.store.meta;
         seen.revision = self.revision();
         Snapshot::new(self.batch, &seen)
     }
 
-    /// Whether a key can be attached to a lease.
+    /// Whether the lease exists.
     pub(super) fn has_lease(&self, id: i64) -> bool {
         self.leases.exists(id)
     }
@@ -86,7 +86,7 @@ impl<'w, 'b> Writer<'w, 'b> {
         })
     }
 
-    /// Ends the revision: counts it if anything changed.
+    /// Ends the revision, advancing the counter if anything changed.
     pub(super) fn finish(self) {
         if self.next.sub > 0 {
             self.store.meta.revision = self.next.main;
@@ -95,13 +95,13 @@ impl<'w, 'b> Writer<'w, 'b> {
         }
     }
 
-    /// Writes one key. `previous` is its present version, which the caller looked up.
+    /// Writes one key. `previous` is its current version, looked up by the caller.
     pub(super) fn put(
         &mut self,
         request: &PutRequest,
-        previous: Option<&Found>,
+        previous: Option<&OwnedRecord>,
     ) -> Result<PutResponse> {
-        let old = previous.map(Found::record).transpose()?;
+        let old = previous.map(OwnedRecord::record).transpose()?;
         let record = Record {
             create_revision: old.map_or(self.next.main, |old| old.create_revision),
             mod_revision: self.next.main,
@@ -119,15 +119,15 @@ impl<'w, 'b> Writer<'w, 'b> {
             (Some(found), Some(old)) => Some(self.retire(&request.key, found, &old)),
             _ => None,
         };
-        let version = Found::of(&record);
+        let version = OwnedRecord::of(&record);
         self.batch
             .put_shared(CURRENT, &request.key, version.shared());
-        if self.store.events.is_on() {
-            self.store.events.add(Changed {
+        if self.store.events.is_enabled() {
+            self.store.events.add(NewEvent {
                 key: &request.key,
                 revision: self.next.main,
                 version: Some(version.shared()),
-                previous: previous.map(Found::shared),
+                previous: previous.map(OwnedRecord::shared),
             });
         }
         self.store.meta.logical_bytes +=
@@ -137,7 +137,7 @@ impl<'w, 'b> Writer<'w, 'b> {
             is_tombstone: false,
             replaced,
         });
-        self.store.warm.written(&request.key, version);
+        self.store.cache.insert(&request.key, version);
         if old.is_none() {
             self.store.meta.keys += 1;
             self.store.counts.created(self.batch, &request.key)?;
@@ -152,7 +152,7 @@ impl<'w, 'b> Writer<'w, 'b> {
         })
     }
 
-    /// Takes a key from the lease `old` to the lease `new`; 0 is none.
+    /// Moves a key from lease `old` to lease `new`; 0 means no lease.
     pub(super) fn attach(&mut self, key: &[u8], old: i64, new: i64) -> Result<()> {
         if old == new {
             return Ok(());
@@ -166,15 +166,15 @@ impl<'w, 'b> Writer<'w, 'b> {
         Ok(())
     }
 
-    /// Moves the present version of a key, as it is stored, to the history.
-    pub(super) fn retire(&mut self, key: &[u8], found: &Found, old: &Record<'_>) -> Replaced {
+    /// Copies a key's current version to the history.
+    pub(super) fn retire(&mut self, key: &[u8], found: &OwnedRecord, old: &Record<'_>) -> Replaced {
         history_key(key, old.mod_revision, &mut self.store.scratch.key);
         self.batch
             .put_shared(HISTORY, &self.store.scratch.key, found.shared());
         old.replaced()
     }
 
-    /// Writes the row of one change and moves on to the next position.
+    /// Writes the `REVISION` row of one change and advances the position.
     pub(super) fn log(&mut self, change: Change<'_>) {
         change.encode(&mut self.store.scratch.value);
         self.batch
@@ -183,6 +183,6 @@ impl<'w, 'b> Writer<'w, 'b> {
     }
 }
 
-pub(super) fn key_value(key: Bytes, found: &Found) -> Result<KeyValue> {
+pub(super) fn key_value(key: Bytes, found: &OwnedRecord) -> Result<KeyValue> {
     Ok(found.record()?.to_key_value(key, found.value()?))
 }

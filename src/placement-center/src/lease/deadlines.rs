@@ -1,111 +1,111 @@
-//! When each lease ends, as the leader reckons it: one heap for all leases. A renewal only writes a new
-//! deadline; the heap finds out when the old one comes up. Nothing here deletes a lease: what is due is
-//! handed out, to be proposed, and a lease is gone when the log says so.
+//! The leader's lease deadlines, in a single timer heap. A renewal only updates the deadline; the heap entry is
+//! rescheduled when it fires. Nothing here deletes a lease: expired leases are handed out to be proposed, and are
+//! removed when that entry is applied.
 //!
-//! The checkpoint rule. Whatever a client was told that it has, the next leader must give it. A leader that
-//! starts from a checkpoint gives what the checkpoint says, so a renewal may be answered only once no
-//! checkpoint of the lease is in the state, or on its way there. [`Phase`] keeps track of that.
+//! Checkpoint rule: the next leader must honor any TTL promised to a client. A new leader grants only the checkpointed
+//! remainder, so a renewal may be acknowledged only when no checkpoint of the lease is applied or in flight. [`Phase`]
+//! tracks this.
 
-use super::{Checkpoint, Facts, LeaseRef};
+use super::{Checkpoint, LeaseInfo, LeaseRef};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
-/// A lease that was not renewed for this long is written down; see [`checkpoint_interval`].
+/// Bounds on the time without renewal after which a lease is checkpointed; see [`checkpoint_interval`].
 const CHECKPOINT_INTERVAL_MS_MIN: u64 = 60_000;
 const CHECKPOINT_INTERVAL_MS_MAX: u64 = 300_000;
-/// Entries of the heap that one look examines: keeps the lock short when very many are due.
-const LOOKS_MAX: usize = 8192;
-/// Entries that the heap may hold beyond twice the leases before it is built anew.
+/// Heap entries processed per call, to keep the lock short when many are due.
+const WAKES_PER_CALL_MAX: usize = 8192;
+/// The heap is purged when it exceeds twice the number of leases by this much.
 const STALE_MAX: usize = 1024;
-/// Of a lease whose end is not reckoned yet.
+/// Marks a time that has not been set yet.
 const NEVER: u64 = u64::MAX;
 
-/// Whether a lease may be renewed, and what a renewal must do about checkpoints.
+/// Whether a lease can be renewed, and whether a renewal must first clear a checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// No checkpoint is in the state or on its way there.
+    /// No checkpoint is applied or in flight.
     Clean,
-    /// There is one, or may be.
+    /// A checkpoint may exist.
     Checkpointed,
-    /// It is being cleared, for the sake of a renewal.
+    /// The checkpoint is being cleared for a renewal.
     Clearing,
-    /// The time is over and the end is being proposed: too late to renew.
+    /// The deadline has passed and the expiry is being proposed; too late to renew.
     Expiring,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Tracked {
-    facts: Facts,
+struct TrackedLease {
+    facts: LeaseInfo,
     deadline: u64,
-    /// When it was last granted, renewed or written down.
+    /// Time of the last grant, renewal or checkpoint.
     since: u64,
-    /// Its entry in the heap; entries that say otherwise are stale.
+    /// Time of its valid heap entry; entries with another time are stale.
     wake: u64,
     phase: Phase,
 }
 
-/// What became of a renewal.
+/// The outcome of a renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewal {
-    /// This node does not lead, or has only just begun to.
+    /// This member is not the leader, or has not taken over the leases yet.
     NotLeading,
     /// There is no such lease.
     Missing,
-    /// Its time is over; wait for its end.
+    /// The deadline has passed; wait for the expiry to be applied.
     Expiring,
-    /// It has its whole TTL again.
+    /// The lease has its full TTL again.
     Renewed {
-        /// Seconds.
+        /// TTL in seconds.
         ttl: i64,
-        /// The grant that was renewed, and the term in which.
+        /// Log index of the grant that was renewed.
         granted: u64,
-        /// See the head of this file; false: to be answered only after the checkpoint was cleared.
+        /// If false, acknowledge only after the checkpoint is cleared; see the module docs.
         is_clean: bool,
     },
 }
 
-/// How long a lease still lives.
+/// The remaining lifetime of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Life {
     /// There is no such lease.
     Missing,
-    /// Its time is over; it ends within moments.
+    /// The deadline has passed and the lease is about to be removed.
     Expiring,
-    /// It lives.
+    /// The lease is live.
     Live {
-        /// Seconds granted.
+        /// Granted TTL in seconds.
         ttl: i64,
-        /// What is left.
+        /// Remaining time.
         remaining_ms: u64,
     },
 }
 
-/// All leases, and on the leader when each ends. Times are milliseconds of one clock that never goes back.
+/// All leases and, on the leader, their deadlines. Times are milliseconds on one monotonic clock.
 #[derive(Debug, Default)]
 pub struct Deadlines {
-    leases: BTreeMap<i64, Tracked>,
-    /// Of each lease one entry: when to look at it next. And stale ones.
+    leases: BTreeMap<i64, TrackedLease>,
+    /// Each lease's next wake time, plus stale entries.
     wakes: BinaryHeap<Reverse<(u64, i64)>>,
-    /// The term in which this node leads.
+    /// The term in which this member leads.
     term: Option<u64>,
-    /// Granted since somebody last told the time.
-    fresh: Vec<i64>,
-    /// What a look found, in order.
+    /// Leases granted since the last call that passed the time. They have no deadline yet.
+    unscheduled_ids: Vec<i64>,
+    /// Work found to be due, in order.
     expired: VecDeque<i64>,
     to_checkpoint: VecDeque<i64>,
     to_clear: VecDeque<i64>,
 }
 
 impl Deadlines {
-    /// Takes over the leases of a state.
-    pub(super) fn replace(&mut self, leases: &BTreeMap<i64, Facts>) {
+    /// Replaces all leases with those of a new state.
+    pub(super) fn replace(&mut self, leases: &BTreeMap<i64, LeaseInfo>) {
         self.demote();
-        let tracked = leases.iter().map(|(id, facts)| (*id, untimed(*facts)));
+        let tracked = leases.iter().map(|(id, facts)| (*id, unscheduled(*facts)));
         self.leases = tracked.collect();
     }
 
-    /// A lease is new, or changed, or gone.
-    pub(super) fn touched(&mut self, id: i64, facts: Option<&Facts>) {
+    /// Records that a lease was created, changed or removed.
+    pub(super) fn update(&mut self, id: i64, facts: Option<&LeaseInfo>) {
         let Some(facts) = facts else {
             self.leases.remove(&id);
             self.drop_stale();
@@ -114,15 +114,15 @@ impl Deadlines {
         match self.leases.get_mut(&id) {
             Some(tracked) if tracked.facts.granted == facts.granted => tracked.facts = *facts,
             _ => {
-                self.leases.insert(id, untimed(*facts));
+                self.leases.insert(id, unscheduled(*facts));
                 if self.term.is_some() {
-                    self.fresh.push(id);
+                    self.unscheduled_ids.push(id);
                 }
             }
         }
     }
 
-    /// A checkpoint was cleared.
+    /// Records that a checkpoint was cleared.
     pub(super) fn cleared(&mut self, id: i64) {
         if let Some(tracked) = self.leases.get_mut(&id)
             && tracked.phase == Phase::Clearing
@@ -131,41 +131,40 @@ impl Deadlines {
         }
     }
 
-    /// Leases there are.
+    /// Number of leases.
     pub fn len(&self) -> usize {
         self.leases.len()
     }
 
-    /// Whether there is no lease.
+    /// Whether there are no leases.
     pub fn is_empty(&self) -> bool {
         self.leases.is_empty()
     }
 
-    /// When each lease ends, as far as this node knows, and its id. In no order of the ends: sorting is for
-    /// whoever no longer holds the lock.
+    /// `(deadline, id)` of each lease, as known to this member. Unsorted, so that the caller can sort outside the lock.
     pub fn ends(&self) -> Vec<(u64, i64)> {
         let ends = self.leases.iter();
         ends.map(|(id, tracked)| (tracked.deadline, *id)).collect()
     }
 
-    /// Leases with an id of `from` or above, in the order of their ids.
-    pub fn page(&self, from: i64, count_max: usize) -> Vec<(i64, Facts)> {
+    /// Leases with an id of at least `from`, ordered by id.
+    pub fn page(&self, from: i64, count_max: usize) -> Vec<(i64, LeaseInfo)> {
         let page = self.leases.range(from..).take(count_max);
         page.map(|(id, tracked)| (*id, tracked.facts)).collect()
     }
 
-    /// What is replicated of a lease.
-    pub fn facts(&self, id: i64) -> Option<Facts> {
+    /// The replicated state of a lease.
+    pub fn facts(&self, id: i64) -> Option<LeaseInfo> {
         self.leases.get(&id).map(|tracked| tracked.facts)
     }
 
-    /// The term in which this node leads and reckons.
+    /// The term in which this member leads and tracks deadlines.
     pub fn term(&self) -> Option<u64> {
         self.term
     }
 
-    /// This node leads from now on. Every lease gets what is left of it as far as the state tells, and
-    /// `slack_ms` for the time in which nobody could renew it.
+    /// Starts tracking deadlines as leader. Each lease gets its checkpointed remainder or full TTL, plus `slack_ms` for
+    /// the time in which it could not be renewed.
     pub fn promote(&mut self, term: u64, now: u64, slack_ms: u64) {
         self.demote();
         self.term = Some(term);
@@ -173,24 +172,24 @@ impl Deadlines {
         for (id, tracked) in &mut self.leases {
             let facts = tracked.facts;
             #[cfg(feature = "mutants")]
-            let facts = forgetful(facts);
+            let facts = ignore_checkpoint(facts);
             let (left, phase) = match facts.remaining_ms {
                 0 => (ttl_ms(&facts), Phase::Clean),
                 remaining => (remaining.min(ttl_ms(&facts)), Phase::Checkpointed),
             };
-            *tracked = Tracked {
+            *tracked = TrackedLease {
                 facts,
                 deadline: now + left + slack_ms,
                 since: now,
                 wake: NEVER,
                 phase,
             };
-            wakes.push(Reverse(tracked.reckon(*id)));
+            wakes.push(Reverse(tracked.schedule(*id)));
         }
         self.wakes = wakes.into();
     }
 
-    /// This node does not lead any more.
+    /// Stops tracking deadlines after losing leadership.
     pub fn demote(&mut self) {
         let leases = std::mem::take(&mut self.leases);
         *self = Deadlines {
@@ -199,19 +198,19 @@ impl Deadlines {
         };
     }
 
-    /// Gives a lease its whole TTL again.
+    /// Resets a lease to its full TTL.
     pub fn renew(&mut self, id: i64, now: u64) -> Renewal {
         if self.term.is_none() {
             return Renewal::NotLeading;
         }
-        self.reckon_fresh(now);
+        self.schedule_new(now);
         let Some(tracked) = self.leases.get_mut(&id) else {
             return Renewal::Missing;
         };
         if tracked.phase == Phase::Expiring || tracked.deadline <= now {
             return Renewal::Expiring;
         }
-        // A deadline that a leader change put off is not brought forward.
+        // Never shorten a deadline that a leader change extended.
         tracked.deadline = tracked.deadline.max(now + ttl_ms(&tracked.facts));
         tracked.since = now;
         #[cfg(feature = "mutants")]
@@ -229,7 +228,7 @@ impl Deadlines {
         }
     }
 
-    /// Whether what a renewal of that grant promised still holds; `None` while its checkpoint is being cleared.
+    /// Whether a renewal of this grant can be acknowledged; `None` while its checkpoint is being cleared.
     pub fn holds(&self, lease: LeaseRef) -> Option<bool> {
         let tracked = self.leases.get(&lease.id);
         match tracked.filter(|tracked| tracked.facts.granted == lease.granted) {
@@ -242,10 +241,10 @@ impl Deadlines {
         }
     }
 
-    /// How long a lease still lives; `None` when this node does not lead.
+    /// The remaining lifetime of a lease; `None` if this member is not the leader.
     pub fn life(&mut self, id: i64, now: u64) -> Option<Life> {
         self.term?;
-        self.reckon_fresh(now);
+        self.schedule_new(now);
         Some(match self.leases.get(&id) {
             None => Life::Missing,
             Some(tracked) if tracked.phase == Phase::Expiring || tracked.deadline <= now => {
@@ -253,16 +252,16 @@ impl Deadlines {
             }
             Some(tracked) => Life::Live {
                 ttl: tracked.facts.ttl,
-                // What a leader change adds is not for the owner to count on.
+                // The owner must not rely on the slack added by a leader change.
                 remaining_ms: (tracked.deadline - now).min(ttl_ms(&tracked.facts)),
             },
         })
     }
 
-    /// Looks at what is due by `now`, for the `take_` functions to hand out.
+    /// Queues the expiries and checkpoints due by `now` for the `take_*` methods.
     pub fn look(&mut self, now: u64) {
-        self.reckon_fresh(now);
-        for _ in 0..LOOKS_MAX {
+        self.schedule_new(now);
+        for _ in 0..WAKES_PER_CALL_MAX {
             let Some(Reverse((wake, id))) = self.wakes.peek().copied() else {
                 return;
             };
@@ -288,19 +287,19 @@ impl Deadlines {
                 tracked.since = now;
                 self.to_checkpoint.push_back(id);
             }
-            self.wakes.push(Reverse(tracked.reckon(id)));
+            self.wakes.push(Reverse(tracked.schedule(id)));
         }
     }
 
-    /// Leases whose time is over, the first to end first: at most `leases_max`, and no more once they hold
-    /// `keys_max` keys together. Each comes with its deadline. To be given back if they were not ended.
+    /// Takes expired leases with their deadlines, earliest first. Stops at `leases_max` leases or once they hold
+    /// `keys_max` keys in total. Pass them to [`Deadlines::give_back`] if the proposal fails.
     pub fn take_expired(&mut self, leases_max: usize, keys_max: u64) -> Vec<(LeaseRef, u64)> {
         let (mut taken, mut keys) = (Vec::new(), 0);
         while taken.len() < leases_max && keys < keys_max {
             let Some(id) = self.expired.pop_front() else {
                 break;
             };
-            // One that a client revoked meanwhile, perhaps to grant it anew.
+            // Skip a lease that a client has since revoked, and possibly granted again.
             let Some(tracked) = self.leases.get(&id) else {
                 continue;
             };
@@ -312,7 +311,7 @@ impl Deadlines {
         taken
     }
 
-    /// The end of these leases was perhaps not proposed: they are due again.
+    /// Requeues leases whose expiry may not have been proposed.
     pub fn give_back(&mut self, leases: &[(LeaseRef, u64)]) {
         if self.term.is_some() {
             self.expired
@@ -320,8 +319,8 @@ impl Deadlines {
         }
     }
 
-    /// What is to be written down of leases that nobody renewed, and, for those whose renewal waits for it, that
-    /// nothing is: `count_max` of each at most. Whoever takes them proposes them in the order of the calls.
+    /// Takes up to `count_max` clears that renewals are waiting for, and up to `count_max` checkpoints of idle leases.
+    /// The caller must propose them in call order.
     pub fn take_checkpoints(&mut self, count_max: usize, now: u64) -> Vec<Checkpoint> {
         let mut taken = Vec::new();
         for id in take(&mut self.to_clear, count_max) {
@@ -340,7 +339,7 @@ impl Deadlines {
             {
                 taken.push(Checkpoint {
                     lease: tracked.reference(id),
-                    // Rounded up: 0 would be the whole TTL.
+                    // At least 1, because 0 means the full TTL.
                     remaining_ms: tracked
                         .deadline
                         .saturating_sub(now)
@@ -351,7 +350,7 @@ impl Deadlines {
         taken
     }
 
-    /// These checkpoints were perhaps not proposed: those that renewals wait for are due again.
+    /// Requeues the clears among checkpoints that may not have been proposed.
     pub fn give_back_checkpoints(&mut self, checkpoints: &[Checkpoint]) {
         let clears = checkpoints
             .iter()
@@ -362,31 +361,31 @@ impl Deadlines {
         }
     }
 
-    /// Whether renewals wait for a checkpoint to be cleared.
+    /// Whether any renewal is waiting for a checkpoint to be cleared.
     pub fn has_clears(&self) -> bool {
         !self.to_clear.is_empty()
     }
 
-    /// Whether leases are to be ended.
+    /// Whether any expired lease is queued.
     pub fn has_expired(&self) -> bool {
         !self.expired.is_empty()
     }
 
-    fn reckon_fresh(&mut self, now: u64) {
-        for id in self.fresh.drain(..) {
+    fn schedule_new(&mut self, now: u64) {
+        for id in self.unscheduled_ids.drain(..) {
             let Some(tracked) = self.leases.get_mut(&id) else {
                 continue;
             };
-            // Granted, ended and granted again, it is on the list twice.
+            // A lease that was granted, revoked and granted again is listed twice.
             if tracked.deadline == NEVER {
                 tracked.deadline = now + ttl_ms(&tracked.facts);
                 tracked.since = now;
-                self.wakes.push(Reverse(tracked.reckon(id)));
+                self.wakes.push(Reverse(tracked.schedule(id)));
             }
         }
     }
 
-    /// Leases that were granted for long and revoked soon leave their entries behind.
+    /// Purges the heap entries left behind by long leases that were revoked early.
     fn drop_stale(&mut self) {
         if self.wakes.len() > 2 * self.leases.len() + STALE_MAX {
             let leases = &self.leases;
@@ -397,9 +396,9 @@ impl Deadlines {
     }
 }
 
-impl Tracked {
-    /// Notes when to look at it next; returns the entry for the heap.
-    fn reckon(&mut self, id: i64) -> (u64, i64) {
+impl TrackedLease {
+    /// Sets the next wake time and returns the heap entry.
+    fn schedule(&mut self, id: i64) -> (u64, i64) {
         let checkpoint = self.since + checkpoint_interval(&self.facts);
         self.wake = self.deadline.min(checkpoint);
         (self.wake, id)
@@ -413,12 +412,12 @@ impl Tracked {
     }
 }
 
-/// A planted bug: what was written down of a lease counts for nothing.
+/// Mutant: ignores the lease's checkpoint.
 #[cfg(feature = "mutants")]
-fn forgetful(facts: Facts) -> Facts {
+fn ignore_checkpoint(facts: LeaseInfo) -> LeaseInfo {
     use crate::mutation::{Mutation, is_planted};
     match is_planted(Mutation::RemainingForgotten) {
-        true => Facts {
+        true => LeaseInfo {
             remaining_ms: 0,
             ..facts
         },
@@ -426,8 +425,8 @@ fn forgetful(facts: Facts) -> Facts {
     }
 }
 
-fn untimed(facts: Facts) -> Tracked {
-    Tracked {
+fn unscheduled(facts: LeaseInfo) -> TrackedLease {
+    TrackedLease {
         facts,
         deadline: NEVER,
         since: 0,
@@ -436,14 +435,14 @@ fn untimed(facts: Facts) -> Tracked {
     }
 }
 
-fn ttl_ms(facts: &Facts) -> u64 {
+fn ttl_ms(facts: &LeaseInfo) -> u64 {
     facts.ttl.unsigned_abs().saturating_mul(1000)
 }
 
-/// After how long without a renewal a lease is written down. Half its TTL, because clients renew more often
-/// than that and each renewal of a lease that was written down costs an entry; five minutes at most, because
-/// that is what a leader change gives back to the lease.
-fn checkpoint_interval(facts: &Facts) -> u64 {
+/// Time without renewal after which a lease is checkpointed. Half its TTL, because clients renew more often than that
+/// and renewing a checkpointed lease costs a log entry. At most five minutes, which bounds how much a leader change can
+/// extend the lease.
+fn checkpoint_interval(facts: &LeaseInfo) -> u64 {
     (ttl_ms(facts) / 2).clamp(CHECKPOINT_INTERVAL_MS_MIN, CHECKPOINT_INTERVAL_MS_MAX)
 }
 

@@ -1,9 +1,9 @@
-//! Leases as replicated state, and the leader's reckoning of when they end, as a pure core: no clock, no
-//! channel that anything waits on. Time comes in as milliseconds of whoever calls.
+//! Leases as replicated state, and the leader's tracking of their deadlines. A pure core with no clock or blocking
+//! channels; callers pass the time in milliseconds.
 //!
-//! What is replicated: which leases exist, their TTL, the keys attached to them, and now and then how much of
-//! a lease was left ([`Store`]). What only the leader knows: when each lease ends ([`Deadlines`]). A lease
-//! never ends by time alone: the leader proposes the end, and the log decides. See `docs/consistency.md`.
+//! [`Store`] holds the replicated part: the leases, their TTLs and attached keys, and occasional checkpoints of the
+//! remaining time. Only the leader knows the deadlines ([`Deadlines`]). Time alone never removes a lease: the leader
+//! proposes the expiry, and it takes effect when applied. See `docs/consistency.md`.
 
 mod deadlines;
 mod reader;
@@ -19,41 +19,41 @@ use storage::{Family, Read, Result};
 
 /// Lease id -> record.
 const LEASE: Family = Family("lease");
-/// Lease id and user key -> nothing.
+/// Lease id and user key -> empty value.
 const LEASE_KEY: Family = Family("lease_key");
 
-/// Families of this sub state machine; the state store is opened with them.
+/// The column families owned by this state machine.
 pub const FAMILIES: &[Family] = &[LEASE, LEASE_KEY];
 
-/// Longest TTL in seconds, as in etcd.
+/// Maximum TTL in seconds, as in etcd.
 pub const TTL_MAX: i64 = 9_000_000_000;
 
-/// What is replicated of one lease.
+/// The replicated state of one lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Facts {
-    /// Seconds.
+pub struct LeaseInfo {
+    /// TTL in seconds.
     pub ttl: i64,
-    /// Index of the log entry that granted it; tells two grants of one id apart.
+    /// Log index of the grant. Distinguishes successive grants of one id.
     pub granted: u64,
-    /// How much was left when somebody last wrote it down; 0 is the whole TTL.
+    /// Remaining time at the last checkpoint; 0 means the full TTL.
     pub remaining_ms: u64,
-    /// Keys attached. Not stored: counted when the state is opened.
+    /// Number of attached keys. Not stored; counted when the state is opened.
     pub keys: u64,
 }
 
-/// How much is left of a lease, to be written down.
+/// A lease's remaining time, to be written to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
     /// The lease.
     pub lease: LeaseRef,
-    /// 0: the whole TTL.
+    /// 0 means the full TTL, which clears the checkpoint.
     pub remaining_ms: u64,
 }
 
 /// The keys attached to a lease, in order.
 ///
 /// # Errors
-/// When the state cannot be read or holds what this program did not write.
+/// When the state is unreadable or corrupt.
 pub fn keys<R: Read>(reader: &R, id: i64) -> Result<Vec<bytes::Bytes>> {
     store::keys(reader, id)
 }

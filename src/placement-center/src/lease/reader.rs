@@ -1,48 +1,48 @@
-//! What the rest of the node shares with the writer of the leases: the deadlines, counters, and a bell that
-//! rings when something changed.
+//! Lease state shared between the apply thread and the rest of the member: deadlines, counters and change
+//! notifications.
 
 use super::store::Change;
-use super::{Deadlines, Facts};
+use super::{Deadlines, LeaseInfo};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tokio::sync::{Notify, watch};
 
-/// What happened to leases since the start of the node; lock-free reads.
+/// Lease statistics since this member started. Reads are lock-free.
 #[derive(Debug, Default)]
 pub struct Counters {
     /// Leases granted.
     pub granted: AtomicU64,
-    /// Leases that clients revoked.
+    /// Leases revoked by clients.
     pub revoked: AtomicU64,
-    /// Leases that ended because nobody renewed them.
+    /// Leases that expired.
     pub expired: AtomicU64,
-    /// Renewals answered; the leader counts them.
+    /// Renewals acknowledged (leader only).
     pub renewed: AtomicU64,
-    /// Checkpoints written, clears included; the leader counts them.
+    /// Checkpoints written, including clears (leader only).
     pub checkpointed: AtomicU64,
-    /// Time from the deadline of leases to their end, all together, and the longest; the leader counts it.
+    /// Total time from lease deadlines to their removal (leader only).
     pub delay_ms_total: AtomicU64,
-    /// The longest of them.
+    /// The longest such delay.
     pub delay_ms_max: AtomicU64,
-    /// How many leases that is of.
+    /// Number of delays measured.
     pub delays: AtomicU64,
 }
 
-/// Leases as of the newest committed entry.
+/// Leases as of the latest committed entry.
 #[derive(Debug)]
 pub struct Published {
     deadlines: Mutex<Deadlines>,
-    /// Counts what was published; for those who wait for a lease to change.
+    /// Incremented on each publication, to wake tasks waiting for a lease to change.
     version: watch::Sender<u64>,
-    /// Wakes the one who writes checkpoints.
+    /// Wakes the checkpoint task.
     clears: Notify,
-    /// What happened.
+    /// Statistics.
     pub counters: Counters,
 }
 
 impl Published {
-    pub(super) fn new(leases: &BTreeMap<i64, Facts>) -> Published {
+    pub(super) fn new(leases: &BTreeMap<i64, LeaseInfo>) -> Published {
         let mut deadlines = Deadlines::default();
         deadlines.replace(leases);
         Published {
@@ -53,7 +53,7 @@ impl Published {
         }
     }
 
-    pub(super) fn publish(&self, leases: &BTreeMap<i64, Facts>, changes: &[Change]) {
+    pub(super) fn publish(&self, leases: &BTreeMap<i64, LeaseInfo>, changes: &[Change]) {
         let count = |counter: &AtomicU64| {
             counter.fetch_add(1, Relaxed);
         };
@@ -61,9 +61,9 @@ impl Published {
             let mut deadlines = self.deadlines.lock();
             for change in changes {
                 match *change {
-                    Change::Touched(id) => deadlines.touched(id, leases.get(&id)),
+                    Change::Touched(id) => deadlines.update(id, leases.get(&id)),
                     Change::Cleared(id) => {
-                        deadlines.touched(id, leases.get(&id));
+                        deadlines.update(id, leases.get(&id));
                         deadlines.cleared(id);
                     }
                     Change::Granted => count(&self.counters.granted),
@@ -75,32 +75,32 @@ impl Published {
         self.ring();
     }
 
-    pub(super) fn replace(&self, leases: &BTreeMap<i64, Facts>) {
+    pub(super) fn replace(&self, leases: &BTreeMap<i64, LeaseInfo>) {
         self.deadlines.lock().replace(leases);
         self.ring();
     }
 
-    /// The deadlines. Hold them for moments only: the apply thread waits meanwhile.
+    /// Locks the deadlines. Hold the lock briefly, because it blocks the apply thread.
     pub fn deadlines(&self) -> MutexGuard<'_, Deadlines> {
         self.deadlines.lock()
     }
 
-    /// Tells those who wait for a change.
+    /// Wakes all subscribers.
     pub fn ring(&self) {
         self.version.send_modify(|version| *version += 1);
     }
 
-    /// Tells of every change from now on.
+    /// Subscribes to future changes.
     pub fn subscribe(&self) -> watch::Receiver<u64> {
         self.version.subscribe()
     }
 
-    /// Resolves when somebody called [`Published::clear_soon`] since the last time. For one waiter.
+    /// Waits until [`Published::clear_soon`] has been called since the last wait. Supports a single waiter.
     pub async fn clears(&self) {
         self.clears.notified().await;
     }
 
-    /// A renewal waits for a checkpoint to be cleared.
+    /// Signals that a renewal is waiting for a checkpoint to be cleared.
     pub fn clear_soon(&self) {
         self.clears.notify_one();
     }

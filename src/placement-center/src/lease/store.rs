@@ -1,46 +1,46 @@
-//! The leases as their single writer holds them: grants, attached keys, ends. Deterministic: what a command
-//! does depends on the log alone.
+//! The single writer of lease state: grants, key attachments and removals. Deterministic: the effect of a command
+//! depends only on the log.
 
 use super::record::{self, ID_BYTES, after_id, attached_key, decode, encode, id_key, split_id};
-use super::{Checkpoint, Facts, LEASE, LEASE_KEY, LeaseRef, Published, TTL_MAX};
+use super::{Checkpoint, LEASE, LEASE_KEY, LeaseInfo, LeaseRef, Published, TTL_MAX};
 use crate::kv::Refusal;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use storage::{ApplyBatch, Order, Read, Result};
 
-/// The writer's side. What it keeps in memory is what the newest batch says; it must not outlive a batch
-/// that was dropped instead of committed.
+/// The write side. Its in-memory state reflects the latest batch, so it must be discarded if that batch is dropped
+/// instead of committed.
 #[derive(Debug)]
 pub struct Store {
-    leases: BTreeMap<i64, Facts>,
+    leases: BTreeMap<i64, LeaseInfo>,
     changes: Vec<Change>,
 }
 
-/// What happened to a lease since readers were last told.
+/// A lease change that has not been published yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
-    /// It is new, or another number of keys is attached to it, or it is gone: see what is there.
+    /// The lease was created, updated or removed; readers look up its current state.
     Touched(i64),
-    /// It was granted, revoked by a client, or expired.
+    /// This and the next two variants only feed the counters.
     Granted,
     Revoked,
     Expired,
-    /// Its checkpoint was cleared, for the sake of a renewal.
+    /// The checkpoint was cleared for a renewal.
     Cleared(i64),
 }
 
 impl Store {
-    /// Reads all leases; cost grows with their number and that of the keys attached.
+    /// Loads all leases. Linear in the number of leases and attached keys.
     ///
     /// # Errors
-    /// When the state cannot be read or holds what this program did not write.
+    /// When the state is unreadable or corrupt.
     pub fn open<R: Read>(reader: &R) -> Result<Store> {
         let mut leases = BTreeMap::new();
         let mut cursor = reader.scan(LEASE, &[], None, Order::Forward)?;
         while let Some((key, value)) = cursor.entry() {
             let (id, rest) = split_id(LEASE, key)?;
             if !rest.is_empty() {
-                return Err(record::damaged(LEASE, "a key is longer than a lease id"));
+                return Err(record::corrupt(LEASE, "a key is longer than a lease id"));
             }
             leases.insert(id, decode(value)?);
             cursor.advance()?;
@@ -49,7 +49,7 @@ impl Store {
         let mut cursor = reader.scan(LEASE_KEY, &[], None, Order::Forward)?;
         while let Some((key, _)) = cursor.entry() {
             let (id, _) = split_id(LEASE_KEY, key)?;
-            let facts: &mut Facts = leases.get_mut(&id).ok_or_else(record::without_lease)?;
+            let facts: &mut LeaseInfo = leases.get_mut(&id).ok_or_else(record::missing_lease)?;
             facts.keys += 1;
             cursor.advance()?;
         }
@@ -60,12 +60,12 @@ impl Store {
         })
     }
 
-    /// What the rest of the node may know, to be kept up to date with [`Store::publish`].
+    /// Creates the read side; keep it current with [`Store::publish`].
     pub fn published(&self) -> Published {
         Published::new(&self.leases)
     }
 
-    /// Tells of the committed state.
+    /// Publishes the committed changes.
     pub fn publish(&mut self, published: &Published) {
         if !self.changes.is_empty() {
             published.publish(&self.leases, &self.changes);
@@ -73,21 +73,21 @@ impl Store {
         }
     }
 
-    /// Publishes whatever is held, after the state was replaced.
+    /// Publishes all leases, after the state was replaced.
     pub fn publish_all(&mut self, published: &Published) {
         self.changes.clear();
         published.replace(&self.leases);
     }
 
-    /// Whether keys can be attached to the lease.
+    /// Whether the lease exists.
     pub fn exists(&self, id: i64) -> bool {
         self.leases.contains_key(&id)
     }
 
-    /// Makes a lease, with the entry at `index`.
+    /// Creates a lease, granted by the log entry at `index`.
     ///
     /// # Errors
-    /// [`Refusal`]: nothing was changed.
+    /// [`Refusal`], in which case nothing changed.
     pub fn grant(
         &mut self,
         id: i64,
@@ -95,7 +95,7 @@ impl Store {
         index: u64,
         batch: &mut ApplyBatch<'_>,
     ) -> std::result::Result<(), Refusal> {
-        // Zero stands for "no lease" wherever a lease is named.
+        // Id 0 means "no lease" everywhere.
         if id == 0 {
             return Err(Refusal::LeaseNotFound);
         }
@@ -105,8 +105,8 @@ impl Store {
         if self.exists(id) {
             return Err(Refusal::LeaseExists);
         }
-        let facts = Facts {
-            // The proposer raises it; what it let through must not end up as a length without end.
+        let facts = LeaseInfo {
+            // The proposer enforces the minimum TTL. This guards against a non-positive one reaching the log.
             ttl: ttl.max(1),
             granted: index,
             remaining_ms: 0,
@@ -126,18 +126,18 @@ impl Store {
         keys(batch, id)
     }
 
-    /// Ends a lease from which every key was detached before.
+    /// Removes a lease whose keys have all been detached.
     ///
     /// # Errors
-    /// When keys are attached to it that did not live: keys and leases contradict each other.
+    /// When keys are still attached, which means the key and lease tables are inconsistent.
     pub fn end(&mut self, id: i64, has_expired: bool, batch: &mut ApplyBatch<'_>) -> Result<()> {
         let Some(facts) = self.leases.remove(&id) else {
             return Ok(());
         };
         if facts.keys > 0 {
-            return Err(record::damaged(
+            return Err(record::corrupt(
                 LEASE_KEY,
-                "a key that does not live is attached",
+                "a deleted key is still attached",
             ));
         }
         batch.delete(LEASE, &id_key(id));
@@ -150,39 +150,39 @@ impl Store {
         Ok(())
     }
 
-    /// The lease of that grant, if it still lives.
+    /// The lease id, if this particular grant still exists.
     pub fn find(&self, lease: LeaseRef) -> Option<i64> {
         let facts = self.leases.get(&lease.id)?;
         (facts.granted == lease.granted).then_some(lease.id)
     }
 
-    /// Attaches a key to a lease that exists.
+    /// Attaches a key to an existing lease.
     ///
     /// # Panics
-    /// When the lease does not exist: a put is refused then.
+    /// When the lease does not exist. Such a put is rejected earlier.
     pub fn attach(&mut self, id: i64, key: &[u8], batch: &mut ApplyBatch<'_>) {
         let facts = self.leases.get_mut(&id);
         facts
-            .expect("a put onto a lease that is missing is refused")
+            .expect("a put with a missing lease is rejected earlier")
             .keys += 1;
         batch.put(LEASE_KEY, &attached_key(id, key), &[]);
         self.changes.push(Change::Touched(id));
     }
 
-    /// Detaches a key from the lease it is attached to.
+    /// Detaches a key from its lease.
     ///
     /// # Errors
-    /// When it is not attached: the key and the leases contradict each other.
+    /// When it is not attached, which means the key and lease tables are inconsistent.
     pub fn detach(&mut self, id: i64, key: &[u8], batch: &mut ApplyBatch<'_>) -> Result<()> {
         let facts = self.leases.get_mut(&id);
         let facts = facts.filter(|facts| facts.keys > 0);
-        facts.ok_or_else(record::without_lease)?.keys -= 1;
+        facts.ok_or_else(record::missing_lease)?.keys -= 1;
         batch.delete(LEASE_KEY, &attached_key(id, key));
         self.changes.push(Change::Touched(id));
         Ok(())
     }
 
-    /// Writes down how much is left of leases.
+    /// Stores the remaining time of leases.
     pub fn checkpoint(&mut self, checkpoints: &[Checkpoint], batch: &mut ApplyBatch<'_>) {
         for checkpoint in checkpoints {
             let id = checkpoint.lease.id;

@@ -1,5 +1,5 @@
-//! One step of bringing watchers up: some of the past, read once for all of them, from memory or from the
-//! store. Runs wherever it may take its time; what comes of it goes back to the hub.
+//! One catch-up step: reads a span of past revisions, from memory or the store, once for a group of lagging watchers.
+//! May run on a blocking thread; the result goes back to the hub.
 
 use super::core::WatcherId;
 use super::index::Index;
@@ -9,61 +9,61 @@ use crate::kv::{self, Interest, ReplayRequest, Replayed, Revision, Skipped};
 use std::sync::Arc;
 use storage::StateStore;
 
-/// A watcher that is brought up.
+/// A watcher in a catch-up step.
 #[derive(Debug)]
-pub(super) struct Follower {
+pub(super) struct LaggingWatcher {
     pub(super) id: WatcherId,
     pub(super) spec: Arc<Spec>,
-    /// First revision that it has not been told of.
+    /// The first revision not yet delivered to it.
     pub(super) next: i64,
 }
 
-/// What a step reads.
+/// Where a step reads from.
 #[derive(Debug)]
 pub(super) enum Source {
-    /// Revisions that memory still holds, without a gap.
+    /// Contiguous revisions still held in memory.
     Memory(Vec<Arc<Revision>>),
-    /// The store, from the lowest revision that a watcher of the group needs.
+    /// The store, from the lowest revision that any watcher in the group needs.
     Store,
 }
 
-/// A step to be done.
+/// A catch-up step to run.
 #[derive(Debug)]
 pub(super) struct Step {
-    pub(super) group: Vec<Follower>,
+    pub(super) group: Vec<LaggingWatcher>,
     pub(super) source: Source,
     pub(super) tuning: Tuning,
 }
 
-/// A step that is done.
+/// The result of a step.
 #[derive(Debug)]
-pub(super) struct Stepped {
-    /// The watchers, and whether there is something for each.
-    pub(super) group: Vec<(Follower, bool)>,
-    /// What was read, or the reason why nothing was.
-    pub(super) read: Result<Read, storage::Error>,
+pub(super) struct StepResult {
+    /// Each watcher, and whether any event matched it.
+    pub(super) group: Vec<(LaggingWatcher, bool)>,
+    /// The revisions read, or the read error.
+    pub(super) read: Result<RevisionSpan, storage::Error>,
 }
 
-/// Some of the past.
+/// A span of past revisions.
 #[derive(Debug)]
-pub(super) struct Read {
+pub(super) struct RevisionSpan {
     pub(super) revisions: Arc<[Arc<Revision>]>,
-    /// Everything up to this revision is among them.
+    /// The span is complete up to this revision.
     pub(super) upto: i64,
-    /// Newest revision of the store that was read, if it was.
+    /// The latest revision seen by the read.
     pub(super) newest: i64,
-    /// Lowest revision that could be read.
+    /// The lowest readable revision.
     pub(super) compacted: i64,
     /// Revisions at which no watch may start. Memory never holds revisions on both sides of them.
     pub(super) skipped: Skipped,
 }
 
 impl Step {
-    /// Reads; `state` only if the source is the store.
-    pub(super) fn run(self, state: &StateStore) -> Stepped {
+    /// Runs the step. `state` is used only if the source is the store.
+    pub(super) fn run(self, state: &StateStore) -> StepResult {
         let mut index = Index::default();
-        for (place, follower) in self.group.iter().enumerate() {
-            index.insert(&follower.spec.keys, WatcherId(place as u64));
+        for (slot, watcher) in self.group.iter().enumerate() {
+            index.insert(&watcher.spec.keys, WatcherId(slot as u64));
         }
         let read = match self.source {
             Source::Memory(revisions) => Ok(from_memory(revisions, self.tuning.step_bytes_max)),
@@ -73,29 +73,29 @@ impl Step {
         if let Ok(read) = &read {
             mark(&self.group, &index, &read.revisions, &mut hit);
         }
-        Stepped {
+        StepResult {
             group: self.group.into_iter().zip(hit).collect(),
             read,
         }
     }
 }
 
-/// Notes for whom there is something.
-fn mark(group: &[Follower], index: &Index, revisions: &[Arc<Revision>], hit: &mut [bool]) {
+/// Marks the watchers that have matching events.
+fn mark(group: &[LaggingWatcher], index: &Index, revisions: &[Arc<Revision>], hit: &mut [bool]) {
     for revision in revisions {
         for event in revision.events() {
-            index.find(event.key(), |WatcherId(place)| {
-                let place = place as usize;
-                let follower = &group[place];
-                hit[place] |= revision.number() >= follower.next
-                    && follower.spec.takes_kind(event.is_delete());
+            index.find(event.key(), |WatcherId(slot)| {
+                let slot = slot as usize;
+                let watcher = &group[slot];
+                hit[slot] |= revision.number() >= watcher.next
+                    && watcher.spec.matches_kind(event.is_delete());
             });
         }
     }
 }
 
-/// As many revisions as the bounds allow, and one at least.
-fn from_memory(mut revisions: Vec<Arc<Revision>>, bytes_max: usize) -> Read {
+/// Takes revisions up to the memory limit, but at least one.
+fn from_memory(mut revisions: Vec<Arc<Revision>>, bytes_max: usize) -> RevisionSpan {
     let mut bytes = 0;
     let within = revisions.iter().take_while(|revision| {
         let has_room = bytes < bytes_max;
@@ -105,7 +105,7 @@ fn from_memory(mut revisions: Vec<Arc<Revision>>, bytes_max: usize) -> Read {
     let taken = within.count();
     revisions.truncate(taken);
     let upto = revisions.last().map_or(0, |revision| revision.number());
-    Read {
+    RevisionSpan {
         revisions: revisions.into(),
         upto,
         newest: upto,
@@ -115,29 +115,25 @@ fn from_memory(mut revisions: Vec<Arc<Revision>>, bytes_max: usize) -> Read {
 }
 
 fn from_store(
-    group: &[Follower],
+    group: &[LaggingWatcher],
     index: &Index,
     (state, tuning): (&StateStore, &Tuning),
-) -> Result<Read, storage::Error> {
+) -> Result<RevisionSpan, storage::Error> {
     let request = ReplayRequest {
-        from: group
-            .iter()
-            .map(|follower| follower.next)
-            .min()
-            .unwrap_or(0),
+        from: group.iter().map(|watcher| watcher.next).min().unwrap_or(0),
         revisions_max: tuning.step_revisions_max,
         rows_max: tuning.step_rows_max,
         bytes_max: tuning.step_bytes_max,
     };
     let wanted = |key: &[u8], is_delete: bool| {
         let mut interest = Interest::Skip;
-        index.find(key, |WatcherId(place)| {
-            let spec = &group[place as usize].spec;
+        index.find(key, |WatcherId(slot)| {
+            let spec = &group[slot as usize].spec;
             let is_decided = interest == Interest::WithPrevious;
             #[cfg(feature = "mutants")]
             let is_decided = is_decided
                 && !crate::mutation::is_planted(crate::mutation::Mutation::PreviousOfLast);
-            if spec.takes_kind(is_delete) && !is_decided {
+            if spec.matches_kind(is_delete) && !is_decided {
                 interest = match spec.previous {
                     true => Interest::WithPrevious,
                     false => Interest::Event,
@@ -147,7 +143,7 @@ fn from_store(
         interest
     };
     let replayed: Replayed = kv::replay(&state.view(), &request, wanted)?;
-    Ok(Read {
+    Ok(RevisionSpan {
         revisions: replayed.revisions.into(),
         upto: replayed.upto,
         newest: replayed.newest,

@@ -1,10 +1,10 @@
-//! All watchers and where each of them stands. Decides everything and waits for nothing: the hub's task feeds it
-//! requests, revisions and steps that are done, and tells it the time.
+//! The state of all watchers. Makes every decision and never blocks: the hub's task feeds it requests, new revisions,
+//! step results and the time.
 //!
-//! A watcher is *synced* while the hub tells it each revision as it comes: everything that it wants up to the
-//! revision `distributed` is in its outbox. Otherwise it is *behind*, and the revisions from its `next` on are
-//! yet to be found for it. It never is both, so it is told nothing twice, and leaves the one state only with
-//! its `next` at what the other begins with, so nothing is left out.
+//! A *synced* watcher receives each revision as it is committed: every matching event up to `distributed` has been put
+//! in its outbox. Any other watcher is *behind* and must catch up from its `next` revision. A watcher is never both, so
+//! it gets no duplicates. It changes state only with `next` at the point where the other state resumes, so it misses
+//! nothing.
 
 mod deliver;
 mod lagging;
@@ -12,10 +12,10 @@ mod list;
 mod progress;
 pub(super) mod register;
 
-pub use list::{Survey, SurveyRequest, WatcherView};
+pub use list::{SurveyRequest, WatcherList, WatcherView};
 
 use super::index::Index;
-use super::metrics::{Figures, down, up};
+use super::metrics::{Figures, decrement, increment};
 use super::outbox::{End, Outbox};
 use super::spec::Spec;
 use super::tuning::Tuning;
@@ -25,30 +25,30 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A stream of this node, since its start.
+/// Identifies a stream within this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub(super) u64);
 
-/// A watcher of this node, since its start. Never used again, so that a step that was begun for a watcher which
-/// is gone by the time it is done meets nobody.
+/// Identifies a watcher within this process. Never reused, so the result of a step for a removed watcher cannot reach
+/// another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct WatcherId(pub(super) u64);
 
-/// What clients may ask for.
+/// Configurable limits on watches.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Watchers of one stream.
+    /// Maximum watchers per stream.
     pub watchers_per_stream_max: usize,
-    /// Watchers of this node.
+    /// Maximum watchers on this member.
     pub watchers_max: usize,
-    /// Key and range end of one watcher.
+    /// Maximum combined size of a watcher's key and range end.
     pub key_bytes_max: usize,
-    /// How often a watcher that asked for it is told how far it has seen; somewhat longer for most.
+    /// Interval of progress notifications, before jitter.
     pub progress_interval: Duration,
 }
 
 impl Limits {
-    /// Those of a node.
+    /// Reads the limits from the configuration.
     pub fn of(limits: &LimitsConfig) -> Limits {
         Limits {
             watchers_per_stream_max: limits.watchers_per_stream_max,
@@ -69,11 +69,11 @@ pub(super) struct Core {
     watchers: HashMap<WatcherId, Watcher>,
     index: Index,
     last_id: u64,
-    /// Every synced watcher has been told everything up to this revision.
+    /// Every synced watcher has received all its events up to this revision.
     distributed: i64,
-    /// Newest revision that anything here was told of; never below what a client may have seen.
+    /// The latest revision known here. Never below one that a client may have seen.
     newest: i64,
-    /// Watchers to be brought up, in the order in which they fell behind.
+    /// Watchers waiting to catch up, in the order they fell behind.
     behind: BTreeMap<u64, WatcherId>,
     last_ticket: u64,
     progress: Progress,
@@ -83,11 +83,11 @@ pub(super) struct Core {
 struct Stream {
     outbox: Arc<Outbox>,
     watchers: BTreeMap<i64, WatcherId>,
-    /// The id that the next watcher gets if it is free.
+    /// The next automatic watch id, unless it is taken.
     next_id: i64,
-    /// Watchers that wait for room in the outbox.
+    /// Watchers waiting for room in the outbox.
     parked: BTreeSet<WatcherId>,
-    /// Watchers that are not synced, those parked included.
+    /// Number of watchers that are not synced, including parked ones.
     unsynced: usize,
     needs_leader: bool,
 }
@@ -97,25 +97,25 @@ struct Watcher {
     stream: StreamId,
     watch_id: i64,
     spec: Arc<Spec>,
-    /// First revision that it has yet to be told of. Of a synced watcher: nothing below is told, whatever comes.
+    /// The first revision not yet delivered. A synced watcher ignores anything below it.
     next: i64,
-    /// Highest revision that a header told it.
+    /// The highest header revision sent to it.
     header: i64,
-    place: Place,
-    /// Nothing was told since the last time that progress was due.
-    is_quiet: bool,
+    state: SyncState,
+    /// No events were sent since the last progress tick.
+    is_idle: bool,
 }
 
-/// Where a watcher stands.
+/// A watcher's delivery state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
-    /// It is told each revision as it comes.
+enum SyncState {
+    /// Receives each revision as it is committed.
     Synced,
-    /// It waits to be brought up, under this ticket.
+    /// Queued for catch-up under this ticket.
     Behind(u64),
-    /// A step is under way for it.
-    Stepping,
-    /// It waits for room in its outbox.
+    /// A catch-up step is running for it.
+    CatchingUp,
+    /// Waiting for room in its outbox.
     Parked,
 }
 
@@ -141,26 +141,26 @@ impl Core {
         &self.tuning
     }
 
-    /// Whether there is anybody to tell of events.
+    /// Whether any watcher exists.
     pub(super) fn is_watching(&self) -> bool {
         !self.watchers.is_empty()
     }
 
-    /// The revision up to which every synced watcher has been told.
+    /// The revision up to which all synced watchers have been served.
     pub(super) fn distributed(&self) -> i64 {
         self.distributed
     }
 
-    /// Learns of the store's newest revision. While nobody watches nothing is owed to anybody, so that counts as
-    /// told.
-    pub(super) fn learn(&mut self, newest: i64) {
+    /// Records the store's latest revision. With no watchers there is nothing to deliver, so it also counts as
+    /// distributed.
+    pub(super) fn observe_latest(&mut self, newest: i64) {
         self.newest = self.newest.max(newest);
         if !self.is_watching() {
             self.distributed = self.newest;
         }
     }
 
-    /// A stream opens.
+    /// Registers a stream.
     pub(super) fn open(&mut self, id: StreamId, outbox: Arc<Outbox>, needs_leader: bool) {
         if outbox.is_abandoned() {
             return;
@@ -174,24 +174,24 @@ impl Core {
             needs_leader,
         };
         self.streams.insert(id, stream);
-        up(&self.figures.streams);
+        increment(&self.figures.streams);
     }
 
-    /// A stream is gone, and its watchers with it.
+    /// Removes a stream and its watchers.
     pub(super) fn close(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get(&id) else {
             return;
         };
         let watchers: Vec<WatcherId> = stream.watchers.values().copied().collect();
         for watcher in watchers {
-            self.forget(watcher);
+            self.remove_watcher(watcher);
         }
         self.progress.forget(id);
         self.streams.remove(&id);
-        down(&self.figures.streams, 1);
+        decrement(&self.figures.streams, 1);
     }
 
-    /// Ends the streams that are to end when there is no leader.
+    /// Ends the streams that require a leader.
     pub(super) fn end_leaderless(&mut self) {
         let ending = self
             .streams
@@ -218,61 +218,61 @@ impl Core {
         }
     }
 
-    /// Moves a watcher and keeps all books about it.
-    fn place(&mut self, id: WatcherId, place: Place) {
+    /// Changes a watcher's state and updates the queues and counters.
+    fn set_state(&mut self, id: WatcherId, state: SyncState) {
         let Some(watcher) = self.watchers.get_mut(&id) else {
             return;
         };
-        let old = std::mem::replace(&mut watcher.place, place);
+        let old = std::mem::replace(&mut watcher.state, state);
         let stream = watcher.stream;
-        self.unbook(id, stream, old);
-        if let Place::Behind(ticket) = place {
+        self.leave_state(id, stream, old);
+        if let SyncState::Behind(ticket) = state {
             self.behind.insert(ticket, id);
         }
-        if place != Place::Synced {
-            up(&self.figures.slow);
+        if state != SyncState::Synced {
+            increment(&self.figures.slow);
         }
         if let Some(stream) = self.streams.get_mut(&stream) {
-            stream.unsynced += usize::from(place != Place::Synced);
-            if place == Place::Parked {
+            stream.unsynced += usize::from(state != SyncState::Synced);
+            if state == SyncState::Parked {
                 stream.parked.insert(id);
             }
         }
-        self.progress.moved(stream);
+        self.progress.invalidate(stream);
     }
 
-    fn unbook(&mut self, id: WatcherId, stream: StreamId, place: Place) {
-        if let Place::Behind(ticket) = place {
+    fn leave_state(&mut self, id: WatcherId, stream: StreamId, state: SyncState) {
+        if let SyncState::Behind(ticket) = state {
             self.behind.remove(&ticket);
         }
-        if place != Place::Synced {
-            down(&self.figures.slow, 1);
+        if state != SyncState::Synced {
+            decrement(&self.figures.slow, 1);
         }
         if let Some(stream) = self.streams.get_mut(&stream) {
-            stream.unsynced -= usize::from(place != Place::Synced);
-            if place == Place::Parked {
+            stream.unsynced -= usize::from(state != SyncState::Synced);
+            if state == SyncState::Parked {
                 stream.parked.remove(&id);
             }
         }
     }
 
-    /// Puts a watcher at the end of those to be brought up.
+    /// Appends a watcher to the catch-up queue.
     fn fall_behind(&mut self, id: WatcherId) {
         self.last_ticket += 1;
-        self.place(id, Place::Behind(self.last_ticket));
+        self.set_state(id, SyncState::Behind(self.last_ticket));
     }
 
-    /// Forgets a watcher; it is told nothing more.
-    fn forget(&mut self, id: WatcherId) {
+    /// Removes a watcher without notifying it.
+    fn remove_watcher(&mut self, id: WatcherId) {
         let Some(watcher) = self.watchers.remove(&id) else {
             return;
         };
-        self.unbook(id, watcher.stream, watcher.place);
+        self.leave_state(id, watcher.stream, watcher.state);
         self.index.remove(&watcher.spec.keys, id);
         if let Some(stream) = self.streams.get_mut(&watcher.stream) {
             stream.watchers.remove(&watcher.watch_id);
         }
-        self.progress.moved(watcher.stream);
-        down(&self.figures.watchers, 1);
+        self.progress.invalidate(watcher.stream);
+        decrement(&self.figures.watchers, 1);
     }
 }

@@ -1,9 +1,9 @@
-//! What the hub does when something has happened, a bounded amount at a time. It waits for nothing and has no clock:
-//! [`super::run`] waits on its behalf, and [`super::simulation`] lets somebody else say what happens when.
+//! The hub's event handling, in bounded units of work. It never blocks and has no clock: [`super::run`] drives it in
+//! production and [`super::simulation`] in the simulator.
 
-use super::catch_up::{Source, Step, Stepped};
+use super::catch_up::{Source, Step, StepResult};
 use super::core::Core;
-use super::core::register::Creation;
+use super::core::register::CreateRequest;
 use super::hub::{Command, Parts};
 use super::metrics::Figures;
 use super::recent::{Next, Recent};
@@ -13,45 +13,45 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::StateStore;
 
-/// Revisions distributed before anything else gets its turn: a fraction of a millisecond.
+/// Revisions distributed per turn, a fraction of a millisecond of work.
 const REVISIONS_AT_ONCE: usize = 256;
 
-/// The watchers, and what they are told from.
+/// Connects the watchers to their event sources.
 #[derive(Debug)]
-pub(super) struct Desk {
+pub(super) struct Dispatcher {
     core: Core,
-    state: State,
+    sources: Sources,
     signals: Arc<Signals>,
     is_watching: bool,
 }
 
-/// What the hub reads.
-struct State {
+/// The hub's event sources.
+struct Sources {
     store: StateStore,
     published: Arc<kv::Published>,
     recent: Arc<Recent>,
 }
 
-impl std::fmt::Debug for State {
+impl std::fmt::Debug for Sources {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str("State")
+        formatter.write_str("Sources")
     }
 }
 
-/// What a turn leaves to be done.
+/// The work left over from a turn.
 #[derive(Debug)]
-pub(super) struct Turn {
-    /// Reads of the store that take their time, and belong elsewhere.
+pub(super) struct PendingWork {
+    /// Catch-up steps that are too slow to run inline.
     pub(super) steps: Vec<Step>,
-    /// There is more to do at once.
+    /// Another turn should run immediately.
     pub(super) has_more: bool,
 }
 
-impl Desk {
-    pub(super) fn new(parts: Parts, signals: Arc<Signals>, figures: Arc<Figures>) -> Desk {
-        Desk {
+impl Dispatcher {
+    pub(super) fn new(parts: Parts, signals: Arc<Signals>, figures: Arc<Figures>) -> Dispatcher {
+        Dispatcher {
             core: Core::new(parts.limits, parts.tuning, figures),
-            state: State {
+            sources: Sources {
                 store: parts.state,
                 published: parts.published,
                 recent: parts.recent,
@@ -61,52 +61,52 @@ impl Desk {
         }
     }
 
-    /// What streams have to say.
+    /// Signals from the streams.
     pub(super) fn signals(&self) -> &Signals {
         &self.signals
     }
 
-    /// Where new revisions come from.
+    /// The buffer of new revisions.
     pub(super) fn recent(&self) -> &Recent {
-        &self.state.recent
+        &self.sources.recent
     }
 
-    /// What steps read.
+    /// The store that catch-up steps read.
     pub(super) fn store(&self) -> &StateStore {
-        &self.state.store
+        &self.sources.store
     }
 
-    /// Does a bounded amount of what can be done. Orders `steps_max` steps at most.
-    pub(super) fn turn(&mut self, steps_max: usize) -> Turn {
+    /// Does a bounded amount of work and returns at most `steps_max` steps.
+    pub(super) fn turn(&mut self, steps_max: usize) -> PendingWork {
         let signalled = self.signals.take();
         for stream in signalled.gone {
             self.core.close(stream);
         }
         for stream in signalled.have_room {
-            self.core.has_room(stream);
+            self.core.unpark(stream);
         }
         self.watch_if_needed();
         let distributes = self.distribute();
         let mut turn = self.catch_up(steps_max);
         turn.has_more |= distributes;
-        self.core.answer_progress();
+        self.core.serve_progress_requests();
         turn
     }
 
     fn watch_if_needed(&mut self) {
         let is_watching = self.core.is_watching();
         if std::mem::replace(&mut self.is_watching, is_watching) != is_watching {
-            self.state.recent.watch(is_watching);
+            self.sources.recent.watch(is_watching);
         }
     }
 
-    /// Tells synced watchers of new revisions; returns whether there may be more.
+    /// Delivers new revisions to synced watchers. Returns whether more may be pending.
     fn distribute(&mut self) -> bool {
         if !self.core.is_watching() {
             return false;
         }
         match self
-            .state
+            .sources
             .recent
             .next(self.core.distributed(), REVISIONS_AT_ONCE)
         {
@@ -124,44 +124,44 @@ impl Desk {
         }
     }
 
-    /// Brings up those who are behind.
-    fn catch_up(&mut self, steps_max: usize) -> Turn {
+    /// Schedules catch-up steps, or runs a small one inline.
+    fn catch_up(&mut self, steps_max: usize) -> PendingWork {
         let inline_max = self.core.tuning().inline_revisions_max;
         let mut steps = Vec::new();
         while steps.len() < steps_max {
-            let Some(step) = self.core.next_step(&self.state.recent) else {
-                // Those who were looked at have no room; others may have some.
-                let has_more = self.core.is_anybody_behind();
-                return Turn { steps, has_more };
+            let Some(step) = self.core.next_step(&self.sources.recent) else {
+                // The candidates examined have no room, but others may.
+                let has_more = self.core.has_lagging();
+                return PendingWork { steps, has_more };
             };
             let Step { source, .. } = &step;
             if matches!(source, Source::Memory(revisions) if revisions.len() <= inline_max) {
-                let stepped = step.run(&self.state.store);
-                self.core.stepped(stepped);
-                return Turn {
+                let result = step.run(&self.sources.store);
+                self.core.finish_step(result);
+                return PendingWork {
                     steps,
                     has_more: true,
                 };
             }
             steps.push(step);
         }
-        Turn {
+        PendingWork {
             steps,
             has_more: false,
         }
     }
 
-    /// Takes in a step that is done.
-    pub(super) fn stepped(&mut self, stepped: Stepped) {
-        self.core.stepped(stepped);
+    /// Applies the result of a step.
+    pub(super) fn finish_step(&mut self, result: StepResult) {
+        self.core.finish_step(result);
     }
 
-    /// When [`Desk::tick`] is due, in time since the start of the hub.
+    /// When [`Dispatcher::tick`] is next due, as time since the hub started.
     pub(super) fn tick_at(&self) -> Option<Duration> {
         self.core.tick_at()
     }
 
-    /// It is so late since the start of the hub.
+    /// Advances the clock to `now`, the time since the hub started.
     pub(super) fn tick(&mut self, now: Duration) {
         self.core.tick(now);
     }
@@ -169,10 +169,10 @@ impl Desk {
     /// Ends all streams.
     pub(super) fn end(&mut self) {
         self.core.end_all();
-        self.state.recent.watch(false);
+        self.sources.recent.watch(false);
     }
 
-    /// Does what a stream or an operator asks for.
+    /// Handles a request from a stream or an operator.
     pub(super) fn command(&mut self, command: Command, now: Duration) {
         match command {
             Command::Open {
@@ -185,38 +185,37 @@ impl Desk {
                 watch_id,
                 spec,
             } => {
-                self.learn();
-                let creation = Creation {
+                self.observe_latest();
+                let creation = CreateRequest {
                     watch_id,
                     spec,
-                    compacted: self.state.published.compacted_revision(),
+                    compacted: self.sources.published.compacted_revision(),
                     now,
                 };
                 self.core.create(stream, creation);
             }
             Command::Cancel { stream, watch_id } => {
-                self.learn();
+                self.observe_latest();
                 self.core.cancel(stream, watch_id);
             }
             Command::AskProgress { stream } => {
-                self.learn();
+                self.observe_latest();
                 self.core.ask_progress(stream);
             }
             Command::EndLeaderless => self.core.end_leaderless(),
-            Command::Survey { request, reply_tx } => {
-                self.learn();
-                // Whoever asked may have gone.
+            Command::WatcherList { request, reply_tx } => {
+                self.observe_latest();
+                // The caller may have gone away.
                 let _ = reply_tx.send(self.core.survey(request));
             }
         }
     }
 
-    /// Learns of the newest revision. Whoever watches from here on is told of everything behind it, so events
-    /// must be wanted before it is read.
-    fn learn(&mut self) {
+    /// Reads the latest revision. A new watcher must receive everything after it, so event collection is enabled first.
+    fn observe_latest(&mut self) {
         if !std::mem::replace(&mut self.is_watching, true) {
-            self.state.recent.watch(true);
+            self.sources.recent.watch(true);
         }
-        self.core.learn(self.state.published.revision());
+        self.core.observe_latest(self.sources.published.revision());
     }
 }

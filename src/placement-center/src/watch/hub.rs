@@ -1,7 +1,7 @@
-//! The hub as others hold it: opens streams, and carries what they ask for to the task that owns the watchers.
+//! The hub's public handle: opens streams and forwards their requests to the task that owns the watchers.
 
-use super::core::{Limits, StreamId, Survey, SurveyRequest};
-use super::dispatcher::Desk;
+use super::core::{Limits, StreamId, SurveyRequest, WatcherList};
+use super::dispatcher::Dispatcher;
 use super::metrics::Figures;
 use super::outbox::{End, Notice, Outbox};
 use super::recent::Recent;
@@ -18,25 +18,25 @@ use storage::StateStore;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::PollSender;
 
-/// Requests that wait for the hub. Each takes it some microseconds; a stream whose request finds no place waits
-/// for one, and no other does.
+/// Capacity of the hub's request queue. Each request takes a few microseconds. When it is full, only the streams that
+/// are sending wait.
 const COMMANDS_MAX: usize = 1024;
 
-/// What a hub is made of.
+/// The dependencies of a hub.
 pub struct Parts {
     /// The read side of the state.
     pub state: StateStore,
-    /// Figures of the key-value store.
+    /// Counters of the key-value store.
     pub published: Arc<kv::Published>,
-    /// Where the apply thread leaves events.
+    /// The buffer that the apply thread writes events to.
     pub recent: Arc<Recent>,
-    /// What clients may ask for.
+    /// Configurable limits.
     pub limits: Limits,
-    /// Bounds that are not for operators to set.
+    /// Internal limits.
     pub tuning: Tuning,
 }
 
-/// Opens streams of watches; cheap to clone.
+/// Opens watch streams. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Hub {
     shared: Arc<Shared>,
@@ -51,7 +51,7 @@ struct Shared {
     last_stream: AtomicU64,
 }
 
-/// What streams and operators ask of the hub.
+/// A request to the hub from a stream or an operator.
 #[derive(Debug)]
 pub(super) enum Command {
     Open {
@@ -72,21 +72,21 @@ pub(super) enum Command {
         stream: StreamId,
     },
     EndLeaderless,
-    Survey {
+    WatcherList {
         request: SurveyRequest,
-        reply_tx: oneshot::Sender<Survey>,
+        reply_tx: oneshot::Sender<WatcherList>,
     },
 }
 
 impl Hub {
-    /// A hub, and what has to run for it.
+    /// Creates a hub and the task that must run for it.
     pub fn new(parts: Parts) -> (Hub, Runner) {
-        let (hub, desk, commands_rx) = Hub::with_desk(parts);
-        (hub, Runner::new(desk, commands_rx))
+        let (hub, dispatcher, commands_rx) = Hub::with_dispatcher(parts);
+        (hub, Runner::new(dispatcher, commands_rx))
     }
 
-    /// A hub, what does its work, and the requests that come in for that.
-    pub(super) fn with_desk(parts: Parts) -> (Hub, Desk, mpsc::Receiver<Command>) {
+    /// Creates a hub, its dispatcher and the dispatcher's request queue.
+    pub(super) fn with_dispatcher(parts: Parts) -> (Hub, Dispatcher, mpsc::Receiver<Command>) {
         let (commands_tx, commands_rx) = mpsc::channel(COMMANDS_MAX);
         let (signals, figures) = (Arc::new(Signals::default()), Arc::new(Figures::default()));
         let shared = Shared {
@@ -96,22 +96,22 @@ impl Hub {
             tuning: parts.tuning,
             last_stream: AtomicU64::new(0),
         };
-        let desk = Desk::new(parts, signals, figures);
+        let dispatcher = Dispatcher::new(parts, signals, figures);
         let shared = Arc::new(shared);
-        (Hub { shared }, desk, commands_rx)
+        (Hub { shared }, dispatcher, commands_rx)
     }
 
-    /// Figures of all watches.
+    /// Metrics of all watches.
     pub fn figures(&self) -> &Figures {
         &self.shared.figures
     }
 
-    /// Opens a stream. With `needs_leader` it ends when the node has been without a leader for some time.
+    /// Opens a stream. With `needs_leader`, it ends when this member has had no leader for some time.
     pub fn open(&self, needs_leader: bool) -> Subscription {
         let stream = StreamId(self.shared.last_stream.fetch_add(1, Relaxed) + 1);
         let shared = &self.shared;
-        let books = (Arc::clone(&shared.figures), Arc::clone(&shared.signals));
-        let outbox = Arc::new(Outbox::new(stream, &shared.tuning, books));
+        let sinks = (Arc::clone(&shared.figures), Arc::clone(&shared.signals));
+        let outbox = Arc::new(Outbox::new(stream, &shared.tuning, sinks));
         let opening = Command::Open {
             stream,
             outbox: Arc::clone(&outbox),
@@ -125,35 +125,35 @@ impl Hub {
         }
     }
 
-    /// Looks at the watchers; `None` when the hub has stopped. Bound the wait.
-    pub async fn survey(&self, request: SurveyRequest) -> Option<Survey> {
+    /// Lists watchers; `None` if the hub has stopped. The caller must bound the wait.
+    pub async fn survey(&self, request: SurveyRequest) -> Option<WatcherList> {
         let (reply_tx, reply_rx) = oneshot::channel();
-        let command = Command::Survey { request, reply_tx };
+        let command = Command::WatcherList { request, reply_tx };
         self.shared.commands_tx.send(command).await.ok()?;
         reply_rx.await.ok()
     }
 
-    /// Ends the streams that need a leader, because there is none.
+    /// Ends the streams that require a leader.
     pub(super) async fn end_leaderless(&self) {
-        // A hub that has stopped has ended all streams.
+        // A stopped hub has already ended all streams.
         let _ = self.shared.commands_tx.send(Command::EndLeaderless).await;
     }
 }
 
-/// A stream of any number of watchers. Dropped, its watchers are forgotten.
+/// A stream with any number of watchers. Dropping it removes them.
 ///
-/// It takes one request at a time: wait for [`Subscription::poll_ready`] before each.
+/// It accepts one request at a time: wait for [`Subscription::poll_ready`] before each.
 #[derive(Debug)]
 pub struct Subscription {
     stream: StreamId,
     outbox: Arc<Outbox>,
     commands_tx: PollSender<Command>,
-    /// The request that has yet to find a place.
+    /// A request waiting for room in the hub's queue.
     unsent: Option<Command>,
 }
 
 impl Subscription {
-    /// Ready when the request before this is on its way, so that there is a place for another.
+    /// Ready once the previous request has been sent.
     pub fn poll_ready(&mut self, task: &mut Context<'_>) -> Poll<Result<(), End>> {
         if self.unsent.is_none() {
             return Poll::Ready(Ok(()));
@@ -166,44 +166,44 @@ impl Subscription {
         Poll::Ready(sent.map_err(|_| End::Stopping))
     }
 
-    /// Asks for a watcher, under `watch_id` or one that the hub chooses. The answer is a [`Notice::Created`] or
-    /// [`Notice::Refused`]; answers come in the order of the requests.
+    /// Requests a watcher with `watch_id`, or an id chosen by the hub. The response is [`Notice::Created`] or
+    /// [`Notice::Refused`]; responses arrive in request order.
     ///
     /// # Panics
-    /// When the request before is not on its way.
+    /// When the previous request has not been sent.
     pub fn create(&mut self, watch_id: Option<i64>, spec: Result<Spec, Refusal>) {
         let stream = self.stream;
-        self.ask(Command::Create {
+        self.enqueue(Command::Create {
             stream,
             watch_id,
             spec,
         });
     }
 
-    /// Asks to end a watcher; there is no answer if the stream has none of that id.
+    /// Requests cancellation of a watcher. There is no response for an unknown id.
     ///
     /// # Panics
     /// As [`Subscription::create`].
     pub fn cancel(&mut self, watch_id: i64) {
         let stream = self.stream;
-        self.ask(Command::Cancel { stream, watch_id });
+        self.enqueue(Command::Cancel { stream, watch_id });
     }
 
-    /// Asks how far the watchers have seen; answered once all are synced.
+    /// Requests a progress notification, which is sent once all watchers are synced.
     ///
     /// # Panics
     /// As [`Subscription::create`].
     pub fn ask_progress(&mut self) {
         let stream = self.stream;
-        self.ask(Command::AskProgress { stream });
+        self.enqueue(Command::AskProgress { stream });
     }
 
-    fn ask(&mut self, command: Command) {
-        assert!(self.unsent.is_none(), "the request before is on its way");
+    fn enqueue(&mut self, command: Command) {
+        assert!(self.unsent.is_none(), "the previous request was sent");
         self.unsent = Some(command);
     }
 
-    /// The next notice, or why none will come. Cancel-safe; sends no request.
+    /// The next notice, or the reason the stream ended. Cancel-safe; does not send a pending request.
     pub fn poll_notice(&mut self, task: &mut Context<'_>) -> Poll<Result<Notice, End>> {
         let polled = self.outbox.poll(task);
         if polled.is_pending() && self.commands_tx.is_closed() {
@@ -212,10 +212,10 @@ impl Subscription {
         polled
     }
 
-    /// Sends what is to be sent, then waits for the next notice. Cancel-safe.
+    /// Sends any pending request, then waits for the next notice. Cancel-safe.
     ///
     /// # Errors
-    /// Why none will come.
+    /// The reason the stream ended.
     pub async fn next(&mut self) -> Result<Notice, End> {
         poll_fn(|task| {
             if let Poll::Ready(Err(end)) = self.poll_ready(task) {
@@ -226,7 +226,7 @@ impl Subscription {
         .await
     }
 
-    /// Counts events that were taken from a batch.
+    /// Adds events consumed from a batch to the metrics.
     pub fn count_events(&self, events: usize) {
         self.outbox.count_events(events as u64);
     }

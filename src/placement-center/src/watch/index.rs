@@ -1,4 +1,4 @@
-//! Who watches a key: single keys by hash, ranges in a balanced tree.
+//! Finds the watchers of a key: single keys in a hash map, ranges in an interval tree.
 
 mod tree;
 
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use std::collections::{BTreeSet, HashMap};
 use tree::Tree;
 
-/// Watchers by what they watch.
+/// Watchers indexed by their keys.
 #[derive(Debug, Default)]
 pub(super) struct Index {
     keys: HashMap<Bytes, BTreeSet<WatcherId>>,
@@ -39,7 +39,7 @@ impl Index {
         }
     }
 
-    /// Calls `found` with everybody who watches `key`, once each.
+    /// Calls `found` once for each watcher of `key`.
     pub(super) fn find(&self, key: &[u8], mut found: impl FnMut(WatcherId)) {
         if let Some(ids) = self.keys.get(key) {
             ids.iter().copied().for_each(&mut found);

@@ -1,34 +1,34 @@
-//! What is counted about watches.
+//! Watch metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Figures of all watches of this node.
+/// Metrics of all watches on this member.
 #[derive(Debug, Default)]
 pub struct Figures {
-    /// Streams open now, those within this process included.
+    /// Open streams, including in-process ones.
     pub streams: AtomicU64,
-    /// Watchers there are now.
+    /// Current watchers.
     pub watchers: AtomicU64,
-    /// Of them, those that are behind and being brought up.
+    /// Watchers that are not synced.
     pub slow: AtomicU64,
     /// Batches of events put into outboxes.
     pub batches: AtomicU64,
     /// Events taken out of outboxes.
     pub events: AtomicU64,
-    /// Notices that wait in outboxes for their streams.
+    /// Notices queued in outboxes.
     pub pending: AtomicU64,
     /// Times a watcher fell behind because its outbox was full.
     pub fell_behind: AtomicU64,
-    /// Times some of the past was read from the store.
+    /// Catch-up steps that read from the store.
     pub replays: AtomicU64,
 }
 
-/// Counts one up.
-pub(super) fn up(counter: &AtomicU64) {
+/// Increments a counter.
+pub(super) fn increment(counter: &AtomicU64) {
     counter.fetch_add(1, Relaxed);
 }
 
-/// Counts down by `count`.
-pub(super) fn down(counter: &AtomicU64, count: u64) {
+/// Decrements a counter by `count`.
+pub(super) fn decrement(counter: &AtomicU64, count: u64) {
     counter.fetch_sub(count, Relaxed);
 }

@@ -1,12 +1,11 @@
-//! Watches: changes of keys, told in order, from any revision that is not compacted.
+//! Watches: ordered delivery of key changes from any uncompacted revision.
 //!
-//! The apply thread leaves the events of a batch in [`Recent`], a bounded memory, and goes on; it never waits
-//! for a watcher and does nothing at all while there is none. One task, the [`run`] of the [`Hub`], owns all
-//! watchers. It finds who watches a key and puts what they are to be told into the outbox of their stream. An
-//! outbox is bounded: a watcher whose outbox is full falls behind, and is brought up again from memory or from
-//! the store once its stream takes more. So a slow stream costs its bound, and delays nobody.
+//! The apply thread appends each batch's events to [`Recent`], a bounded buffer. It never waits for a watcher and does
+//! no watch work while there are none. A single task, the [`run`] loop of the [`Hub`], owns all watchers, matches
+//! events to them and fills each stream's bounded outbox. A watcher whose outbox is full falls behind, and catches up
+//! from memory or the store once its stream drains. A slow stream therefore costs bounded memory and delays no other.
 //!
-//! What a watch looks like on the wire belongs to `service`.
+//! The wire protocol is in `service`.
 
 mod catch_up;
 mod core;
@@ -23,7 +22,7 @@ pub mod simulation;
 mod spec;
 mod tuning;
 
-pub use core::{Limits, StreamId, Survey, SurveyRequest, WatcherView};
+pub use core::{Limits, StreamId, SurveyRequest, WatcherList, WatcherView};
 pub use hub::{Hub, Parts, Subscription};
 pub use metrics::Figures;
 pub use outbox::{Batch, Cause, End, Notice};

@@ -1,7 +1,7 @@
-//! What waits for one stream. The hub fills it and never waits; the stream empties it.
+//! The outgoing queue of one stream. The hub fills it without blocking; the stream drains it.
 
 use super::core::StreamId;
-use super::metrics::{Figures, down, up};
+use super::metrics::{Figures, decrement, increment};
 use super::signals::Signals;
 use super::spec::{Refusal, Spec};
 use super::tuning::Tuning;
@@ -12,37 +12,37 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, Waker};
 
-/// Something that a stream is to be told. In an outbox the order of notices is the order of what happened.
+/// A message for a stream. An outbox holds them in the order they occurred.
 #[derive(Clone, Debug)]
 pub enum Notice {
-    /// The watcher exists and sees what comes after `revision`, or what it asked for.
+    /// The watcher was created. It receives events after `revision`, or from its requested start.
     Created {
         /// Its id.
         watch_id: i64,
-        /// The newest revision at its registration.
+        /// The latest revision at registration.
         revision: i64,
     },
     /// The watcher was not created.
     Refused {
-        /// The newest revision.
+        /// The latest revision.
         revision: i64,
-        /// Why.
+        /// The reason.
         refusal: Refusal,
     },
     /// Events.
     Events(Batch),
-    /// The watcher, or all of the stream, have been told everything up to `revision`.
+    /// All events up to `revision` have been delivered to the watcher or stream.
     Progress {
-        /// `None`: all of the stream.
+        /// `None` means the whole stream.
         watch_id: Option<i64>,
-        /// How far.
+        /// The revision reached.
         revision: i64,
     },
     /// The watcher has ended.
     Canceled {
         /// Its id.
         watch_id: i64,
-        /// Why.
+        /// The reason.
         cause: Cause,
     },
 }
@@ -50,46 +50,46 @@ pub enum Notice {
 /// Why a watcher ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// The stream asked for it.
+    /// The client cancelled it.
     Asked {
-        /// The newest revision.
+        /// The latest revision.
         revision: i64,
     },
-    /// Revisions that it had yet to see are compacted.
+    /// Revisions it still needed were compacted.
     Compacted {
-        /// The lowest that is left.
+        /// The lowest remaining revision.
         revision: i64,
     },
-    /// The store could not be read. The reason is in the log.
+    /// The store could not be read. The cause is logged.
     Unreadable,
 }
 
-/// Why a stream ends from this side.
+/// Why the server ends a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// There has been no leader for some time, and the stream asked for one.
+    /// The stream requires a leader, and there has been none for some time.
     NoLeader,
-    /// The node stops.
+    /// The member is shutting down.
     Stopping,
 }
 
-/// Events for one watcher, in order; at least one. Shares them with the batches of others.
+/// One or more events for one watcher, in order. The events are shared with other batches.
 #[derive(Clone, Debug)]
 pub struct Batch {
     /// The watcher's id.
     pub watch_id: i64,
-    /// The revision to tell with them.
+    /// The revision for the response header.
     pub revision: i64,
     pub(super) revisions: Revisions,
-    /// First revision that the watcher has not been told of.
+    /// The first revision not previously delivered to the watcher.
     pub(super) from: i64,
-    /// Memory that the batch keeps from being given back. In an outbox, that of revisions which several batches in a
-    /// row are taken from counts for the last of them.
+    /// Memory that this batch keeps alive. In an outbox, revisions shared by consecutive batches are charged to the
+    /// last of them.
     pub(super) bytes: usize,
     pub(super) spec: Arc<Spec>,
 }
 
-/// Revisions that a batch is taken from.
+/// The revisions that a batch draws its events from.
 #[derive(Clone, Debug)]
 pub(super) enum Revisions {
     One(Arc<Revision>),
@@ -97,8 +97,8 @@ pub(super) enum Revisions {
 }
 
 impl Revisions {
-    /// Whether both are the same memory.
-    fn are(&self, other: &Revisions) -> bool {
+    /// Whether both point to the same allocation.
+    fn is_same(&self, other: &Revisions) -> bool {
         match (self, other) {
             (Revisions::One(own), Revisions::One(other)) => Arc::ptr_eq(own, other),
             (Revisions::Many(own), Revisions::Many(other)) => Arc::ptr_eq(own, other),
@@ -114,20 +114,22 @@ impl Batch {
             Revisions::One(revision) => std::slice::from_ref(revision),
             Revisions::Many(revisions) => &revisions[..],
         };
-        let untold = revisions
+        let undelivered = revisions
             .iter()
             .filter(|revision| revision.number() >= self.from);
-        let takes = |event: &&Event| self.spec.takes(event);
+        let matches = |event: &&Event| self.spec.matches(event);
         #[cfg(feature = "mutants")]
-        let takes = move |event: &&Event| {
+        let matches = move |event: &&Event| {
             use crate::mutation::{Mutation, is_planted};
             let is_of_keys = self.spec.keys.contain(event.key());
-            takes(event) || (is_of_keys && is_planted(Mutation::KindForgotten))
+            matches(event) || (is_of_keys && is_planted(Mutation::KindForgotten))
         };
-        untold.flat_map(|revision| revision.events()).filter(takes)
+        undelivered
+            .flat_map(|revision| revision.events())
+            .filter(matches)
     }
 
-    /// What the watcher asked for.
+    /// The watcher's parameters.
     pub fn spec(&self) -> &Spec {
         &self.spec
     }
@@ -150,15 +152,15 @@ struct Inner {
     batches: usize,
     bytes: usize,
     waker: Option<Waker>,
-    /// A batch was turned away, and the hub waits to hear of room.
+    /// A batch was rejected, so the hub must be signalled when there is room.
     is_overfull: bool,
-    /// Set by the hub: nothing more will come.
+    /// Set by the hub when the stream ends.
     end: Option<End>,
-    /// Set by the stream: nobody takes anything any more.
+    /// Set when the stream is dropped.
     is_abandoned: bool,
 }
 
-/// A batch that finds no room.
+/// The outbox has no room for the batch.
 #[derive(Debug)]
 pub(super) struct Full;
 
@@ -178,18 +180,17 @@ impl Outbox {
         }
     }
 
-    /// Puts a batch in, unless there is no room; the hub hears of it when there is some again. An empty outbox
-    /// has room for any batch.
+    /// Queues a batch. If there is no room, the hub is signalled once there is. An empty outbox accepts any batch.
     pub(super) fn push(&self, batch: Batch) -> Result<(), Full> {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
         let shared = match inner.notices.back_mut() {
-            Some(Notice::Events(last)) if last.revisions.are(&batch.revisions) => {
+            Some(Notice::Events(last)) if last.revisions.is_same(&batch.revisions) => {
                 Some(&mut last.bytes)
             }
             _ => None,
         };
-        // What the batch before it keeps already, this one only keeps for longer.
+        // Memory shared with the previous batch is already charged.
         let more = batch
             .bytes
             .saturating_sub(shared.as_deref().copied().unwrap_or(0));
@@ -203,13 +204,13 @@ impl Outbox {
         }
         inner.batches += 1;
         inner.bytes += more;
-        up(&self.figures.batches);
+        increment(&self.figures.batches);
         self.add(inner, Notice::Events(batch));
         Ok(())
     }
 
-    /// Puts in what is no batch. Always finds room: a stream causes few of these without reading the answer.
-    pub(super) fn tell(&self, notice: Notice) {
+    /// Queues a notice that is not a batch. Never fails: a stream can cause only a few of these without reading.
+    pub(super) fn push_notice(&self, notice: Notice) {
         self.add(&mut self.inner.lock(), notice);
     }
 
@@ -217,14 +218,14 @@ impl Outbox {
         if inner.is_abandoned || inner.end.is_some() {
             return;
         }
-        up(&self.figures.pending);
+        increment(&self.figures.pending);
         inner.notices.push_back(notice);
         if let Some(waker) = inner.waker.take() {
             waker.wake();
         }
     }
 
-    /// Whether a batch of the usual size finds room. When not, the hub hears of it when it does.
+    /// Whether a typical batch would fit. If not, the hub is signalled once there is room.
     pub(super) fn has_room(&self) -> bool {
         let mut inner = self.inner.lock();
         let is_full = inner.batches >= self.batches_max || inner.bytes >= self.bytes_max;
@@ -232,12 +233,12 @@ impl Outbox {
         !is_full
     }
 
-    /// Whether so much waits that the stream cannot be reading.
+    /// Whether so many notices are queued that the stream is evidently not reading.
     pub(super) fn is_backed_up(&self) -> bool {
         self.inner.lock().notices.len() >= self.batches_max
     }
 
-    /// Ends the stream: it is told nothing more, not even what waits.
+    /// Ends the stream and discards its queued notices.
     pub(super) fn end(&self, end: End) {
         let mut inner = self.inner.lock();
         inner.end.get_or_insert(end);
@@ -251,7 +252,7 @@ impl Outbox {
         self.inner.lock().is_abandoned
     }
 
-    /// Revision of the oldest batch that waits; `None` when none does.
+    /// Revision of the oldest queued batch, if any.
     pub(super) fn oldest(&self) -> Option<i64> {
         let inner = self.inner.lock();
         inner.notices.iter().find_map(|notice| match notice {
@@ -260,12 +261,12 @@ impl Outbox {
         })
     }
 
-    /// The next notice, or why none will come.
+    /// The next notice, or the reason the stream ended.
     pub(super) fn poll(&self, task: &mut Context<'_>) -> Poll<Result<Notice, End>> {
         let mut inner = self.inner.lock();
         #[cfg(feature = "mutants")]
         if crate::mutation::is_planted(crate::mutation::Mutation::NewestFirst) {
-            turn_around(&mut inner.notices);
+            reorder(&mut inner.notices);
         }
         let Some(notice) = inner.notices.pop_front() else {
             if let Some(end) = inner.end {
@@ -277,7 +278,7 @@ impl Outbox {
             }
             return Poll::Pending;
         };
-        down(&self.figures.pending, 1);
+        decrement(&self.figures.pending, 1);
         if let Notice::Events(batch) = &notice {
             inner.batches -= 1;
             inner.bytes -= batch.bytes;
@@ -286,36 +287,36 @@ impl Outbox {
                 && inner.bytes <= self.bytes_max / 2
             {
                 inner.is_overfull = false;
-                self.signals.has_room(self.stream);
+                self.signals.signal_room(self.stream);
             }
         }
         Poll::Ready(Ok(notice))
     }
 
-    /// Nobody will take anything any more.
+    /// Marks the stream as dropped and signals the hub.
     pub(super) fn abandon(&self) {
         let mut inner = self.inner.lock();
         inner.is_abandoned = true;
         self.clear(&mut inner);
         drop(inner);
-        self.signals.is_gone(self.stream);
+        self.signals.signal_closed(self.stream);
     }
 
     fn clear(&self, inner: &mut Inner) {
-        down(&self.figures.pending, inner.notices.len() as u64);
+        decrement(&self.figures.pending, inner.notices.len() as u64);
         inner.notices.clear();
         (inner.batches, inner.bytes) = (0, 0);
     }
 
-    /// Counts events that the stream was given.
+    /// Adds delivered events to the metrics.
     pub(super) fn count_events(&self, events: u64) {
         self.figures.events.fetch_add(events, Relaxed);
     }
 }
 
-/// A planted bug: takes the last batch first, where only batches wait.
+/// Mutant: moves the last batch to the front if only batches are queued.
 #[cfg(feature = "mutants")]
-fn turn_around(notices: &mut VecDeque<Notice>) {
+fn reorder(notices: &mut VecDeque<Notice>) {
     let is_batch = |notice: &Notice| matches!(notice, Notice::Events(_));
     if !notices.is_empty() && notices.iter().all(is_batch) {
         notices.rotate_right(1);

@@ -1,27 +1,27 @@
-//! A single watch for the parts of this node that need one, without a stream of a client around it.
+//! A single watch for in-process use, without a client stream.
 
 use super::hub::{Hub, Subscription};
 use super::outbox::{Batch, Cause, End, Notice};
 use super::spec::{Refusal, Spec};
 
-/// Why a watch tells nothing more.
+/// Why a watch failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchError {
-    /// It was never begun.
+    /// The watch was rejected at creation.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// Revisions it had yet to tell of are compacted, up to this one.
-    #[error("required revision has been compacted: the lowest that is left is {0}")]
+    /// Undelivered revisions were compacted. Holds the lowest remaining revision.
+    #[error("required revision has been compacted: the lowest remaining is {0}")]
     Compacted(i64),
-    /// The store could not be read. The reason is in the log.
-    #[error("the past could not be read")]
+    /// The store could not be read. The cause is logged.
+    #[error("the history could not be read")]
     Unreadable,
-    /// The node stops.
-    #[error("the node stops")]
+    /// The member is shutting down.
+    #[error("the member is shutting down")]
     Stopping,
 }
 
-/// Changes of keys in order, as they happen.
+/// An ordered stream of key changes.
 #[derive(Debug)]
 pub struct Watch {
     subscription: Subscription,
@@ -29,14 +29,14 @@ pub struct Watch {
 }
 
 impl Hub {
-    /// Begins to watch. Everything newer than [`Watch::revision`] is told, and what comes before it if `spec`
-    /// says so. Bound the wait.
+    /// Starts a watch. It delivers everything after [`Watch::revision`], and earlier revisions if `spec` asks for them.
+    /// The caller must bound the wait.
     ///
     /// # Errors
     /// [`WatchError::Refused`], [`WatchError::Stopping`].
     pub async fn watch(&self, spec: Spec) -> Result<Watch, WatchError> {
         let mut subscription = self.open(false);
-        // The opening goes first, then there is a place for the request.
+        // The open request must be sent before the create request.
         std::future::poll_fn(|task| subscription.poll_ready(task))
             .await
             .map_err(ended)?;
@@ -53,16 +53,16 @@ impl Hub {
 }
 
 impl Watch {
-    /// The newest revision when the watch began.
+    /// The latest revision when the watch started.
     pub fn revision(&self) -> i64 {
         self.revision
     }
 
-    /// The next events: all of a revision together, of several if they are of the past. Waits for ever while
-    /// nothing happens. Cancel-safe.
+    /// The next events: one whole revision, or several while catching up. Waits indefinitely if nothing changes.
+    /// Cancel-safe.
     ///
     /// # Errors
-    /// Why there will be none.
+    /// The reason the watch ended.
     pub async fn next(&mut self) -> Result<Batch, WatchError> {
         loop {
             match self.subscription.next().await.map_err(ended)? {
@@ -88,7 +88,7 @@ fn canceled(cause: Cause) -> WatchError {
 
 fn ended(end: End) -> WatchError {
     match end {
-        // It asked for no leader.
+        // This stream does not require a leader.
         End::NoLeader | End::Stopping => WatchError::Stopping,
     }
 }

@@ -1,4 +1,4 @@
-//! The newest revisions in memory: where the apply thread leaves them, and where watches find them.
+//! In-memory buffer of the latest revisions, written by the apply thread and read by watches.
 
 use super::tuning::Tuning;
 use crate::kv::Revision;
@@ -9,122 +9,122 @@ use std::sync::atomic::{AtomicBool, Ordering, fence};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-/// A bounded memory of the newest revisions. Nothing ever waits for it.
+/// A bounded buffer of the latest revisions. Writing never waits for readers to catch up.
 #[derive(Debug)]
 pub struct Recent {
     revisions_max: usize,
     bytes_max: usize,
     is_watched: AtomicBool,
-    kept: Mutex<Kept>,
+    buffer: Mutex<Buffer>,
     changed: Notify,
 }
 
-/// Revisions without a gap, oldest first.
+/// Contiguous revisions, oldest first.
 #[derive(Debug, Default)]
-struct Kept {
+struct Buffer {
     revisions: VecDeque<Arc<Revision>>,
     bytes: usize,
-    /// Newest revision of the store as of the last batch; beyond the kept ones when its events are missing.
+    /// The store's revision as of the last batch. Ahead of the buffered revisions if its events were dropped.
     newest: i64,
 }
 
 /// What follows a revision.
 #[derive(Debug)]
 pub(super) enum Next {
-    /// Nothing yet.
+    /// No newer revision yet.
     Nothing,
-    /// These revisions.
+    /// The next revisions.
     Revisions(Vec<Arc<Revision>>),
-    /// Memory does not hold what comes up to this revision.
+    /// The revisions up to this one are not in the buffer.
     Missing(i64),
 }
 
 impl Recent {
-    /// An empty memory.
+    /// Creates an empty buffer.
     pub fn new(tuning: &Tuning) -> Recent {
         Recent {
             revisions_max: tuning.recent_revisions_max,
             bytes_max: tuning.recent_bytes_max,
             is_watched: AtomicBool::new(false),
-            kept: Mutex::default(),
+            buffer: Mutex::default(),
             changed: Notify::new(),
         }
     }
 
-    /// Whether events are wanted. While not, nothing need be gathered for them.
+    /// Whether any watcher exists. If not, events need not be collected.
     pub fn is_watched(&self) -> bool {
         self.is_watched.load(Ordering::Relaxed)
     }
 
-    /// Takes the revisions of a batch that is committed and published; `newest` is the store's.
+    /// Appends the revisions of a committed and published batch. `newest` is the store's latest revision.
     pub fn committed(&self, newest: i64, revisions: Vec<Arc<Revision>>) {
-        // Pairs with the fence of `watch`: either this sees that somebody watches now, or that somebody sees
-        // the revisions that were published before this.
+        // Pairs with the fence in `watch`: either this sees the new watcher, or the watcher sees the revisions
+        // published before this call.
         fence(Ordering::SeqCst);
         if !self.is_watched() {
             return;
         }
-        let mut kept = self.kept.lock();
-        if kept.newest == newest && revisions.is_empty() {
+        let mut buffer = self.buffer.lock();
+        if buffer.newest == newest && revisions.is_empty() {
             return;
         }
-        kept.newest = newest;
+        buffer.newest = newest;
         for revision in revisions {
-            kept.push(revision);
+            buffer.push(revision);
         }
-        kept.trim(self.revisions_max, self.bytes_max);
-        drop(kept);
+        buffer.trim(self.revisions_max, self.bytes_max);
+        drop(buffer);
         self.changed.notify_one();
     }
 
-    /// The whole store was replaced: what comes before `newest` cannot be told from memory.
+    /// Clears the buffer after the whole store was replaced by one at revision `newest`.
     pub fn replaced(&self, newest: i64) {
-        let mut kept = self.kept.lock();
-        *kept = Kept {
+        let mut buffer = self.buffer.lock();
+        *buffer = Buffer {
             newest,
-            ..Kept::default()
+            ..Buffer::default()
         };
-        drop(kept);
+        drop(buffer);
         self.changed.notify_one();
     }
 
-    /// Begins to want events, or ceases to. What is published before a call that begins may have to be read
-    /// from the store; everything after it comes through here.
+    /// Enables or disables buffering. Revisions published before enabling may have to be read from the store; all later
+    /// ones pass through here.
     pub(super) fn watch(&self, is_watched: bool) {
         self.is_watched.store(is_watched, Ordering::Relaxed);
         fence(Ordering::SeqCst);
         if !is_watched {
-            *self.kept.lock() = Kept::default();
+            *self.buffer.lock() = Buffer::default();
         }
     }
 
-    /// Resolves after a change since the last time. Cancel-safe.
+    /// Resolves once the buffer has changed since the last wait. Cancel-safe.
     pub(super) fn changed(&self) -> Notified<'_> {
         self.changed.notified()
     }
 
-    /// What follows the revision `after`, `max` revisions at most.
+    /// Up to `max` revisions following `after`.
     pub(super) fn next(&self, after: i64, max: usize) -> Next {
-        let kept = self.kept.lock();
-        match kept.first() {
-            _ if kept.newest <= after => Next::Nothing,
-            Some(first) if first <= after + 1 && after < kept.last() => {
-                Next::Revisions(kept.from(after + 1, max))
+        let buffer = self.buffer.lock();
+        match buffer.first() {
+            _ if buffer.newest <= after => Next::Nothing,
+            Some(first) if first <= after + 1 && after < buffer.last() => {
+                Next::Revisions(buffer.from(after + 1, max))
             }
             Some(first) if first > after + 1 => Next::Missing(first - 1),
-            _ => Next::Missing(kept.newest),
+            _ => Next::Missing(buffer.newest),
         }
     }
 
-    /// The revisions from `from` on, `max` at most, if memory goes back so far.
+    /// Up to `max` revisions starting at `from`, if the buffer contains `from`.
     pub(super) fn since(&self, from: i64, max: usize) -> Option<Vec<Arc<Revision>>> {
-        let kept = self.kept.lock();
-        let is_kept = kept.first()? <= from && from <= kept.last();
-        is_kept.then(|| kept.from(from, max))
+        let buffer = self.buffer.lock();
+        let is_buffered = buffer.first()? <= from && from <= buffer.last();
+        is_buffered.then(|| buffer.from(from, max))
     }
 }
 
-impl Kept {
+impl Buffer {
     fn first(&self) -> Option<i64> {
         self.revisions.front().map(|revision| revision.number())
     }
@@ -135,7 +135,7 @@ impl Kept {
             .map_or(0, |revision| revision.number())
     }
 
-    /// Revisions have no gaps between them, so a number is a place.
+    /// Revisions are contiguous, so a revision number maps directly to an index.
     fn from(&self, from: i64, max: usize) -> Vec<Arc<Revision>> {
         let skipped = usize::try_from(from - self.first().unwrap_or(from)).unwrap_or(usize::MAX);
         self.revisions
@@ -148,7 +148,7 @@ impl Kept {
 
     fn push(&mut self, revision: Arc<Revision>) {
         if revision.number() != self.last() + 1 {
-            // Nobody watched for a while: what is kept does not lead here.
+            // There is a gap, so the buffered revisions are of no use.
             self.revisions.clear();
             self.bytes = 0;
         }

@@ -1,7 +1,7 @@
-//! The task of the hub: waits for whatever comes next, and gives it to the desk.
+//! The hub's task: waits for the next event and passes it to the dispatcher.
 
-use super::catch_up::Stepped;
-use super::dispatcher::{Desk, Turn};
+use super::catch_up::StepResult;
+use super::dispatcher::{Dispatcher, PendingWork};
 use super::hub::{Command, Hub};
 use consensus::Handle;
 use std::convert::Infallible;
@@ -11,34 +11,33 @@ use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// Requests taken in before streams are told of events again.
+/// Maximum requests handled between two rounds of event delivery.
 const COMMANDS_AT_ONCE: usize = 64;
-/// Steps that run beside the hub. Each takes a thread of the blocking pool; more would only take the disk and
-/// the processor from requests.
+/// Maximum concurrent catch-up steps. Each occupies a blocking thread; more would take disk and CPU from requests.
 const STEPS_MAX: usize = 2;
-/// The task of the hub, until it runs.
+/// The hub's task, not yet started.
 #[derive(Debug)]
 pub struct Runner {
-    desk: Desk,
+    dispatcher: Dispatcher,
     commands_rx: mpsc::Receiver<Command>,
-    steps: JoinSet<Stepped>,
-    /// Where the clock of the desk begins.
+    steps: JoinSet<StepResult>,
+    /// Origin of the dispatcher's clock.
     started: Instant,
 }
 
-/// What the task does next.
+/// What woke the task.
 enum Event {
     Stop,
-    Stepped(Stepped),
+    StepResult(StepResult),
     Commands,
     Changed,
     Tick,
 }
 
 impl Runner {
-    pub(super) fn new(desk: Desk, commands_rx: mpsc::Receiver<Command>) -> Runner {
+    pub(super) fn new(dispatcher: Dispatcher, commands_rx: mpsc::Receiver<Command>) -> Runner {
         Runner {
-            desk,
+            dispatcher,
             commands_rx,
             steps: JoinSet::new(),
             started: Instant::now(),
@@ -48,7 +47,7 @@ impl Runner {
     /// Runs until `stop`, then ends all streams.
     ///
     /// # Errors
-    /// Never: the type is what a task of the node returns.
+    /// Never; the signature matches the member's other tasks.
     pub async fn run(mut self, stop: CancellationToken) -> Result<(), Infallible> {
         let mut commands = Vec::with_capacity(COMMANDS_AT_ONCE);
         loop {
@@ -56,15 +55,15 @@ impl Runner {
             let event = self.wait(&stop, &mut commands, has_more).await;
             match event {
                 Event::Stop => break,
-                Event::Stepped(stepped) => self.desk.stepped(stepped),
+                Event::StepResult(result) => self.dispatcher.finish_step(result),
                 Event::Commands => {
                     let now = self.started.elapsed();
                     for command in commands.drain(..) {
-                        self.desk.command(command, now);
+                        self.dispatcher.command(command, now);
                     }
                 }
                 Event::Changed => {}
-                Event::Tick => self.desk.tick(self.started.elapsed()),
+                Event::Tick => self.dispatcher.tick(self.started.elapsed()),
             }
         }
         self.end();
@@ -72,14 +71,14 @@ impl Runner {
         Ok(())
     }
 
-    /// Ends all streams, also those whose opening has not been looked at: nothing else would wake them.
+    /// Ends all streams, including those whose open request is still queued, since nothing else would wake them.
     fn end(&mut self) {
         self.commands_rx.close();
         let now = self.started.elapsed();
         while let Ok(command) = self.commands_rx.try_recv() {
-            self.desk.command(command, now);
+            self.dispatcher.command(command, now);
         }
-        self.desk.end();
+        self.dispatcher.end();
     }
 
     async fn wait(
@@ -88,59 +87,59 @@ impl Runner {
         commands: &mut Vec<Command>,
         has_more: bool,
     ) -> Event {
-        let tick_at = self.desk.tick_at();
-        // Never due when there is none: the branch is switched off.
+        let tick_at = self.dispatcher.tick_at();
+        // Without a tick, the branch below is disabled.
         let tick = sleep_until(self.started + tick_at.unwrap_or(Duration::ZERO));
         tokio::select! {
             biased;
             () = stop.cancelled() => Event::Stop,
-            Some(stepped) = self.steps.join_next(), if !self.steps.is_empty() => match stepped {
-                Ok(stepped) => Event::Stepped(stepped),
-                // A step that panicked is a bug; the panic goes on here and ends the node.
+            Some(result) = self.steps.join_next(), if !self.steps.is_empty() => match result {
+                Ok(result) => Event::StepResult(result),
+                // A panic in a step is a bug. Propagate it, which stops the member.
                 Err(error) => std::panic::resume_unwind(error.into_panic()),
             },
             received = self.commands_rx.recv_many(commands, COMMANDS_AT_ONCE) => match received {
-                // The hub lives as long as somebody may open a stream: nobody can any more.
+                // All senders are gone, so no stream can be opened any more.
                 0 => Event::Stop,
                 _ => Event::Commands,
             },
-            () = self.desk.signals().raised() => Event::Changed,
-            () = self.desk.recent().changed() => Event::Changed,
+            () = self.dispatcher.signals().raised() => Event::Changed,
+            () = self.dispatcher.recent().changed() => Event::Changed,
             () = tick, if tick_at.is_some() => Event::Tick,
             () = yield_now(), if has_more => Event::Changed,
         }
     }
 
-    /// A turn of the desk, and the steps that it orders; returns whether there is more to do.
+    /// Runs one dispatcher turn and spawns its steps. Returns whether more work is pending.
     fn turn(&mut self) -> bool {
-        let Turn { steps, has_more } = self.desk.turn(STEPS_MAX - self.steps.len());
+        let PendingWork { steps, has_more } = self.dispatcher.turn(STEPS_MAX - self.steps.len());
         for step in steps {
-            let store = self.desk.store().clone();
+            let store = self.dispatcher.store().clone();
             self.steps.spawn_blocking(move || step.run(&store));
         }
         has_more
     }
 }
 
-/// Ends the streams that need a leader each time that the node has been without one for `patience`.
+/// Ends the streams that require a leader whenever this member has had none for `grace`.
 ///
 /// # Errors
-/// Never: the type is what a task of the node returns.
+/// Never; the signature matches the member's other tasks.
 pub async fn follow_leader<R: Send + 'static>(
     handle: Handle<R>,
     hub: Hub,
-    patience: Duration,
+    grace: Duration,
     stop: CancellationToken,
 ) -> Result<(), Infallible> {
     let following = async {
         loop {
-            let changed = timeout(patience, handle.leader_changed()).await.is_ok();
+            let changed = timeout(grace, handle.leader_changed()).await.is_ok();
             if !changed && handle.status().leader.is_none() {
                 hub.end_leaderless().await;
             }
         }
     };
-    // Both end a task that holds nothing.
+    // The task holds no resources, so cancelling it is safe.
     stop.run_until_cancelled(following).await;
     Ok(())
 }

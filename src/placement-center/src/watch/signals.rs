@@ -1,39 +1,39 @@
-//! What streams tell the hub without waiting and without fail: that they have room again, and that they are
-//! gone. Bounded because each stream is in each list once at most.
+//! Non-blocking, infallible signals from streams to the hub: an outbox has room again, or a stream was dropped.
+//! Bounded, because each stream appears at most once per list.
 
 use super::core::StreamId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-/// The lists.
+/// Pending signals, and the notification that wakes the hub.
 #[derive(Debug, Default)]
 pub(super) struct Signals {
     lists: Mutex<Lists>,
     raised: Notify,
 }
 
-/// Streams that have something to say.
+/// Streams with a pending signal.
 #[derive(Debug, Default)]
 pub(super) struct Lists {
-    /// Their outbox was full and has room again.
+    /// Streams whose full outbox has room again.
     pub(super) have_room: Vec<StreamId>,
-    /// They are gone.
+    /// Streams that were dropped.
     pub(super) gone: Vec<StreamId>,
 }
 
 impl Signals {
-    pub(super) fn has_room(&self, stream: StreamId) {
+    pub(super) fn signal_room(&self, stream: StreamId) {
         self.lists.lock().have_room.push(stream);
         self.raised.notify_one();
     }
 
-    pub(super) fn is_gone(&self, stream: StreamId) {
+    pub(super) fn signal_closed(&self, stream: StreamId) {
         self.lists.lock().gone.push(stream);
         self.raised.notify_one();
     }
 
-    /// Resolves when there is something to take. Cancel-safe.
+    /// Resolves when a signal is pending. Cancel-safe.
     pub(super) fn raised(&self) -> Notified<'_> {
         self.raised.notified()
     }

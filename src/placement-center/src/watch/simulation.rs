@@ -1,67 +1,67 @@
-//! The hub on a clock of somebody else. A simulator gives it its turns, and says when the reads of the store happen
-//! that it orders, and when what they found arrives. The product's own task does the same by itself.
+//! A hub driven by an external clock. The simulator runs its turns and decides when catch-up reads happen and when
+//! their results arrive. In production, the hub's task does this.
 
-use super::catch_up::{Step, Stepped};
-use super::dispatcher::Desk;
+use super::catch_up::{Step, StepResult};
+use super::dispatcher::Dispatcher;
 use super::hub::{Command, Hub, Parts};
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Steps that may be under way, as in the product.
+/// Maximum concurrent catch-up steps, as in production.
 const STEPS_MAX: usize = 2;
 
-/// A hub without a task.
+/// Drives a hub in place of its task.
 #[derive(Debug)]
-pub struct Stage {
-    desk: Desk,
+pub struct SimulatedHub {
+    dispatcher: Dispatcher,
     commands_rx: mpsc::Receiver<Command>,
-    ordered: VecDeque<Step>,
-    done: VecDeque<Stepped>,
+    scheduled: VecDeque<Step>,
+    done: VecDeque<StepResult>,
 }
 
-impl Stage {
-    /// A hub, and what is to be called in the place of its task.
-    pub fn new(parts: Parts) -> (Hub, Stage) {
-        let (hub, desk, commands_rx) = Hub::with_desk(parts);
-        let stage = Stage {
-            desk,
+impl SimulatedHub {
+    /// Creates a hub and its driver.
+    pub fn new(parts: Parts) -> (Hub, SimulatedHub) {
+        let (hub, dispatcher, commands_rx) = Hub::with_dispatcher(parts);
+        let driver = SimulatedHub {
+            dispatcher,
             commands_rx,
-            ordered: VecDeque::new(),
+            scheduled: VecDeque::new(),
             done: VecDeque::new(),
         };
-        (hub, stage)
+        (hub, driver)
     }
 
-    /// Takes in what was asked, then does a bounded amount of work; `now` is the time since the start. Returns
-    /// whether there is more to do at once.
+    /// Handles queued requests, then does a bounded amount of work. `now` is the time since the start. Returns whether
+    /// more work is pending.
     pub fn turn(&mut self, now: Duration) -> bool {
         while let Ok(command) = self.commands_rx.try_recv() {
-            self.desk.command(command, now);
+            self.dispatcher.command(command, now);
         }
-        self.desk.tick(now);
-        let steps_max = STEPS_MAX - self.ordered.len() - self.done.len();
-        let turn = self.desk.turn(steps_max);
-        self.ordered.extend(turn.steps);
+        self.dispatcher.tick(now);
+        let steps_max = STEPS_MAX - self.scheduled.len() - self.done.len();
+        let turn = self.dispatcher.turn(steps_max);
+        self.scheduled.extend(turn.steps);
         turn.has_more
     }
 
-    /// Whether reads of the store are ordered, or done and not yet taken in.
+    /// Whether any catch-up read is scheduled, or finished but not yet applied.
     pub fn is_reading(&self) -> bool {
-        !self.ordered.is_empty() || !self.done.is_empty()
+        !self.scheduled.is_empty() || !self.done.is_empty()
     }
 
-    /// Reads the store as it is now, for the oldest order.
+    /// Runs the oldest scheduled read against the current store.
     pub fn read(&mut self) {
-        if let Some(step) = self.ordered.pop_front() {
-            self.done.push_back(step.run(self.desk.store()));
+        if let Some(step) = self.scheduled.pop_front() {
+            self.done.push_back(step.run(self.dispatcher.store()));
         }
     }
 
-    /// What was read first arrives.
+    /// Applies the oldest finished read.
     pub fn arrive(&mut self) {
-        if let Some(stepped) = self.done.pop_front() {
-            self.desk.stepped(stepped);
+        if let Some(result) = self.done.pop_front() {
+            self.dispatcher.finish_step(result);
         }
     }
 }

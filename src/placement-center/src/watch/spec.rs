@@ -1,28 +1,28 @@
-//! What a watcher asks for, and why it may be refused.
+//! Watch parameters, and the reasons for rejecting them.
 
 use crate::auth;
 use crate::kv::Event;
 use bytes::Bytes;
 
-/// The keys a watcher wants.
+/// The keys to watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Keys {
     /// A single key.
     One(Bytes),
-    /// The keys from `start` on, below `end` (`None`: without end).
+    /// The keys in `start..end` (`None`: unbounded).
     Range {
         /// First key.
         start: Bytes,
-        /// First key behind.
+        /// Exclusive end.
         end: Option<Bytes>,
     },
 }
 
-/// The lowest key there can be; stands for a key that is not given.
+/// The lowest possible key, used when the key is omitted.
 const LOWEST: &[u8] = &[0];
 
 impl Keys {
-    /// Reads the wire form. Unlike other requests, a watch may leave the key out: it begins at the lowest then.
+    /// Parses the wire form. Unlike other requests, a watch may omit the key, which then defaults to the lowest key.
     ///
     /// # Errors
     /// [`Refusal::EmptyRange`].
@@ -42,7 +42,7 @@ impl Keys {
         }
     }
 
-    /// Whether `key` is one of them.
+    /// Whether `key` is watched.
     pub fn contain(&self, key: &[u8]) -> bool {
         match self {
             Keys::One(own) => own == key,
@@ -60,22 +60,22 @@ impl Keys {
     }
 }
 
-/// What a watcher asks for.
+/// The parameters of a watcher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spec {
     /// The keys.
     pub keys: Keys,
-    /// First revision; 0 begins behind the newest at registration.
+    /// First revision; 0 means the one after the latest at registration.
     pub start: i64,
-    /// Leave puts out.
+    /// Omit puts.
     pub no_put: bool,
-    /// Leave deletes out.
+    /// Omit deletes.
     pub no_delete: bool,
-    /// With the version before each change.
+    /// Include the previous version of each key.
     pub previous: bool,
-    /// Tell how far the watcher has seen when there is nothing else to tell.
+    /// Send periodic progress notifications while there are no events.
     pub progress: bool,
-    /// A batch that is too long for one message may be split.
+    /// Allow splitting a batch that is too large for one message.
     pub fragment: bool,
 }
 
@@ -93,49 +93,49 @@ impl Spec {
         }
     }
 
-    /// Whether the watcher is to be told of a change of this kind.
-    pub(super) fn takes_kind(&self, is_delete: bool) -> bool {
+    /// Whether the filters pass this kind of change.
+    pub(super) fn matches_kind(&self, is_delete: bool) -> bool {
         match is_delete {
             true => !self.no_delete,
             false => !self.no_put,
         }
     }
 
-    /// Whether the watcher is to be told of `event`.
-    pub(super) fn takes(&self, event: &Event) -> bool {
-        self.takes_kind(event.is_delete()) && self.keys.contain(event.key())
+    /// Whether `event` matches the keys and filters.
+    pub(super) fn matches(&self, event: &Event) -> bool {
+        self.matches_kind(event.is_delete()) && self.keys.contain(event.key())
     }
 }
 
-/// Why a watcher is not created. The first three are etcd's texts, on which clients match.
+/// Why a watcher was not created. The first three use etcd's messages, which clients match on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The end of the range is not behind its start.
+    /// The range end is not after its start.
     #[error("mvcc: watcher range is empty")]
     EmptyRange,
-    /// The stream has a watcher of that id.
+    /// The stream already has a watcher with that id.
     #[error("mvcc: duplicate watch ID provided on the WatchStream")]
     DuplicateId,
-    /// A revision below zero.
+    /// The start revision is negative.
     #[error("etcdserver: mvcc: required revision has been compacted")]
     NegativeStart,
-    /// The stream has all the watchers it may have.
+    /// The stream has reached its watcher limit.
     #[error("too many watchers on this stream: limits.watchers_per_stream_max is {0}")]
     StreamFull(usize),
-    /// This node has all the watchers it may have.
+    /// This member has reached its watcher limit.
     #[error("too many watchers on this node: limits.watchers_max is {0}")]
     NodeFull(usize),
-    /// The user may not see the keys, or not any more. The text is what Go's client of etcd makes of the status.
-    #[error("rpc error: code = {} desc = etcdserver: {}", code_word(*.0), .0)]
+    /// The user lacks, or has lost, read access. The text is how etcd's Go client formats the status.
+    #[error("rpc error: code = {} desc = etcdserver: {}", code_name(*.0), .0)]
     Denied(auth::Refusal),
-    /// Key and range end are too long to be kept.
+    /// The key and range end exceed the size limit.
     #[error("key and range end of a watcher are too long: limits.watch_key_bytes_max is {0}")]
     KeyTooLong(usize),
 }
 
-/// The name of a refusal's gRPC code.
-fn code_word(refusal: auth::Refusal) -> &'static str {
-    match refusal {
+/// The gRPC code name of an auth error.
+fn code_name(rejection: auth::Refusal) -> &'static str {
+    match rejection {
         auth::Refusal::UserEmpty | auth::Refusal::OldRevision => "InvalidArgument",
         auth::Refusal::InvalidToken => "Unauthenticated",
         auth::Refusal::Loading => "Unavailable",

@@ -1,7 +1,7 @@
-//! What the hub must do in moments that a run of random watchers seldom meets.
+//! Hub edge cases that randomized tests rarely reach.
 
 use super::core::{StreamId, WatcherId};
-use super::dispatcher::Desk;
+use super::dispatcher::Dispatcher;
 use super::hub::Command;
 use super::outbox::{Outbox, Revisions};
 use super::*;
@@ -15,10 +15,10 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 const NO_TIME: Duration = Duration::ZERO;
-/// Bound of a wait: far beyond what it takes.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// A generous timeout.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a hub over an empty store is made of.
+/// The dependencies of a hub over an empty store.
 fn parts(tuning: Tuning) -> Parts {
     let stores = storage::memory_stores(machine::FAMILIES);
     let (_machine, published) = Machine::open(&stores.state).expect("an empty state");
@@ -31,12 +31,12 @@ fn parts(tuning: Tuning) -> Parts {
     }
 }
 
-/// A watcher of the past.
+/// A watcher that starts at a past revision.
 fn spec() -> Spec {
     Spec::new(Keys::One("k".into()), 1)
 }
 
-fn open(desk: &mut Desk, stream: u64, outbox_batches_max: usize) {
+fn open(dispatcher: &mut Dispatcher, stream: u64, outbox_batches_max: usize) {
     let stream = StreamId(stream);
     let tuning = Tuning {
         outbox_batches_max,
@@ -48,31 +48,31 @@ fn open(desk: &mut Desk, stream: u64, outbox_batches_max: usize) {
         outbox,
         needs_leader: false,
     };
-    desk.command(opening, NO_TIME);
+    dispatcher.command(opening, NO_TIME);
 }
 
-fn create(desk: &mut Desk, stream: u64) {
-    let creation = Command::Create {
+fn create(dispatcher: &mut Dispatcher, stream: u64) {
+    let request = Command::Create {
         stream: StreamId(stream),
         watch_id: None,
         spec: Ok(spec()),
     };
-    desk.command(creation, NO_TIME);
+    dispatcher.command(request, NO_TIME);
 }
 
 #[test]
-fn many_watchers_without_room_do_not_keep_one_that_has_some_from_being_brought_up() {
-    let (_hub, mut desk, _commands_rx) = Hub::with_desk(parts(Tuning {
+fn parked_watchers_do_not_starve_catch_up() {
+    let (_hub, mut dispatcher, _commands_rx) = Hub::with_dispatcher(parts(Tuning {
         group_max: 1,
         ..Tuning::default()
     }));
-    open(&mut desk, 1, 0);
-    open(&mut desk, 2, 1);
-    // More than are looked at for one step.
-    (0..20).for_each(|_| create(&mut desk, 1));
-    create(&mut desk, 2);
+    open(&mut dispatcher, 1, 0);
+    open(&mut dispatcher, 2, 1);
+    // More than one step examines.
+    (0..20).for_each(|_| create(&mut dispatcher, 1));
+    create(&mut dispatcher, 2);
     let step = loop {
-        let mut turn = desk.turn(1);
+        let mut turn = dispatcher.turn(1);
         if let Some(step) = turn.steps.pop() {
             break step;
         }
@@ -83,10 +83,10 @@ fn many_watchers_without_room_do_not_keep_one_that_has_some_from_being_brought_u
 }
 
 #[test]
-fn what_many_watchers_of_a_stream_are_told_from_one_read_takes_its_memory_once() {
+fn shared_revisions_are_charged_once() {
     let tuning = Tuning::default();
     let outbox = Outbox::new(StreamId(1), &tuning, Default::default());
-    let told = |revisions: &Revisions| Batch {
+    let batch = |revisions: &Revisions| Batch {
         watch_id: 1,
         revision: 1,
         revisions: revisions.clone(),
@@ -100,25 +100,25 @@ fn what_many_watchers_of_a_stream_are_told_from_one_read_takes_its_memory_once()
     };
     let read = || Revisions::Many(Vec::new().into());
     let (one, other) = (read(), read());
-    assert!((0..100).all(|_| outbox.push(told(&one)).is_ok()));
-    assert!(outbox.push(told(&other)).is_err());
+    assert!((0..100).all(|_| outbox.push(batch(&one)).is_ok()));
+    assert!(outbox.push(batch(&other)).is_err());
     (0..99).for_each(|_| take());
-    assert!(!outbox.has_room(), "the last one keeps it all");
+    assert!(!outbox.has_room(), "the last batch holds all the memory");
     take();
-    assert!(outbox.has_room() && outbox.push(told(&other)).is_ok());
+    assert!(outbox.has_room() && outbox.push(batch(&other)).is_ok());
 }
 
 #[tokio::test]
-async fn who_asks_while_the_hub_stops_is_told_so() {
+async fn pending_watch_fails_when_hub_stops() {
     let (hub, runner) = Hub::new(parts(Tuning::default()));
-    let mut asking = JoinSet::new();
-    asking.spawn(async move { hub.watch(spec()).await.map(drop) });
-    // It asks, and waits for the answer.
+    let mut tasks = JoinSet::new();
+    tasks.spawn(async move { hub.watch(spec()).await.map(drop) });
+    // Let the task send its request and wait.
     yield_now().await;
     let stop = CancellationToken::new();
     stop.cancel();
     let Ok(()) = runner.run(stop).await;
-    let told = timeout(PATIENCE, asking.join_next()).await;
-    let told = told.expect("it is told").expect("it asked");
-    assert_eq!(told.expect("no panic"), Err(WatchError::Stopping));
+    let result = timeout(TIMEOUT, tasks.join_next()).await;
+    let result = result.expect("a result in time").expect("one task");
+    assert_eq!(result.expect("no panic"), Err(WatchError::Stopping));
 }

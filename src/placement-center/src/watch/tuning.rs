@@ -1,30 +1,29 @@
-//! Bounds of watches that are not for operators to set. Tests set them low, so that small runs go everywhere.
+//! Internal watch limits, not configurable by operators. Tests lower them so that small runs reach every path.
 
-/// The bounds.
+/// Internal watch limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tuning {
-    /// Revisions kept in memory: what a busy node makes in a fraction of a second, so that a watcher that falls
-    /// behind for a moment does not go to the store.
+    /// Revisions buffered in memory: a fraction of a second on a busy member, so that a briefly lagging watcher need
+    /// not read the store.
     pub recent_revisions_max: usize,
-    /// Memory that they may keep. The newest revision stays, however large it is.
+    /// Memory limit of that buffer. The latest revision is always kept.
     pub recent_bytes_max: usize,
-    /// Batches that wait for a stream: enough for one revision that thousands of its watchers see. Each takes
-    /// some hundred bytes beside its events.
+    /// Maximum queued batches per stream: enough for one revision seen by thousands of its watchers. Each takes a few
+    /// hundred bytes plus its events.
     pub outbox_batches_max: usize,
-    /// Memory that the events of those batches may keep from being given back. What several watchers in a row are told
-    /// from the same read counts once.
+    /// Memory limit for the events of those batches. Revisions shared by consecutive batches count once.
     pub outbox_bytes_max: usize,
-    /// Watchers brought up by one step.
+    /// Maximum watchers per catch-up step.
     pub group_max: usize,
-    /// Revisions in one step, as etcd has it: what one response to a watcher may carry.
+    /// Maximum revisions per step, and so per response, as in etcd.
     pub step_revisions_max: usize,
-    /// A step ends with the revision that brings its events to this much memory.
+    /// A step ends with the revision that brings its events to this size.
     pub step_bytes_max: usize,
-    /// A step over the store ends with the revision that brings it to so many changes, wanted or not: some
+    /// A store step ends with the revision that brings the scanned changes, matching or not, to this count: a few
     /// milliseconds of reading.
     pub step_rows_max: usize,
-    /// A step over so few revisions in memory is done by the hub itself. It ends the chase: nothing is
-    /// distributed meanwhile, so whoever is brought up by it is synced.
+    /// An in-memory step of at most this many revisions runs inline. Nothing is distributed meanwhile, so its watchers
+    /// become synced instead of chasing new writes.
     pub inline_revisions_max: usize,
 }
 

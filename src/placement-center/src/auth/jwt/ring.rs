@@ -1,4 +1,4 @@
-//! Signatures of tokens, by the library that TLS uses already.
+//! JWT signatures implemented with `ring`, which TLS already depends on.
 
 use jsonwebtoken::crypto::{CryptoProvider, JwtSigner, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::{Error, ErrorKind};
@@ -17,47 +17,50 @@ static PROVIDER: CryptoProvider = CryptoProvider {
     key_utils: KeyUtils::new_unimplemented(),
 };
 
-/// Makes these signatures those of the process.
+/// Installs this provider as the process default.
 pub(super) fn install() {
-    // Done before, or somebody else's choice and made on purpose.
+    // Fails only if a provider is already installed, which is then kept.
     let _ = PROVIDER.install_default();
 }
 
-enum Pair {
+enum SigningKey {
     Ed25519(Ed25519KeyPair),
     P256(EcdsaKeyPair),
     Rsa(RsaKeyPair),
 }
 
-struct Signing(Pair);
+struct RingSigner(SigningKey);
 
 fn signer(algorithm: &Algorithm, key: &EncodingKey) -> Result<Box<dyn JwtSigner>, Error> {
     let (der, random) = (key.as_bytes(), SystemRandom::new());
     let pair = match algorithm {
-        Algorithm::EdDSA => Ed25519KeyPair::from_pkcs8_maybe_unchecked(der).map(Pair::Ed25519),
-        Algorithm::ES256 => {
-            EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der, &random).map(Pair::P256)
+        Algorithm::EdDSA => {
+            Ed25519KeyPair::from_pkcs8_maybe_unchecked(der).map(SigningKey::Ed25519)
         }
-        Algorithm::RS256 => RsaKeyPair::from_der(der).map(Pair::Rsa),
+        Algorithm::ES256 => {
+            EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der, &random)
+                .map(SigningKey::P256)
+        }
+        Algorithm::RS256 => RsaKeyPair::from_der(der).map(SigningKey::Rsa),
         _ => return Err(ErrorKind::UnsupportedAlgorithm.into()),
     };
     let pair = pair.map_err(|error| ErrorKind::Provider(error.to_string()))?;
-    Ok(Box::new(Signing(pair)))
+    Ok(Box::new(RingSigner(pair)))
 }
 
-impl Signer<Vec<u8>> for Signing {
+impl Signer<Vec<u8>> for RingSigner {
     fn try_sign(&self, message: &[u8]) -> Result<Vec<u8>, signature::Error> {
         let random = SystemRandom::new();
         match &self.0 {
-            Pair::Ed25519(pair) => Ok(pair.sign(message).as_ref().to_vec()),
-            Pair::P256(pair) => {
+            SigningKey::Ed25519(pair) => Ok(pair.sign(message).as_ref().to_vec()),
+            SigningKey::P256(pair) => {
                 let signed = pair.sign(&random, message);
                 Ok(signed
                     .map_err(|_| signature::Error::new())?
                     .as_ref()
                     .to_vec())
             }
-            Pair::Rsa(pair) => {
+            SigningKey::Rsa(pair) => {
                 let mut signed = vec![0; pair.public().modulus_len()];
                 pair.sign(&RSA_PKCS1_SHA256, &random, message, &mut signed)
                     .map_err(|_| signature::Error::new())?;
@@ -67,42 +70,42 @@ impl Signer<Vec<u8>> for Signing {
     }
 }
 
-impl JwtSigner for Signing {
+impl JwtSigner for RingSigner {
     fn algorithm(&self) -> Algorithm {
         match self.0 {
-            Pair::Ed25519(_) => Algorithm::EdDSA,
-            Pair::P256(_) => Algorithm::ES256,
-            Pair::Rsa(_) => Algorithm::RS256,
+            SigningKey::Ed25519(_) => Algorithm::EdDSA,
+            SigningKey::P256(_) => Algorithm::ES256,
+            SigningKey::Rsa(_) => Algorithm::RS256,
         }
     }
 }
 
-struct Checking {
+struct RingVerifier {
     algorithm: Algorithm,
     key: UnparsedPublicKey<Vec<u8>>,
 }
 
 fn verifier(algorithm: &Algorithm, key: &DecodingKey) -> Result<Box<dyn JwtVerifier>, Error> {
-    let way: &dyn VerificationAlgorithm = match algorithm {
+    let scheme: &dyn VerificationAlgorithm = match algorithm {
         Algorithm::EdDSA => &ED25519,
         Algorithm::ES256 => &ECDSA_P256_SHA256_FIXED,
         Algorithm::RS256 => &RSA_PKCS1_2048_8192_SHA256,
         _ => return Err(ErrorKind::UnsupportedAlgorithm.into()),
     };
-    Ok(Box::new(Checking {
+    Ok(Box::new(RingVerifier {
         algorithm: *algorithm,
-        key: UnparsedPublicKey::new(way, key.try_get_as_bytes()?.to_vec()),
+        key: UnparsedPublicKey::new(scheme, key.try_get_as_bytes()?.to_vec()),
     }))
 }
 
-impl Verifier<Vec<u8>> for Checking {
+impl Verifier<Vec<u8>> for RingVerifier {
     fn verify(&self, message: &[u8], signed: &Vec<u8>) -> Result<(), signature::Error> {
         let verified = self.key.verify(message, signed);
         verified.map_err(|_| signature::Error::new())
     }
 }
 
-impl JwtVerifier for Checking {
+impl JwtVerifier for RingVerifier {
     fn algorithm(&self) -> Algorithm {
         self.algorithm
     }

@@ -1,4 +1,4 @@
-//! Tokens of every kind of key, and those that somebody else made.
+//! Tests of every key type, and of forged tokens.
 
 use super::super::Author;
 use super::*;
@@ -39,10 +39,10 @@ fn ann() -> Author {
 }
 
 #[test]
-fn a_member_checks_what_another_has_signed() {
+fn token_verifies_on_another_member() {
     let directory = TempDir::new().expect("a directory");
-    let pair = |way| {
-        let pair = KeyPair::generate_for(way).expect("a key");
+    let pair = |algorithm| {
+        let pair = KeyPair::generate_for(algorithm).expect("a key");
         (pair.public_key_pem(), pair.serialize_pem())
     };
     let rsa = (
@@ -65,29 +65,32 @@ fn a_member_checks_what_another_has_signed() {
 }
 
 #[test]
-fn keys_that_cannot_serve_are_named() {
+fn invalid_key_error_names_the_file() {
     let directory = TempDir::new().expect("a directory");
-    let refused = |public: &str, private: &str| {
+    let open_error = |public: &str, private: &str| {
         let opened = Jwt::open(&config(&directory, public, private));
-        opened.expect_err("it cannot serve").to_string()
+        opened.expect_err("invalid key").to_string()
     };
     let [one, other] =
         [(); 2].map(|()| KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("a key"));
     let (public, private) = (one.public_key_pem(), one.serialize_pem());
-    let stranger = refused(&public, &other.serialize_pem());
+    let mismatch = open_error(&public, &other.serialize_pem());
     assert!(
-        stranger.contains("private.pem: it does not belong"),
-        "{stranger}"
+        mismatch.contains("private.pem: key does not match"),
+        "{mismatch}"
     );
     let p384 = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384).expect("a key");
     for wrong in ["", "garbage", &private, &p384.public_key_pem()] {
-        let told = refused(wrong, &private);
-        assert!(told.contains("public.pem: expected a public key"), "{told}");
+        let message = open_error(wrong, &private);
+        assert!(
+            message.contains("public.pem: expected a public key"),
+            "{message}"
+        );
     }
-    let told = refused(&public, include_str!("tests/rsa.pem"));
+    let message = open_error(&public, include_str!("tests/rsa.pem"));
     assert!(
-        told.contains("private.pem: expected a private key"),
-        "{told}"
+        message.contains("private.pem: expected a private key"),
+        "{message}"
     );
     let nowhere = AuthConfig {
         jwt_public_key: Some("/dev/zero".into()),
@@ -98,24 +101,24 @@ fn keys_that_cannot_serve_are_named() {
     assert!(none.expect("nothing to read").is_none());
 }
 
-/// A token as somebody with the private key could make it.
+/// Signs arbitrary claims with the private key.
 fn signed(private: &str, claims: &Value) -> String {
     let key = EncodingKey::from_ed_pem(private.as_bytes()).expect("a key");
     encode(&Header::new(Algorithm::EdDSA), claims, &key).expect("signed")
 }
 
 #[test]
-fn a_token_says_who_and_until_when_or_it_is_none() {
+fn token_with_invalid_claims_is_rejected() {
     let directory = TempDir::new().expect("a directory");
     let pair = KeyPair::generate_for(&PKCS_ED25519).expect("a key");
     let (public, private) = (pair.public_key_pem(), pair.serialize_pem());
     let jwt = open(&config(&directory, &public, &private));
     let now = get_current_timestamp();
-    let judged = |claims: Value| jwt.author(&signed(&private, &claims));
+    let verify = |claims: Value| jwt.author(&signed(&private, &claims));
     let good = json!({ "username": "ann", "revision": 7, "exp": now + 5 });
-    assert_eq!(judged(good.clone()), Some(ann()));
+    assert_eq!(verify(good.clone()), Some(ann()));
     let within = json!({ "username": "ann", "revision": 7, "exp": now - SKEW_SECONDS / 2 });
-    assert_eq!(judged(within), Some(ann()), "clocks differ a little");
+    assert_eq!(verify(within), Some(ann()), "within the allowed skew");
     for (field, value) in [
         ("exp", json!(now - 2 * SKEW_SECONDS)),
         ("exp", json!((now + 5).to_string())),
@@ -129,12 +132,12 @@ fn a_token_says_who_and_until_when_or_it_is_none() {
     ] {
         let mut bad = good.clone();
         bad[field] = value;
-        assert_eq!(judged(bad.clone()), None, "{bad}");
+        assert_eq!(verify(bad.clone()), None, "{bad}");
     }
 }
 
 #[test]
-fn the_key_and_not_the_token_says_how_it_is_signed() {
+fn token_header_cannot_choose_the_algorithm() {
     let directory = TempDir::new().expect("a directory");
     let pair = KeyPair::generate_for(&PKCS_ED25519).expect("a key");
     let public = pair.public_key_pem();
@@ -147,7 +150,7 @@ fn the_key_and_not_the_token_says_how_it_is_signed() {
         let signature = URL_SAFE_NO_PAD.encode(sign(&message));
         format!("{message}.{signature}")
     };
-    // What everybody may know as the secret of another algorithm.
+    // Algorithm confusion: the public key used as an HMAC secret.
     let by_secret = |secret: &[u8], message: &str| {
         let mut mac = Hmac::<Sha256>::new_from_slice(secret).expect("any length");
         mac.update(message.as_bytes());

@@ -66,7 +66,7 @@ fn single_requests_are_checked_in_order() {
 }
 
 #[test]
-fn the_longest_list_of_a_transaction_counts() {
+fn txn_limit_applies_to_longest_list() {
     let reads = |n: usize| (0..n).map(|_| op(range(b"k", b""))).collect::<Vec<_>>();
     let compares = |n: usize| vec![compare(b"k", CompareResult::Equal, TargetUnion::Version(0)); n];
     assert_eq!(check_txn(&txn(compares(2), reads(2), reads(2)), 2), Ok(()));
@@ -84,7 +84,7 @@ fn the_longest_list_of_a_transaction_counts() {
 }
 
 #[test]
-fn transactions_within_get_the_rest_of_the_budget() {
+fn nested_txns_share_the_limit() {
     let inner = |n: usize| {
         txn(
             vec![],
@@ -100,8 +100,8 @@ fn transactions_within_get_the_rest_of_the_budget() {
         check_txn(&txn(vec![], vec![op(inner(4))], vec![]), 4),
         Err(Refusal::TooManyOperations)
     );
-    // Siblings share it, or a small request could ask for the product of two limits; branches do not, because
-    // one of them runs.
+    // Siblings share the limit, or a small request could run the product of two limits. Branches do not, because only
+    // one runs.
     let twins = || vec![op(inner(2)), op(inner(2))];
     assert_eq!(check_txn(&txn(vec![], twins(), twins()), 6), Ok(()));
     assert_eq!(
@@ -165,7 +165,7 @@ fn operations_of_a_transaction_are_checked() {
             ),
             Refusal::InvalidSortOption,
         ),
-        // The operations are checked before duplicates are looked for.
+        // Operations are validated before the duplicate check.
         (
             txn(
                 vec![],
@@ -179,13 +179,13 @@ fn operations_of_a_transaction_are_checked() {
             Refusal::DuplicateKey,
         ),
     ];
-    for (request, refusal) in cases {
-        assert_eq!(check_txn(&request, OPS_MAX), Err(refusal), "{request:?}");
+    for (request, rejection) in cases {
+        assert_eq!(check_txn(&request, OPS_MAX), Err(rejection), "{request:?}");
     }
 }
 
 #[test]
-fn kinds_of_transactions() {
+fn txn_classification() {
     let read = || op(range(b"k", b""));
     let stale = || {
         op(RangeRequest {
@@ -233,15 +233,15 @@ fn kinds_of_transactions() {
 }
 
 #[test]
-fn asking_whether_a_bottomless_transaction_grows_is_safe() {
-    let bottomless = (0..50_000).fold(txn(vec![], vec![], vec![]), |inner, _| {
+fn grows_handles_extreme_nesting() {
+    let deep = (0..50_000).fold(txn(vec![], vec![], vec![]), |inner, _| {
         txn(vec![], vec![op(inner)], vec![])
     });
-    assert!(grows(&bottomless));
+    assert!(grows(&deep));
     assert_eq!(
-        check_txn(&bottomless, usize::MAX),
+        check_txn(&deep, usize::MAX),
         Err(Refusal::TooManyOperations)
     );
-    // Dropping it would recurse as deep as it is, which is not what is under test.
-    std::mem::forget(bottomless);
+    // Dropping it would overflow the stack, which is not under test.
+    std::mem::forget(deep);
 }

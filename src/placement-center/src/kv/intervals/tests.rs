@@ -15,7 +15,7 @@ fn t(success: Vec<RequestOp>, failure: Vec<RequestOp>) -> RequestOp {
 }
 
 #[test]
-fn a_key_changes_at_most_once() {
+fn duplicate_key_writes_are_rejected() {
     let ok = Ok(());
     let twice = Err(DuplicateKey);
     let cases: Vec<(&str, Vec<RequestOp>, Result<(), Refusal>)> = vec![
@@ -46,12 +46,12 @@ fn a_key_changes_at_most_once() {
             ok,
         ),
         (
-            "put behind an open start",
+            "put inside an unbounded range",
             vec![p(b"z"), d(b"a", b"\0")],
             twice,
         ),
         (
-            "put before an open start",
+            "put before an unbounded range",
             vec![p(b"a"), d(b"b", b"\0")],
             ok,
         ),
@@ -92,17 +92,17 @@ fn a_key_changes_at_most_once() {
             twice,
         ),
         (
-            "two within put the same",
+            "two nested puts of one key",
             vec![t(vec![p(b"a")], vec![]), t(vec![], vec![p(b"a")])],
             twice,
         ),
         (
-            "one within puts, the next deletes",
+            "nested put, then nested delete",
             vec![t(vec![p(b"a")], vec![]), t(vec![d(b"a", b"")], vec![])],
             twice,
         ),
         (
-            "one within deletes, the next puts",
+            "nested delete, then nested put",
             vec![t(vec![d(b"a", b"")], vec![]), t(vec![p(b"a")], vec![])],
             twice,
         ),

@@ -2,14 +2,14 @@ use super::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-/// Few different bytes, so that zeros, escapes and prefixes meet often.
+/// Biased to a few byte values, so that zeros, escapes and shared prefixes are common.
 fn user_key() -> impl Strategy<Value = Vec<u8>> {
     let byte = prop_oneof![Just(0x00), Just(0x01), Just(0xFF), any::<u8>()];
     vec(byte, 0..6)
 }
 
 #[test]
-fn spans_read_the_wire_forms() {
+fn span_parses_wire_forms() {
     let cases: &[(&[u8], &[u8], Span<'_>)] = &[
         (b"a", b"", Span::Key(b"a")),
         (
@@ -64,7 +64,7 @@ fn inverted_and_equal_bounds_are_empty() {
 }
 
 #[test]
-fn the_newest_version_of_a_key_comes_first() {
+fn newest_version_sorts_first() {
     let (mut newer, mut older) = (Vec::new(), Vec::new());
     history_key(b"k", 9, &mut newer);
     history_key(b"k", 8, &mut older);
@@ -73,7 +73,7 @@ fn the_newest_version_of_a_key_comes_first() {
 
 proptest! {
     #[test]
-    fn history_keys_survive_the_round_trip(key in user_key(), revision in 0..=i64::MAX) {
+    fn history_keys_round_trip(key in user_key(), revision in 0..=i64::MAX) {
         let (mut encoded, mut decoded) = (Vec::new(), Vec::new());
         history_key(&key, revision, &mut encoded);
         prop_assert_eq!(split_history_key(&encoded, &mut decoded), Ok(revision));
@@ -98,7 +98,7 @@ proptest! {
     }
 
     #[test]
-    fn hostile_history_keys_are_refused_or_round_trip(bytes in vec(prop_oneof![Just(0), Just(255), any::<u8>()], 0..24)) {
+    fn arbitrary_history_keys_fail_or_round_trip(bytes in vec(prop_oneof![Just(0), Just(255), any::<u8>()], 0..24)) {
         let (mut key, mut again) = (Vec::new(), Vec::new());
         if let Ok(revision) = split_history_key(&bytes, &mut key) {
             history_key(&key, revision, &mut again);
@@ -107,14 +107,14 @@ proptest! {
     }
 
     #[test]
-    fn positions_survive_and_sort(a in (0..=i64::MAX, 0..=i64::MAX), b in (0..=i64::MAX, 0..=i64::MAX)) {
+    fn positions_round_trip_and_sort(a in (0..=i64::MAX, 0..=i64::MAX), b in (0..=i64::MAX, 0..=i64::MAX)) {
         let (a, b) = (Position { main: a.0, sub: a.1 }, Position { main: b.0, sub: b.1 });
         prop_assert_eq!(Position::decode(&a.encode()), Ok(a));
         prop_assert_eq!(a.encode().cmp(&b.encode()), a.cmp(&b));
     }
 
     #[test]
-    fn hostile_positions_are_refused_or_round_trip(bytes in vec(any::<u8>(), 0..20)) {
+    fn arbitrary_positions_fail_or_round_trip(bytes in vec(any::<u8>(), 0..20)) {
         if let Ok(position) = Position::decode(&bytes) {
             prop_assert_eq!(&position.encode()[..], &bytes[..]);
         }

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 proptest! {
     #[test]
-    fn records_survive_the_round_trip(
+    fn records_round_trip(
         create_revision in 1..i64::MAX / 2, age in 0..i64::MAX / 2, sub in 0..=i64::MAX,
         version in 1..=i64::MAX, lease in 0..=i64::MAX, value in vec(any::<u8>(), 0..40),
     ) {
@@ -17,7 +17,7 @@ proptest! {
     }
 
     #[test]
-    fn changes_survive_the_round_trip(
+    fn changes_round_trip(
         key in vec(any::<u8>(), 0..20), main in 1..=i64::MAX, sub in 0..=i64::MAX, value_bytes in 0..1_u64 << 40,
         is_tombstone: bool, replaces: bool,
     ) {
@@ -29,7 +29,7 @@ proptest! {
     }
 
     #[test]
-    fn hostile_bytes_are_an_error_and_no_panic(kind in 0..4_u8, rest in vec(any::<u8>(), 0..60)) {
+    fn decoding_arbitrary_bytes_does_not_panic(kind in 0..4_u8, rest in vec(any::<u8>(), 0..60)) {
         let bytes = [&[kind][..], &rest].concat();
         let _ = Record::decode(CURRENT, &bytes);
         let _ = Record::decode_version(HISTORY, &bytes);
@@ -38,18 +38,18 @@ proptest! {
 }
 
 #[test]
-fn a_tombstone_is_a_version_without_a_record_and_no_current_record() {
+fn tombstone_is_valid_only_in_history() {
     assert_eq!(Record::decode_version(HISTORY, &TOMBSTONE), Ok(None));
     assert!(Record::decode(CURRENT, &TOMBSTONE).is_err());
 }
 
 #[test]
-fn damage_is_refused() {
+fn corrupt_records_are_rejected() {
     let cases: &[(&[u8], &str)] = &[
         (&[], "empty"),
         (&[9, 1, 1, 0, 1, 0], "unknown layout"),
-        (&[TOMBSTONE_V1, 0], "a tombstone with something behind it"),
-        (&[LIVE_V1, 1, 1, 0, 1], "cut off"),
+        (&[TOMBSTONE_V1, 0], "a tombstone with trailing bytes"),
+        (&[LIVE_V1, 1, 1, 0, 1], "truncated"),
         (&[LIVE_V1, 0, 1, 0, 1, 0], "never created"),
         (&[LIVE_V1, 2, 1, 0, 1, 0], "changed before it was created"),
         (&[LIVE_V1, 1, 1, 0, 0, 0], "version 0"),
@@ -67,11 +67,11 @@ fn damage_is_refused() {
         Change::decode(&[TOMBSTONE_V1, 0]).is_err(),
         "a tombstone that replaced nothing"
     );
-    assert!(Change::decode(&[LIVE_V1, 5]).is_err(), "cut off");
+    assert!(Change::decode(&[LIVE_V1, 5]).is_err(), "truncated");
 }
 
 #[test]
-fn a_small_record_has_a_small_head() {
+fn small_record_has_small_header() {
     let record = Record {
         create_revision: 100,
         mod_revision: 120,

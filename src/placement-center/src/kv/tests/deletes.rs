@@ -1,7 +1,7 @@
-//! Deletes of more keys, or longer values, than memory takes.
+//! Deletes that do not fit in memory.
 
-use super::fixture::{Answer, Command, Rig};
-use crate::kv::event::{Changed, Collector};
+use super::fixture::{Command, Fixture, Outcome};
+use crate::kv::event::{Collector, NewEvent};
 use crate::kv::testing::{copy, delete, op, put, range, txn};
 use crate::kv::{HISTORY, Interest, Refusal, ReplayRequest, replay};
 use bytes::Bytes;
@@ -13,50 +13,54 @@ fn key(number: usize) -> Bytes {
     format!("k{number:04}").into()
 }
 
-/// Keys with a kilobyte each, far more than one step of a delete takes.
-fn filled() -> Rig {
-    let mut rig = Rig::new();
+/// Keys of 1 kB each, far more than one delete step holds.
+fn filled() -> Fixture {
+    let mut fixture = Fixture::new();
     for number in 0..KEYS {
-        rig.put(&key(number), &[7; 1000]);
+        fixture.put(&key(number), &[7; 1000]);
     }
-    rig
+    fixture
 }
 
-/// What the keys hold, at the revision or now.
-fn held(rig: &Rig, revision: i64) -> usize {
+/// Number of keys with intact values at `revision` (0: latest).
+fn count_at(fixture: &Fixture, revision: i64) -> usize {
     let request = RangeRequest {
         revision,
         ..range(b"k", b"l")
     };
-    let answer = rig.range(&request).expect("a range");
-    assert!(answer.kvs.iter().all(|kv| kv.value.len() == 1000));
-    answer.kvs.len()
+    let result = fixture.range(&request).expect("a range");
+    assert!(result.kvs.iter().all(|kv| kv.value.len() == 1000));
+    result.kvs.len()
 }
 
 #[test]
-fn a_delete_of_many_steps_is_one_revision() {
-    let mut rig = filled();
-    let before = rig.published.revision();
-    let telling = DeleteRangeRequest {
+fn multi_step_delete_is_one_revision() {
+    let mut fixture = filled();
+    let before = fixture.published.revision();
+    let with_prev_kv = DeleteRangeRequest {
         prev_kv: true,
         ..delete(b"k", b"l")
     };
-    let Some(Answer::Delete(Ok(answer))) = rig.apply(&[Command::Delete(telling)]).pop() else {
-        panic!("refused");
+    let Some(Outcome::Delete(Ok(result))) = fixture.apply(&[Command::Delete(with_prev_kv)]).pop()
+    else {
+        panic!("rejected");
     };
-    let told: Vec<Bytes> = answer.prev_kvs.into_iter().map(|kv| kv.key).collect();
-    assert_eq!(told, (0..KEYS).map(key).collect::<Vec<_>>());
-    assert_eq!(answer.deleted, KEYS as i64);
-    assert_eq!(rig.published.revision(), before + 1);
-    assert_eq!((held(&rig, before), held(&rig, 0)), (KEYS, 0));
-    rig.check();
+    let returned: Vec<Bytes> = result.prev_kvs.into_iter().map(|kv| kv.key).collect();
+    assert_eq!(returned, (0..KEYS).map(key).collect::<Vec<_>>());
+    assert_eq!(result.deleted, KEYS as i64);
+    assert_eq!(fixture.published.revision(), before + 1);
+    assert_eq!(
+        (count_at(&fixture, before), count_at(&fixture, 0)),
+        (KEYS, 0)
+    );
+    fixture.check();
 }
 
 #[test]
-fn what_a_large_delete_forgets_does_not_wait_in_memory_for_the_commit() {
+fn large_delete_writes_history_ahead_of_commit() {
     let all: Vec<Bytes> = (0..KEYS).map(key).collect();
     for by_name in [false, true] {
-        let mut rig = filled().lose(|store, leases, batch| {
+        let mut fixture = filled().crash_during(|store, leases, batch| {
             let is_deleted = match by_name {
                 true => store.delete_keys(&all, leases, batch).is_ok(),
                 false => {
@@ -66,46 +70,49 @@ fn what_a_large_delete_forgets_does_not_wait_in_memory_for_the_commit() {
             };
             assert!(is_deleted);
         });
-        let written = rig.dump(HISTORY).len();
+        let written = fixture.dump(HISTORY).len();
         assert!(written > KEYS / 2, "{written} versions were written ahead");
-        // They say nothing as long as their keys live.
-        let newest = rig.published.revision();
+        // The copies are invisible while their keys are live.
+        let newest = fixture.published.revision();
         for revision in 2..=newest {
-            assert_eq!(held(&rig, revision), revision as usize - 1);
+            assert_eq!(count_at(&fixture, revision), revision as usize - 1);
         }
-        assert_eq!(rig.delete(b"k", b"l").deleted, KEYS as i64);
-        assert_eq!((held(&rig, newest), held(&rig, 0)), (KEYS, 0));
-        rig.check();
+        assert_eq!(fixture.delete(b"k", b"l").deleted, KEYS as i64);
+        assert_eq!(
+            (count_at(&fixture, newest), count_at(&fixture, 0)),
+            (KEYS, 0)
+        );
+        fixture.check();
     }
 }
 
 #[test]
-fn a_delete_of_more_keys_than_memory_takes_is_refused_and_its_parts_are_not() {
-    let mut rig = Rig::new();
+fn oversized_delete_is_rejected_but_its_parts_succeed() {
+    let mut fixture = Fixture::new();
     let puts = (0..1001).map(|number| Command::Put(put(&key(number), b"v")));
-    rig.apply(&puts.collect::<Vec<_>>());
-    let before = rig.published.revision();
-    let refused = rig.apply(&[Command::Delete(delete(b"k", b"l"))]).pop();
-    assert_eq!(refused, Some(Answer::Delete(Err(Refusal::TooManyKeys))));
+    fixture.apply(&puts.collect::<Vec<_>>());
+    let before = fixture.published.revision();
+    let rejected = fixture.apply(&[Command::Delete(delete(b"k", b"l"))]).pop();
+    assert_eq!(rejected, Some(Outcome::Delete(Err(Refusal::TooManyKeys))));
     let parts = [delete(b"k", b"k05"), delete(b"k05", b"l")];
     let both = parts.iter().cloned().map(op).collect();
     assert_eq!(
-        rig.txn(txn(vec![], both, vec![])),
+        fixture.txn(txn(vec![], both, vec![])),
         Err(Refusal::TooManyKeys)
     );
-    assert_eq!(rig.published.revision(), before, "nothing was changed");
-    let deleted = parts.map(|part| rig.delete(&part.key, &part.range_end).deleted);
+    assert_eq!(fixture.published.revision(), before, "nothing was changed");
+    let deleted = parts.map(|part| fixture.delete(&part.key, &part.range_end).deleted);
     assert_eq!(deleted, [500, 501]);
 }
 
 #[test]
-fn a_revision_that_is_too_large_is_not_kept_for_those_who_watch() {
+fn oversized_revision_is_not_buffered_for_watchers() {
     let mut events = Collector::default();
-    events.switch(true);
+    events.set_enabled(true);
     for (revision, bytes) in [(2, 10), (3, 12 << 20), (4, 10)] {
         for key in [b"a", b"b"] {
-            if events.is_on() {
-                events.add(Changed {
+            if events.is_enabled() {
+                events.add(NewEvent {
                     key,
                     revision,
                     version: None,
@@ -121,18 +128,18 @@ fn a_revision_that_is_too_large_is_not_kept_for_those_who_watch() {
 }
 
 #[test]
-fn a_past_revision_tells_of_all_its_changes_and_of_as_many_versions_before_them_as_memory_takes() {
-    let mut rig = filled();
-    rig.delete(b"k", b"l");
+fn replay_keeps_all_events_but_bounds_previous_values() {
+    let mut fixture = filled();
+    fixture.delete(b"k", b"l");
     let request = ReplayRequest {
-        from: rig.published.revision(),
+        from: fixture.published.revision(),
         revisions_max: 10,
         rows_max: 1000,
         bytes_max: usize::MAX,
     };
-    let view = rig.stores.state.view();
-    let told = replay(&view, &request, |_, _| Interest::WithPrevious).expect("the past");
-    let events = told.revisions[0].events();
+    let view = fixture.stores.state.view();
+    let returned = replay(&view, &request, |_, _| Interest::WithPrevious).expect("the past");
+    let events = returned.revisions[0].events();
     assert_eq!(events.len(), KEYS);
     let previous = |event: &crate::kv::Event| event.to_message(true).prev_kv.is_some();
     assert!(previous(&events[0]) && !previous(&events[KEYS - 1]));

@@ -1,7 +1,7 @@
-//! Random runs against the model: every answer equal, every invariant after every step. Housekeeping,
-//! restarts and batches of several commands are mixed in, since none of them may change an answer.
+//! Differential tests against the reference model: responses must match, and invariants must hold after every step.
+//! Housekeeping, restarts and multi-command batches are mixed in, since none may affect a response.
 
-use super::fixture::{Answer, Command, Rig};
+use super::fixture::{Command, Fixture, Outcome};
 use super::generate::{command, range_request, read_txn};
 use super::model::Model;
 use crate::kv::testing::range;
@@ -32,16 +32,16 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn answer(model: &mut Model, command: &Command) -> Answer {
+fn apply_to_model(model: &mut Model, command: &Command) -> Outcome {
     match command {
-        Command::Put(request) => Answer::Put(model.put(request)),
-        Command::Delete(request) => Answer::Delete(Ok(model.delete_range(request))),
-        Command::Txn(request) => Answer::Txn(model.txn(request)),
-        Command::Compact(revision) => Answer::Compact(model.compact(*revision)),
+        Command::Put(request) => Outcome::Put(model.put(request)),
+        Command::Delete(request) => Outcome::Delete(Ok(model.delete_range(request))),
+        Command::Txn(request) => Outcome::Txn(model.txn(request)),
+        Command::Compact(revision) => Outcome::Compact(model.compact(*revision)),
     }
 }
 
-/// Versions that reads at `compacted` or later, or a watch from there, can need.
+/// The versions needed by reads and watches at `compacted` or later.
 fn needed(model: &Model) -> BTreeMap<(Vec<u8>, i64), Option<Vec<u8>>> {
     let mut needed = BTreeMap::new();
     for (key, versions) in &model.keys {
@@ -68,8 +68,8 @@ fn all(model: &Model) -> BTreeMap<(Vec<u8>, i64), Option<Vec<u8>>> {
     })
 }
 
-fn check(rig: &Rig, model: &Model, is_swept: bool) {
-    let stored = rig.check();
+fn check(fixture: &Fixture, model: &Model, is_swept: bool) {
+    let stored = fixture.check();
     let needed = needed(model);
     if is_swept {
         assert_eq!(
@@ -88,15 +88,15 @@ fn check(rig: &Rig, model: &Model, is_swept: bool) {
         stored.iter().all(|(at, value)| all.get(at) == Some(value)),
         "what is stored was written"
     );
-    assert_eq!(rig.published.revision(), model.revision);
-    assert_eq!(rig.published.compacted_revision(), model.compacted);
+    assert_eq!(fixture.published.revision(), model.revision);
+    assert_eq!(fixture.published.compacted_revision(), model.compacted);
 }
 
-/// The order of changes is that of the operations, for every revision not yet compacted.
-fn check_order(rig: &Rig, model: &Model) {
+/// Checks that changes are stored in operation order for every uncompacted revision.
+fn check_order(fixture: &Fixture, model: &Model) {
     use crate::kv::{key::Position, record::Change};
     let mut stored: BTreeMap<i64, Vec<(Vec<u8>, bool)>> = BTreeMap::new();
-    for (row, bytes) in rig.dump(REVISION) {
+    for (row, bytes) in fixture.dump(REVISION) {
         let position = Position::decode(&row).expect("a position");
         let change = Change::decode(&bytes).expect("a change");
         if position.main > model.compacted {
@@ -115,36 +115,36 @@ fn check_order(rig: &Rig, model: &Model) {
 }
 
 fn run(steps: Vec<Step>) {
-    let (mut rig, mut model) = (Rig::new(), Model::new());
+    let (mut fixture, mut model) = (Fixture::new(), Model::new());
     for step in steps {
         match &step {
             Step::Batch(commands) => {
                 let expected: Vec<_> = commands
                     .iter()
-                    .map(|command| answer(&mut model, command))
+                    .map(|command| apply_to_model(&mut model, command))
                     .collect();
-                assert_eq!(rig.apply(commands), expected, "{commands:?}");
+                assert_eq!(fixture.apply(commands), expected, "{commands:?}");
             }
             Step::Range(request) => {
-                assert_eq!(rig.range(request), model.range(request), "{request:?}")
+                assert_eq!(fixture.range(request), model.range(request), "{request:?}")
             }
             Step::Read(request) => {
-                assert_eq!(rig.txn_read(request), model.txn(request), "{request:?}")
+                assert_eq!(fixture.txn_read(request), model.txn(request), "{request:?}")
             }
-            Step::Housekeep => drop(rig.housekeep()),
-            Step::HousekeepFully => rig.housekeep_fully(),
-            Step::Reopen => rig = rig.reopen(),
+            Step::Housekeep => drop(fixture.housekeep()),
+            Step::HousekeepFully => fixture.housekeep_fully(),
+            Step::Reopen => fixture = fixture.reopen(),
         }
-        check(&rig, &model, matches!(step, Step::HousekeepFully));
+        check(&fixture, &model, matches!(step, Step::HousekeepFully));
     }
-    check_order(&rig, &model);
+    check_order(&fixture, &model);
     for revision in model.compacted.max(1)..=model.revision {
         let request = RangeRequest {
             revision,
             ..range(b"\0", b"\0")
         };
         assert_eq!(
-            rig.range(&request),
+            fixture.range(&request),
             model.range(&request),
             "everything at {revision}"
         );
@@ -155,13 +155,13 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_store_answers_as_the_model(steps in vec(step(), 1..100)) {
+    fn store_matches_model(steps in vec(step(), 1..100)) {
         run(steps);
     }
 
     #[test]
-    fn batches_do_not_matter(commands in vec(command(), 1..60), size in 2..9_usize) {
-        let (mut one_by_one, mut grouped) = (Rig::new(), Rig::new());
+    fn batching_does_not_affect_results(commands in vec(command(), 1..60), size in 2..9_usize) {
+        let (mut one_by_one, mut grouped) = (Fixture::new(), Fixture::new());
         let single: Vec<_> = commands.iter().flat_map(|command| one_by_one.apply(std::slice::from_ref(command))).collect();
         let together: Vec<_> = commands.chunks(size).flat_map(|commands| grouped.apply(commands)).collect();
         prop_assert_eq!(single, together);

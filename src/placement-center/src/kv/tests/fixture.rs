@@ -1,4 +1,4 @@
-//! A store on an engine, driven as the apply thread would, and the checks of its invariants.
+//! Test fixture: drives a store as the apply thread does and checks its invariants.
 
 use crate::kv::counts::Counts;
 use crate::kv::key::{Position, split_history_key};
@@ -9,7 +9,7 @@ use protocol::etcdserverpb::*;
 use std::collections::BTreeMap;
 use storage::{Applied, ApplyBatch, Order, Stores};
 
-/// Steps of housekeeping that any test may need; more means that it does not end.
+/// More housekeeping steps than this indicate an endless loop.
 const HOUSEKEEPING_STEPS_MAX: usize = 100_000;
 
 #[derive(Clone, Debug)]
@@ -21,14 +21,14 @@ pub(in crate::kv) enum Command {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(in crate::kv) enum Answer {
+pub(in crate::kv) enum Outcome {
     Put(Result<PutResponse, Refusal>),
     Delete(Result<DeleteRangeResponse, Refusal>),
     Txn(Result<TxnResponse, Refusal>),
     Compact(Result<CompactionResponse, Refusal>),
 }
 
-pub(in crate::kv) struct Rig {
+pub(in crate::kv) struct Fixture {
     pub(in crate::kv) stores: Stores,
     store: Store,
     pub(in crate::kv) leases: lease::Store,
@@ -36,7 +36,7 @@ pub(in crate::kv) struct Rig {
     index: u64,
 }
 
-impl Rig {
+impl Fixture {
     pub(in crate::kv) fn new() -> Self {
         Self::on(storage::memory_stores(crate::machine::FAMILIES))
     }
@@ -46,7 +46,7 @@ impl Rig {
         let leases = lease::Store::open(&stores.state.view()).expect("open the leases");
         let published = store.published();
         let index = stores.state.applied().index;
-        Rig {
+        Fixture {
             stores,
             store,
             leases,
@@ -55,13 +55,13 @@ impl Rig {
         }
     }
 
-    /// Forgets what the store keeps in memory, as a restart does.
+    /// Discards in-memory state, as a restart does.
     pub(in crate::kv) fn reopen(self) -> Self {
         Self::on(self.stores)
     }
 
-    /// Makes a change that a crash loses before it is committed, and opens what is there then.
-    pub(in crate::kv) fn lose(
+    /// Makes a change, crashes before the commit and reopens the store.
+    pub(in crate::kv) fn crash_during(
         mut self,
         change: impl FnOnce(&mut Store, &mut lease::Store, &mut ApplyBatch<'_>),
     ) -> Self {
@@ -72,29 +72,29 @@ impl Rig {
     }
 
     /// Applies `commands` in one batch.
-    pub(in crate::kv) fn apply(&mut self, commands: &[Command]) -> Vec<Answer> {
+    pub(in crate::kv) fn apply(&mut self, commands: &[Command]) -> Vec<Outcome> {
         let mut batch = self.stores.writer.begin();
         let leases = &mut self.leases;
-        let mut answers = Vec::new();
+        let mut results = Vec::new();
         for command in commands {
-            answers.push(match command {
+            results.push(match command {
                 Command::Put(request) => {
-                    Answer::Put(self.store.put(request, leases, &mut batch).expect("put"))
+                    Outcome::Put(self.store.put(request, leases, &mut batch).expect("put"))
                 }
-                Command::Delete(request) => Answer::Delete(
+                Command::Delete(request) => Outcome::Delete(
                     self.store
                         .delete_range(request, leases, &mut batch)
                         .expect("delete"),
                 ),
                 Command::Txn(request) => {
-                    Answer::Txn(self.store.txn(request, leases, &mut batch).expect("txn"))
+                    Outcome::Txn(self.store.txn(request, leases, &mut batch).expect("txn"))
                 }
                 Command::Compact(revision) => {
                     let request = CompactionRequest {
                         revision: *revision,
                         physical: false,
                     };
-                    Answer::Compact(self.store.compact(&request, &mut batch))
+                    Outcome::Compact(self.store.compact(&request, &mut batch))
                 }
             });
         }
@@ -107,13 +107,13 @@ impl Rig {
             })
             .expect("commit");
         self.store.publish(&self.published);
-        answers
+        results
     }
 
     pub(in crate::kv) fn put(&mut self, key: &[u8], value: &[u8]) -> i64 {
         match self.apply(&[Command::Put(testing::put(key, value))]).pop() {
-            Some(Answer::Put(Ok(response))) => response.header.expect("a header").revision,
-            other => panic!("put answered {other:?}"),
+            Some(Outcome::Put(Ok(response))) => response.header.expect("a header").revision,
+            other => panic!("put returned {other:?}"),
         }
     }
 
@@ -122,26 +122,26 @@ impl Rig {
             .apply(&[Command::Delete(testing::delete(key, range_end))])
             .pop()
         {
-            Some(Answer::Delete(Ok(response))) => response,
-            other => panic!("delete answered {other:?}"),
+            Some(Outcome::Delete(Ok(response))) => response,
+            other => panic!("delete returned {other:?}"),
         }
     }
 
     pub(in crate::kv) fn txn(&mut self, request: TxnRequest) -> Result<TxnResponse, Refusal> {
         match self.apply(&[Command::Txn(request)]).pop() {
-            Some(Answer::Txn(answer)) => answer,
-            other => panic!("txn answered {other:?}"),
+            Some(Outcome::Txn(result)) => result,
+            other => panic!("txn returned {other:?}"),
         }
     }
 
     pub(in crate::kv) fn compact(&mut self, revision: i64) -> Result<CompactionResponse, Refusal> {
         match self.apply(&[Command::Compact(revision)]).pop() {
-            Some(Answer::Compact(answer)) => answer,
-            other => panic!("compact answered {other:?}"),
+            Some(Outcome::Compact(result)) => result,
+            other => panic!("compact returned {other:?}"),
         }
     }
 
-    /// One step of housekeeping; false when there was nothing to do.
+    /// Runs one housekeeping step; false if there was nothing to do.
     pub(in crate::kv) fn housekeep(&mut self) -> bool {
         self.try_housekeep().expect("housekeep")
     }
@@ -162,10 +162,10 @@ impl Rig {
     }
 
     pub(in crate::kv) fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Refusal> {
-        refused(range(&self.stores.state.view(), request, usize::MAX))
+        rejected(range(&self.stores.state.view(), request, usize::MAX))
     }
 
-    /// The same in so many bytes of memory.
+    /// Like `range`, with a memory limit.
     pub(in crate::kv) fn range_within(
         &self,
         request: &RangeRequest,
@@ -175,10 +175,10 @@ impl Rig {
     }
 
     pub(in crate::kv) fn txn_read(&self, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
-        refused(txn_read(&self.stores.state.view(), request, usize::MAX))
+        rejected(txn_read(&self.stores.state.view(), request, usize::MAX))
     }
 
-    /// All records of a family.
+    /// All rows of a column family.
     pub(in crate::kv) fn dump(&self, family: Family) -> BTreeMap<Vec<u8>, Vec<u8>> {
         let view = self.stores.state.view();
         let mut cursor = view.scan(family, &[], None, Order::Forward).expect("scan");
@@ -190,8 +190,8 @@ impl Rig {
         records
     }
 
-    /// Every retained version by its key and revision; `None` is a tombstone. Checks what the families
-    /// promise each other on the way.
+    /// Checks the invariants between the column families. Returns every retained version by key and revision; `None` is
+    /// a tombstone.
     pub(in crate::kv) fn check(&self) -> BTreeMap<(Vec<u8>, i64), Option<Vec<u8>>> {
         let current = self.dump(CURRENT);
         let history = self.dump(HISTORY);
@@ -262,15 +262,15 @@ impl Rig {
         assert_eq!(
             self.published.keys(),
             current.len() as u64,
-            "keys are the living ones"
+            "the key count equals the live keys"
         );
         self.check_counts(&current);
-        for (key, found) in self.store.warm.entries() {
+        for (key, found) in self.store.cache.entries() {
             let stored = current.get(key).map(Vec::as_slice);
             assert_eq!(
                 stored,
                 Some(found.encoded()),
-                "what is remembered of {key:?} is what is stored"
+                "cached version of {key:?} matches the store"
             );
         }
         versions
@@ -278,7 +278,10 @@ impl Rig {
 
     fn check_counts(&self, current: &BTreeMap<Vec<u8>, Vec<u8>>) {
         let stored = Counts::load(&self.stores.state.view()).expect("load the counts");
-        assert_eq!(self.store.counts, stored, "the writer knows what is stored");
+        assert_eq!(
+            self.store.counts, stored,
+            "in-memory counts match the store"
+        );
         let starts: Vec<_> = stored.buckets().keys().cloned().collect();
         for (at, (start, keys)) in stored.buckets().iter().enumerate() {
             let end = starts.get(at + 1);
@@ -299,7 +302,7 @@ impl Rig {
         }
     }
 
-    /// Keys of the fullest bucket.
+    /// Key count of the largest bucket.
     pub(in crate::kv) fn fullest_bucket(&self) -> u64 {
         self.store
             .counts
@@ -311,9 +314,9 @@ impl Rig {
     }
 }
 
-fn refused<T>(result: Result<T, ReadFailure>) -> Result<T, Refusal> {
+fn rejected<T>(result: Result<T, ReadFailure>) -> Result<T, Refusal> {
     result.map_err(|failure| match failure {
-        ReadFailure::Refused(refusal) => refusal,
+        ReadFailure::Refused(rejection) => rejection,
         failure => panic!("read the store: {failure}"),
     })
 }

@@ -1,5 +1,4 @@
-//! Random requests over few keys, so that they meet each other often. Every option of every request
-//! takes part.
+//! Random requests over a few keys, so that they often conflict. Covers every request option.
 
 use super::fixture::Command;
 use bytes::Bytes;
@@ -11,7 +10,7 @@ use protocol::etcdserverpb::compare::TargetUnion;
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::*;
 
-/// Revisions that a run of some hundred changes comes past.
+/// Highest revision used in requests; a typical run reaches it.
 const REVISION_MAX: i64 = 90;
 
 fn key() -> impl Strategy<Value = Bytes> {

@@ -1,5 +1,5 @@
-//! The store as one would write it with memory to burn: every version of every key in a list, every
-//! question answered by looking at all of them. Shares no code with the store beyond the messages.
+//! Naive reference model: keeps every version of every key and scans them all for each request. Shares only the message
+//! types with the store.
 
 use crate::kv::Refusal;
 use protocol::etcdserverpb::compare::TargetUnion;
@@ -10,7 +10,7 @@ use protocol::mvccpb::KeyValue;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-/// A key from `revision` on; `None` once deleted.
+/// A key's state from `revision` on; `None` once deleted.
 #[derive(Clone, Debug)]
 pub(super) struct Version {
     pub(super) revision: i64,
@@ -22,11 +22,11 @@ pub(super) struct Model {
     pub(super) revision: i64,
     pub(super) compacted: i64,
     pub(super) keys: BTreeMap<Vec<u8>, Vec<Version>>,
-    /// Key and "is a tombstone" of each change of each revision, in order.
+    /// `(key, is_tombstone)` for each change of each revision, in order.
     pub(super) changes: BTreeMap<i64, Vec<(Vec<u8>, bool)>>,
 }
 
-type Answer<T> = Result<T, Refusal>;
+type Reply<T> = Result<T, Refusal>;
 
 pub(super) fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader {
@@ -35,7 +35,7 @@ pub(super) fn header(revision: i64) -> Option<ResponseHeader> {
     })
 }
 
-fn names(key: &[u8], range_end: &[u8], candidate: &[u8]) -> bool {
+fn in_range(key: &[u8], range_end: &[u8], candidate: &[u8]) -> bool {
     match range_end {
         b"" => candidate == key,
         b"\0" => candidate >= key,
@@ -62,17 +62,17 @@ impl Model {
             .as_ref()
     }
 
-    fn living(&self, key: &[u8], range_end: &[u8], at: i64) -> Vec<KeyValue> {
+    fn live(&self, key: &[u8], range_end: &[u8], at: i64) -> Vec<KeyValue> {
         let named = self
             .keys
             .keys()
-            .filter(|candidate| names(key, range_end, candidate));
+            .filter(|candidate| in_range(key, range_end, candidate));
         named
             .filter_map(|key| self.visible(key, at).cloned())
             .collect()
     }
 
-    fn readable(&self, requested: i64) -> Answer<i64> {
+    fn readable(&self, requested: i64) -> Reply<i64> {
         if requested > self.revision {
             Err(Refusal::FutureRevision)
         } else if requested > 0 && requested < self.compacted {
@@ -86,9 +86,9 @@ impl Model {
         }
     }
 
-    pub(super) fn range(&self, r: &RangeRequest) -> Answer<RangeResponse> {
+    pub(super) fn range(&self, r: &RangeRequest) -> Reply<RangeResponse> {
         let at = self.readable(r.revision)?;
-        let mut kvs = self.living(&r.key, &r.range_end, at);
+        let mut kvs = self.live(&r.key, &r.range_end, at);
         let count = kvs.len() as i64;
         if r.count_only {
             return Ok(RangeResponse {
@@ -137,7 +137,7 @@ impl Model {
         (missing, r.lease != 0)
     }
 
-    pub(super) fn put(&mut self, r: &PutRequest) -> Answer<PutResponse> {
+    pub(super) fn put(&mut self, r: &PutRequest) -> Reply<PutResponse> {
         match self.may_put(r) {
             (_, true) => return Err(Refusal::LeaseNotFound),
             (true, _) => return Err(Refusal::KeyNotFound),
@@ -182,7 +182,7 @@ impl Model {
     }
 
     pub(super) fn delete_range(&mut self, r: &DeleteRangeRequest) -> DeleteRangeResponse {
-        if self.living(&r.key, &r.range_end, self.revision).is_empty() {
+        if self.live(&r.key, &r.range_end, self.revision).is_empty() {
             return DeleteRangeResponse {
                 header: header(self.revision),
                 ..Default::default()
@@ -193,10 +193,10 @@ impl Model {
     }
 
     fn erase(&mut self, r: &DeleteRangeRequest) -> DeleteRangeResponse {
-        let doomed = self.living(&r.key, &r.range_end, self.revision);
-        doomed.iter().for_each(|kv| self.change(&kv.key, None));
-        let deleted = doomed.len() as i64;
-        let prev_kvs = if r.prev_kv { doomed } else { vec![] };
+        let matched = self.live(&r.key, &r.range_end, self.revision);
+        matched.iter().for_each(|kv| self.change(&kv.key, None));
+        let deleted = matched.len() as i64;
+        let prev_kvs = if r.prev_kv { matched } else { vec![] };
         DeleteRangeResponse {
             header: header(self.revision),
             deleted,
@@ -204,7 +204,7 @@ impl Model {
         }
     }
 
-    pub(super) fn compact(&mut self, revision: i64) -> Answer<CompactionResponse> {
+    pub(super) fn compact(&mut self, revision: i64) -> Reply<CompactionResponse> {
         if revision <= self.compacted {
             return Err(Refusal::Compacted);
         }
@@ -217,14 +217,14 @@ impl Model {
         })
     }
 
-    pub(super) fn txn(&mut self, r: &TxnRequest) -> Answer<TxnResponse> {
+    pub(super) fn txn(&mut self, r: &TxnRequest) -> Reply<TxnResponse> {
         if conflicts(&r.success) || conflicts(&r.failure) {
             return Err(Refusal::DuplicateKey);
         }
         let before = self.clone();
-        let mut chosen = Vec::new();
-        before.chosen(r, &mut chosen);
-        for request in &chosen {
+        let mut branch = Vec::new();
+        before.chosen(r, &mut branch);
+        for request in &branch {
             if let Request::RequestPut(put) = request {
                 match before.may_put(put) {
                     (true, _) => return Err(Refusal::KeyNotFound),
@@ -233,7 +233,7 @@ impl Model {
                 }
             }
         }
-        for request in &chosen {
+        for request in &branch {
             if let Request::RequestRange(range) = request {
                 if range.revision < 0 && range.revision < before.compacted {
                     return Err(Refusal::Compacted);
@@ -291,7 +291,7 @@ impl Model {
     }
 
     fn holds(&self, c: &Compare) -> bool {
-        let kvs = self.living(&c.key, &c.range_end, self.revision);
+        let kvs = self.live(&c.key, &c.range_end, self.revision);
         if kvs.is_empty() {
             return c.target != 3 && compares(c, &KeyValue::default());
         }
@@ -320,7 +320,7 @@ fn compares(c: &Compare, kv: &KeyValue) -> bool {
     }
 }
 
-/// Whether two operations of the list, or of a list within, could change one key twice.
+/// Whether two operations in the list, or in a nested list, could change the same key.
 fn conflicts(ops: &[RequestOp]) -> bool {
     let pairs = ops
         .iter()
@@ -330,11 +330,11 @@ fn conflicts(ops: &[RequestOp]) -> bool {
         let (a, b) = (changes(a), changes(b));
         a.iter().any(|a| b.iter().any(|b| clashes(a, b)))
     });
-    let within = ops.iter().any(|op| match op.request.as_ref().unwrap() {
+    let nested = ops.iter().any(|op| match op.request.as_ref().unwrap() {
         Request::RequestTxn(inner) => conflicts(&inner.success) || conflicts(&inner.failure),
         _ => false,
     });
-    clash || within
+    clash || nested
 }
 
 fn changes(op: &RequestOp) -> Vec<&Request> {
@@ -354,7 +354,7 @@ fn clashes(a: &Request, b: &Request) -> bool {
         (Request::RequestPut(a), Request::RequestPut(b)) => a.key == b.key,
         (Request::RequestPut(put), Request::RequestDeleteRange(delete))
         | (Request::RequestDeleteRange(delete), Request::RequestPut(put)) => {
-            names(&delete.key, &delete.range_end, &put.key)
+            in_range(&delete.key, &delete.range_end, &put.key)
         }
         _ => false,
     }

@@ -1,6 +1,6 @@
-//! The rules of reading, one by one.
+//! Range semantics.
 
-use super::fixture::Rig;
+use super::fixture::Fixture;
 use crate::kv::testing::{compact, copy, range};
 use crate::kv::{PageRequest, ReadFailure, Refusal};
 use protocol::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -20,8 +20,8 @@ fn revision(response: &RangeResponse) -> i64 {
 }
 
 /// a (2), b (3), c (4), b again (5), d (6), c deleted (7).
-fn filled() -> Rig {
-    let mut rig = Rig::new();
+fn filled() -> Fixture {
+    let mut fixture = Fixture::new();
     for (key, value) in [
         (b"a", b"4"),
         (b"b", b"3"),
@@ -29,16 +29,16 @@ fn filled() -> Rig {
         (b"b", b"1"),
         (b"d", b"1"),
     ] {
-        rig.put(key, value);
+        fixture.put(key, value);
     }
-    rig.delete(b"c", b"");
-    rig
+    fixture.delete(b"c", b"");
+    fixture
 }
 
 #[test]
-fn an_empty_store_is_at_revision_one() {
-    let rig = Rig::new();
-    let response = rig.range(&range(b"\0", b"\0")).expect("a range");
+fn empty_store_is_at_revision_one() {
+    let fixture = Fixture::new();
+    let response = fixture.range(&range(b"\0", b"\0")).expect("a range");
     assert_eq!(
         (
             revision(&response),
@@ -51,18 +51,18 @@ fn an_empty_store_is_at_revision_one() {
 }
 
 #[test]
-fn limit_cuts_the_answer_and_not_the_count() {
-    let rig = filled();
+fn limit_truncates_keys_but_not_count() {
+    let fixture = filled();
     let request = RangeRequest {
         limit: 2,
         ..range(b"a", b"\0")
     };
-    let response = rig.range(&request).expect("a range");
+    let response = fixture.range(&request).expect("a range");
     assert_eq!(
         (keys(&response), response.more, response.count),
         (vec!["a".into(), "b".into()], true, 3)
     );
-    let response = rig
+    let response = fixture
         .range(&RangeRequest {
             limit: 3,
             ..request
@@ -75,9 +75,9 @@ fn limit_cuts_the_answer_and_not_the_count() {
 }
 
 #[test]
-fn old_revisions_read_the_past_and_report_the_present() {
-    let rig = filled();
-    let response = rig
+fn historical_read_reports_latest_revision() {
+    let fixture = filled();
+    let response = fixture
         .range(&RangeRequest {
             revision: 4,
             ..range(b"a", b"z")
@@ -88,7 +88,7 @@ fn old_revisions_read_the_past_and_report_the_present() {
         (vec!["a".into(), "b".into(), "c".into()], 3, 7)
     );
     assert_eq!(response.kvs[1].value, "3");
-    let response = rig
+    let response = fixture
         .range(&RangeRequest {
             revision: 6,
             ..range(b"c", b"")
@@ -98,20 +98,20 @@ fn old_revisions_read_the_past_and_report_the_present() {
         (response.kvs[0].version, response.kvs[0].mod_revision),
         (1, 4)
     );
-    let response = rig.range(&range(b"c", b"")).expect("a range");
+    let response = fixture.range(&range(b"c", b"")).expect("a range");
     assert_eq!((response.count, response.kvs.len()), (0, 0));
 }
 
 #[test]
 fn reads_reach_down_to_the_compacted_revision() {
-    let mut rig = filled();
-    rig.compact(5).expect("compact");
+    let mut fixture = filled();
+    fixture.compact(5).expect("compact");
     for swept in [false, true] {
         if swept {
-            rig.housekeep_fully();
+            fixture.housekeep_fully();
         }
         let at = |revision| {
-            rig.range(&RangeRequest {
+            fixture.range(&RangeRequest {
                 revision,
                 ..range(b"a", b"z")
             })
@@ -130,43 +130,47 @@ fn reads_reach_down_to_the_compacted_revision() {
 }
 
 #[test]
-fn compactions_go_forward_only() {
-    let mut rig = filled();
-    assert_eq!(rig.compact(8), Err(Refusal::FutureRevision));
+fn compaction_only_moves_forward() {
+    let mut fixture = filled();
+    assert_eq!(fixture.compact(8), Err(Refusal::FutureRevision));
     assert!(
-        rig.compact(0).is_ok(),
+        fixture.compact(0).is_ok(),
         "a fresh store may be compacted at 0, once"
     );
-    assert_eq!(rig.compact(0), Err(Refusal::Compacted));
-    assert_eq!(rig.compact(-3), Err(Refusal::Compacted));
+    assert_eq!(fixture.compact(0), Err(Refusal::Compacted));
+    assert_eq!(fixture.compact(-3), Err(Refusal::Compacted));
     assert_eq!(
-        rig.compact(7)
+        fixture
+            .compact(7)
             .expect("at the newest")
             .header
             .expect("a header")
             .revision,
         7
     );
-    assert_eq!(rig.compact(compact(7).revision), Err(Refusal::Compacted));
+    assert_eq!(
+        fixture.compact(compact(7).revision),
+        Err(Refusal::Compacted)
+    );
 }
 
 #[test]
-fn every_target_sorts_and_none_means_ascending() {
-    let rig = filled();
+fn sorts_by_every_target_and_defaults_to_ascending() {
+    let fixture = filled();
     let sorted = |target: SortTarget, order: SortOrder| {
         let request = RangeRequest {
             sort_target: target as i32,
             sort_order: order as i32,
             ..range(b"a", b"z")
         };
-        keys(&rig.range(&request).expect("a range")).concat()
+        keys(&fixture.range(&request).expect("a range")).concat()
     };
     for (target, ascending, descending) in [
         (SortTarget::Key, "abd", "dba"),
         (SortTarget::Version, "adb", "bad"),
         (SortTarget::Create, "abd", "dba"),
         (SortTarget::Mod, "abd", "dba"),
-        // b and d hold the same value: key order both ways.
+        // b and d have equal values, so they keep key order in both directions.
         (SortTarget::Value, "bda", "abd"),
     ] {
         assert_eq!(sorted(target, SortOrder::Ascend), ascending, "{target:?}");
@@ -176,10 +180,10 @@ fn every_target_sorts_and_none_means_ascending() {
 }
 
 #[test]
-fn keys_are_sorted_by_values_that_are_not_returned() {
-    let rig = filled();
+fn keys_only_can_sort_by_value() {
+    let fixture = filled();
     let target = SortTarget::Value as i32;
-    let response = rig
+    let response = fixture
         .range(&RangeRequest {
             sort_target: target,
             keys_only: true,
@@ -191,14 +195,14 @@ fn keys_are_sorted_by_values_that_are_not_returned() {
 }
 
 #[test]
-fn filters_come_before_the_limit_and_leave_the_count() {
-    let rig = filled();
+fn filters_apply_before_limit_and_not_to_count() {
+    let fixture = filled();
     let request = RangeRequest {
         min_mod_revision: 5,
         limit: 1,
         ..range(b"a", b"z")
     };
-    let response = rig.range(&request).expect("a range");
+    let response = fixture.range(&request).expect("a range");
     assert_eq!(
         (keys(&response).concat(), response.more, response.count),
         ("b".into(), true, 3)
@@ -207,31 +211,37 @@ fn filters_come_before_the_limit_and_leave_the_count() {
         max_create_revision: 3,
         ..range(b"a", b"z")
     };
-    assert_eq!(keys(&rig.range(&request).expect("a range")).concat(), "ab");
+    assert_eq!(
+        keys(&fixture.range(&request).expect("a range")).concat(),
+        "ab"
+    );
     let request = RangeRequest {
         min_create_revision: 6,
         max_mod_revision: 6,
         ..range(b"a", b"z")
     };
-    assert_eq!(keys(&rig.range(&request).expect("a range")).concat(), "d");
+    assert_eq!(
+        keys(&fixture.range(&request).expect("a range")).concat(),
+        "d"
+    );
     let request = RangeRequest {
         min_create_revision: 6,
         ..range(b"a", b"")
     };
-    let response = rig.range(&request).expect("a range");
+    let response = fixture.range(&request).expect("a range");
     assert_eq!((response.kvs.len(), response.count), (0, 1));
 }
 
 #[test]
 fn counting_returns_no_keys() {
-    let rig = filled();
+    let fixture = filled();
     for (request, count) in [
         (range(b"a", b"z"), 3),
         (range(b"b", b""), 1),
         (range(b"c", b""), 0),
         (range(b"z", b"a"), 0),
     ] {
-        let response = rig
+        let response = fixture
             .range(&RangeRequest {
                 count_only: true,
                 limit: 1,
@@ -246,8 +256,8 @@ fn counting_returns_no_keys() {
 }
 
 #[test]
-fn an_inverted_range_is_empty_at_any_revision() {
-    let rig = filled();
+fn inverted_range_is_empty_at_any_revision() {
+    let fixture = filled();
     for revision in [0, 4] {
         for order in [SortOrder::None, SortOrder::Descend] {
             let request = RangeRequest {
@@ -255,7 +265,7 @@ fn an_inverted_range_is_empty_at_any_revision() {
                 sort_order: order as i32,
                 ..range(b"z", b"a")
             };
-            let response = rig.range(&request).expect("a range");
+            let response = fixture.range(&request).expect("a range");
             assert_eq!(
                 (response.count, response.kvs.len(), response.more),
                 (0, 0, false)
@@ -265,10 +275,10 @@ fn an_inverted_range_is_empty_at_any_revision() {
 }
 
 #[test]
-fn a_large_sorted_selection_keeps_the_best() {
-    let mut rig = Rig::new();
+fn large_sorted_range_returns_top_keys() {
+    let mut fixture = Fixture::new();
     for n in 0..3000_u32 {
-        rig.put(
+        fixture.put(
             format!("k{n:04}").as_bytes(),
             format!("{:04}", (n * 7919) % 3000).as_bytes(),
         );
@@ -278,17 +288,17 @@ fn a_large_sorted_selection_keeps_the_best() {
         limit: 5,
         ..range(b"k", b"l")
     };
-    let response = rig.range(&request).expect("a range");
+    let response = fixture.range(&request).expect("a range");
     let values: Vec<_> = response.kvs.iter().map(|kv| kv.value.clone()).collect();
     assert_eq!(values, ["0000", "0001", "0002", "0003", "0004"]);
     assert_eq!((response.more, response.count), (true, 3000));
 }
 
 #[test]
-fn pages_join_to_the_range() {
-    let rig = filled();
+fn pages_concatenate_to_full_range() {
+    let fixture = filled();
     for revision in [0, 6] {
-        let whole = rig
+        let whole = fixture
             .range(&RangeRequest {
                 revision,
                 ..range(b"a", b"z")
@@ -304,7 +314,7 @@ fn pages_join_to_the_range() {
             keys_only: false,
         };
         let is_last = (0..9).any(|_| {
-            let page = crate::kv::page(&rig.stores.state.view(), &request).expect("a page");
+            let page = crate::kv::page(&fixture.stores.state.view(), &request).expect("a page");
             assert!(page.kvs.len() <= 2);
             assert_eq!(page.read_at, if revision == 0 { 7 } else { revision });
             joined.extend(page.kvs);
@@ -318,21 +328,21 @@ fn pages_join_to_the_range() {
 }
 
 #[test]
-fn the_past_is_counted_by_what_changed_since() {
-    let mut rig = Rig::new();
+fn historical_count_accounts_for_later_changes() {
+    let mut fixture = Fixture::new();
     for n in 0..30 {
-        rig.put(format!("k{n:02}").as_bytes(), b"v");
+        fixture.put(format!("k{n:02}").as_bytes(), b"v");
     }
-    let then = rig.published.revision();
-    rig.put(b"k00", b"overwritten");
+    let then = fixture.published.revision();
+    fixture.put(b"k00", b"overwritten");
     for key in [b"k05", b"k06", b"k29"] {
-        rig.delete(key, b"");
+        fixture.delete(key, b"");
     }
     for key in ["k05", "k07x", "k08x", "k09x"] {
-        rig.put(key.as_bytes(), b"v");
+        fixture.put(key.as_bytes(), b"v");
     }
     for key in [b"a", b"z"] {
-        rig.put(key, b"outside of the range");
+        fixture.put(key, b"outside of the range");
     }
     let at = |revision, limit| {
         let request = RangeRequest {
@@ -340,7 +350,7 @@ fn the_past_is_counted_by_what_changed_since() {
             limit,
             ..range(b"k", b"k20")
         };
-        let response = rig.range(&request).expect("a range");
+        let response = fixture.range(&request).expect("a range");
         (response.count, response.kvs.len())
     };
     assert_eq!((at(then, 0), at(then, 5)), ((20, 20), (20, 5)));
@@ -348,8 +358,8 @@ fn the_past_is_counted_by_what_changed_since() {
 }
 
 #[test]
-fn an_answer_that_takes_too_much_memory_is_given_up() {
-    let rig = filled();
+fn oversized_response_fails() {
+    let fixture = filled();
     let everything = range(b"\0", b"\0");
     let by = |target: SortTarget, order: SortOrder| RangeRequest {
         sort_target: target.into(),
@@ -371,31 +381,38 @@ fn an_answer_that_takes_too_much_memory_is_given_up() {
         },
     ];
     for request in requests {
-        let answer = rig.range(&request).expect("a range");
-        let memory = answer.kvs.iter().map(|kv| kv.key.len() + kv.value.len());
-        let memory = memory.sum::<usize>() + answer.kvs.len() * size_of::<KeyValue>();
-        assert!(rig.range_within(&request, memory).is_ok(), "{request:?}");
-        let refused = rig.range_within(&request, memory - 1);
-        assert!(matches!(refused, Err(ReadFailure::TooLong)), "{request:?}");
+        let result = fixture.range(&request).expect("a range");
+        let memory = result.kvs.iter().map(|kv| kv.key.len() + kv.value.len());
+        let memory = memory.sum::<usize>() + result.kvs.len() * size_of::<KeyValue>();
+        assert!(
+            fixture.range_within(&request, memory).is_ok(),
+            "{request:?}"
+        );
+        let rejected = fixture.range_within(&request, memory - 1);
+        assert!(matches!(rejected, Err(ReadFailure::TooLong)), "{request:?}");
     }
-    // What is not sent counts for nothing.
+    // Keys that are not returned do not count.
     let one = RangeRequest {
         limit: 1,
         ..by(SortTarget::Value, SortOrder::Ascend)
     };
-    assert!(rig.range_within(&one, 4 * size_of::<KeyValue>()).is_ok());
+    assert!(
+        fixture
+            .range_within(&one, 4 * size_of::<KeyValue>())
+            .is_ok()
+    );
     let counted = RangeRequest {
         count_only: true,
         ..everything
     };
-    assert_eq!(rig.range_within(&counted, 0).expect("a count").count, 3);
+    assert_eq!(fixture.range_within(&counted, 0).expect("a count").count, 3);
 }
 
 #[test]
-fn a_limited_selection_is_of_the_whole_range_however_long_that_is() {
-    let mut rig = Rig::new();
+fn limited_sort_covers_range_larger_than_memory_limit() {
+    let mut fixture = Fixture::new();
     for number in 0..100_u8 {
-        rig.put(&[b'k', number], &[number; 100]);
+        fixture.put(&[b'k', number], &[number; 100]);
     }
     let newest = |limit| RangeRequest {
         sort_target: SortTarget::Mod.into(),
@@ -405,9 +422,14 @@ fn a_limited_selection_is_of_the_whole_range_however_long_that_is() {
     };
     // Room for some of the keys.
     let bytes_max = 4000;
-    let answer = rig.range_within(&newest(2), bytes_max).expect("a range");
-    let told: Vec<u8> = answer.kvs.iter().map(|kv| kv.key[1]).collect();
-    assert_eq!((told, answer.count, answer.more), (vec![99, 98], 100, true));
-    let refused = rig.range_within(&newest(50), bytes_max);
-    assert!(matches!(refused, Err(ReadFailure::TooLong)));
+    let result = fixture
+        .range_within(&newest(2), bytes_max)
+        .expect("a range");
+    let returned: Vec<u8> = result.kvs.iter().map(|kv| kv.key[1]).collect();
+    assert_eq!(
+        (returned, result.count, result.more),
+        (vec![99, 98], 100, true)
+    );
+    let rejected = fixture.range_within(&newest(50), bytes_max);
+    assert!(matches!(rejected, Err(ReadFailure::TooLong)));
 }

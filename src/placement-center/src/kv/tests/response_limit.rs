@@ -1,6 +1,6 @@
-//! What a write may tell of the store is bounded, and one that would tell more changes nothing.
+//! A write whose response would exceed the size limit is rejected without effect.
 
-use super::fixture::{Answer, Command, Rig};
+use super::fixture::{Command, Fixture, Outcome};
 use crate::kv::Refusal;
 use crate::kv::testing::{delete, put, range, txn};
 use protocol::etcdserverpb::range_request::SortTarget;
@@ -9,34 +9,34 @@ use protocol::etcdserverpb::{DeleteRangeRequest, RangeRequest, RequestOp};
 
 const VALUE_BYTES: usize = 1 << 20;
 
-/// Six keys, of a mebibyte each.
-fn filled() -> Rig {
-    let mut rig = Rig::new();
+/// Six keys of 1 MiB each.
+fn filled() -> Fixture {
+    let mut fixture = Fixture::new();
     for key in 0..6_u8 {
-        rig.put(&[b'k', key], &vec![key; VALUE_BYTES]);
+        fixture.put(&[b'k', key], &vec![key; VALUE_BYTES]);
     }
-    rig
+    fixture
 }
 
 fn everything() -> RangeRequest {
     range(b"k", b"l")
 }
 
-/// Runs the operations in one transaction; whether it was refused, having changed nothing.
-fn is_refused(rig: &mut Rig, operations: Vec<Request>) -> bool {
-    let before = rig.published.revision();
+/// Runs the operations in one transaction and returns whether it was rejected without effect.
+fn is_rejected(fixture: &mut Fixture, operations: Vec<Request>) -> bool {
+    let before = fixture.published.revision();
     let op = |request| RequestOp {
         request: Some(request),
     };
-    match rig.txn(txn(
+    match fixture.txn(txn(
         vec![],
         operations.into_iter().map(op).collect(),
         vec![],
     )) {
         Ok(_) => false,
-        Err(refusal) => {
-            assert_eq!(refusal, Refusal::AnswerTooLong);
-            assert_eq!(rig.published.revision(), before, "nothing was changed");
+        Err(rejection) => {
+            assert_eq!(rejection, Refusal::AnswerTooLong);
+            assert_eq!(fixture.published.revision(), before, "nothing was changed");
             true
         }
     }
@@ -47,13 +47,14 @@ fn written() -> Request {
 }
 
 #[test]
-fn a_transaction_with_very_many_long_ranges_is_refused_as_a_whole() {
-    let mut rig = filled();
+fn txn_with_many_large_ranges_is_rejected() {
+    let mut fixture = filled();
     let mut operations = vec![written()];
     operations.extend((0..127).map(|_| Request::RequestRange(everything())));
-    assert!(is_refused(&mut rig, operations.clone()));
+    assert!(is_rejected(&mut fixture, operations.clone()));
     assert!(
-        rig.range(&range(b"other", b""))
+        fixture
+            .range(&range(b"other", b""))
             .expect("a range")
             .kvs
             .is_empty()
@@ -65,63 +66,63 @@ fn a_transaction_with_very_many_long_ranges_is_refused_as_a_whole() {
         }),
         other => other,
     });
-    assert!(!is_refused(&mut rig, counted.collect()));
+    assert!(!is_rejected(&mut fixture, counted.collect()));
     let one = vec![written(), Request::RequestRange(everything())];
-    assert!(!is_refused(&mut rig, one), "six fit");
+    assert!(!is_rejected(&mut fixture, one), "six fit");
 }
 
 #[test]
-fn single_keys_count_too() {
-    let mut rig = filled();
+fn single_key_reads_count_toward_limit() {
+    let mut fixture = filled();
     let one = || Request::RequestRange(range(&[b'k', 1], b""));
     let reading = |count: usize| {
         let mut operations = vec![written()];
         operations.extend((0..count).map(|_| one()));
         operations
     };
-    assert!(!is_refused(&mut rig, reading(7)));
-    assert!(is_refused(&mut rig, reading(8)));
+    assert!(!is_rejected(&mut fixture, reading(7)));
+    assert!(is_rejected(&mut fixture, reading(8)));
 }
 
 #[test]
-fn what_the_transaction_itself_writes_counts_too() {
-    let mut rig = Rig::new();
+fn own_writes_count_toward_limit() {
+    let mut fixture = Fixture::new();
     let reading = |count: usize| {
         let mut operations = vec![Request::RequestPut(put(b"k", &vec![0; VALUE_BYTES]))];
         operations.extend((0..count).map(|_| Request::RequestRange(everything())));
         operations
     };
-    assert!(is_refused(&mut rig, reading(8)));
-    assert!(!is_refused(&mut rig, reading(7)));
+    assert!(is_rejected(&mut fixture, reading(8)));
+    assert!(!is_rejected(&mut fixture, reading(7)));
 }
 
 #[test]
-fn a_delete_may_bring_other_keys_into_a_limited_range() {
-    let mut rig = filled();
-    rig.put(b"k\x06", &vec![6; VALUE_BYTES]);
-    rig.put(b"k\x07", &vec![7; VALUE_BYTES]);
+fn delete_can_pull_keys_into_limited_range() {
+    let mut fixture = filled();
+    fixture.put(b"k\x06", &vec![6; VALUE_BYTES]);
+    fixture.put(b"k\x07", &vec![7; VALUE_BYTES]);
     let limited = RangeRequest {
         limit: 1,
         ..everything()
     };
     let reading = vec![written(), Request::RequestRange(limited.clone())];
-    assert!(!is_refused(&mut rig, reading));
+    assert!(!is_rejected(&mut fixture, reading));
     let deleting = vec![
         Request::RequestDeleteRange(delete(b"k\x00", b"")),
         Request::RequestRange(limited),
     ];
-    assert!(is_refused(&mut rig, deleting));
+    assert!(is_rejected(&mut fixture, deleting));
 }
 
 #[test]
-fn a_range_counts_for_what_it_answers_behind_a_put() {
-    let mut rig = filled();
+fn range_after_put_is_bounded_by_its_options() {
+    let mut fixture = filled();
     for key in 6..9_u8 {
-        rig.put(&[b'k', key], &vec![key; VALUE_BYTES]);
+        fixture.put(&[b'k', key], &vec![key; VALUE_BYTES]);
     }
     let mut reading = |range: RangeRequest| {
         let own = Request::RequestPut(put(b"kk", b"value"));
-        is_refused(&mut rig, vec![own, Request::RequestRange(range)])
+        is_rejected(&mut fixture, vec![own, Request::RequestRange(range)])
     };
     assert!(reading(everything()));
     assert!(!reading(RangeRequest {
@@ -133,7 +134,7 @@ fn a_range_counts_for_what_it_answers_behind_a_put() {
         ..everything()
     };
     assert!(!reading(limited.clone()));
-    // The put may have brought any key into these.
+    // The put could pull any key into these results.
     let filtered = RangeRequest {
         max_mod_revision: 5,
         ..limited.clone()
@@ -146,19 +147,19 @@ fn a_range_counts_for_what_it_answers_behind_a_put() {
 }
 
 #[test]
-fn a_delete_tells_only_so_much_of_what_it_deletes() {
-    let mut rig = filled();
-    rig.put(b"k\x06", &vec![6; VALUE_BYTES]);
-    rig.put(b"k\x07", &vec![7; VALUE_BYTES]);
-    let telling = DeleteRangeRequest {
+fn delete_with_large_prev_kvs_is_rejected() {
+    let mut fixture = filled();
+    fixture.put(b"k\x06", &vec![6; VALUE_BYTES]);
+    fixture.put(b"k\x07", &vec![7; VALUE_BYTES]);
+    let with_prev_kv = DeleteRangeRequest {
         prev_kv: true,
         ..delete(b"k", b"l")
     };
-    assert!(is_refused(
-        &mut rig,
-        vec![written(), Request::RequestDeleteRange(telling.clone())]
+    assert!(is_rejected(
+        &mut fixture,
+        vec![written(), Request::RequestDeleteRange(with_prev_kv.clone())]
     ));
-    let alone = rig.apply(&[Command::Delete(telling)]).pop();
-    assert_eq!(alone, Some(Answer::Delete(Err(Refusal::AnswerTooLong))));
-    assert_eq!(rig.delete(b"k", b"l").deleted, 8);
+    let alone = fixture.apply(&[Command::Delete(with_prev_kv)]).pop();
+    assert_eq!(alone, Some(Outcome::Delete(Err(Refusal::AnswerTooLong))));
+    assert_eq!(fixture.delete(b"k", b"l").deleted, 8);
 }

@@ -1,6 +1,6 @@
-//! The rules of transactions, one by one.
+//! Transaction semantics.
 
-use super::fixture::Rig;
+use super::fixture::Fixture;
 use crate::kv::Refusal;
 use crate::kv::testing::{compare, copy, delete, op, put, range, txn};
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -9,8 +9,9 @@ use protocol::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, ResponseHeader, TxnResponse,
 };
 
-fn succeeded(rig: &mut Rig, compares: Vec<Compare>) -> bool {
-    rig.txn(txn(compares, vec![], vec![]))
+fn succeeded(fixture: &mut Fixture, compares: Vec<Compare>) -> bool {
+    fixture
+        .txn(txn(compares, vec![], vec![]))
         .expect("a transaction")
         .succeeded
 }
@@ -19,13 +20,13 @@ fn revision(header: &Option<ResponseHeader>) -> i64 {
     header.as_ref().expect("a header").revision
 }
 
-fn response(answer: &TxnResponse, at: usize) -> &Response {
-    answer.responses[at].response.as_ref().expect("a response")
+fn response(result: &TxnResponse, at: usize) -> &Response {
+    result.responses[at].response.as_ref().expect("a response")
 }
 
 #[test]
-fn a_missing_key_compares_as_zero_except_its_value() {
-    let mut rig = Rig::new();
+fn missing_key_compares_as_zero_except_by_value() {
+    let mut fixture = Fixture::new();
     use CompareResult::*;
     let cases = [
         (Equal, TargetUnion::Version(0), true),
@@ -39,7 +40,7 @@ fn a_missing_key_compares_as_zero_except_its_value() {
     for (result, operand, expected) in cases {
         let one = compare(b"missing", result, operand.clone());
         assert_eq!(
-            succeeded(&mut rig, vec![one.clone()]),
+            succeeded(&mut fixture, vec![one.clone()]),
             expected,
             "{result:?} {operand:?}"
         );
@@ -48,7 +49,7 @@ fn a_missing_key_compares_as_zero_except_its_value() {
             ..one
         };
         assert_eq!(
-            succeeded(&mut rig, vec![ranged]),
+            succeeded(&mut fixture, vec![ranged]),
             expected,
             "empty range: {result:?} {operand:?}"
         );
@@ -57,9 +58,9 @@ fn a_missing_key_compares_as_zero_except_its_value() {
 
 #[test]
 fn comparisons_see_every_field() {
-    let mut rig = Rig::new();
-    rig.put(b"k", b"old");
-    rig.put(b"k", b"new");
+    let mut fixture = Fixture::new();
+    fixture.put(b"k", b"old");
+    fixture.put(b"k", b"new");
     use CompareResult::*;
     let cases = [
         (Equal, TargetUnion::Version(2)),
@@ -73,7 +74,7 @@ fn comparisons_see_every_field() {
     ];
     for (result, operand) in cases {
         assert!(
-            succeeded(&mut rig, vec![compare(b"k", result, operand.clone())]),
+            succeeded(&mut fixture, vec![compare(b"k", result, operand.clone())]),
             "{result:?} {operand:?}"
         );
     }
@@ -82,7 +83,7 @@ fn comparisons_see_every_field() {
         ..compare(b"k", Greater, TargetUnion::Version(9))
     };
     assert!(
-        succeeded(&mut rig, vec![none.clone()]),
+        succeeded(&mut fixture, vec![none.clone()]),
         "no operand is zero"
     );
     let other = Compare {
@@ -90,39 +91,39 @@ fn comparisons_see_every_field() {
         ..compare(b"k", Greater, TargetUnion::Version(9))
     };
     assert!(
-        succeeded(&mut rig, vec![other]),
+        succeeded(&mut fixture, vec![other]),
         "an operand of another kind is zero"
     );
     let unknown = Compare { result: 9, ..none };
     assert!(
-        succeeded(&mut rig, vec![unknown]),
+        succeeded(&mut fixture, vec![unknown]),
         "an unknown result passes"
     );
 }
 
 #[test]
-fn a_ranged_comparison_holds_for_all_keys_or_not() {
-    let mut rig = Rig::new();
-    rig.put(b"a", b"1");
-    rig.put(b"b", b"2");
+fn range_comparison_must_hold_for_all_keys() {
+    let mut fixture = Fixture::new();
+    fixture.put(b"a", b"1");
+    fixture.put(b"b", b"2");
     let above = |version| Compare {
         range_end: copy(b"z"),
         ..compare(b"a", CompareResult::Greater, TargetUnion::Version(version))
     };
-    assert!(succeeded(&mut rig, vec![above(0)]));
-    rig.put(b"b", b"3");
-    assert!(!succeeded(&mut rig, vec![above(1)]), "one of two");
+    assert!(succeeded(&mut fixture, vec![above(0)]));
+    fixture.put(b"b", b"3");
+    assert!(!succeeded(&mut fixture, vec![above(1)]), "one of two");
     let no_end = Compare {
         range_end: copy(b"\0"),
         ..compare(b"b", CompareResult::Equal, TargetUnion::Value(copy(b"3")))
     };
-    assert!(succeeded(&mut rig, vec![no_end]));
+    assert!(succeeded(&mut fixture, vec![no_end]));
 }
 
 #[test]
-fn one_revision_whatever_the_number_of_changes() {
-    let mut rig = Rig::new();
-    let answer = rig
+fn txn_uses_at_most_one_revision() {
+    let mut fixture = Fixture::new();
+    let result = fixture
         .txn(txn(
             vec![],
             vec![
@@ -133,8 +134,8 @@ fn one_revision_whatever_the_number_of_changes() {
             vec![],
         ))
         .expect("a transaction");
-    assert_eq!(revision(&answer.header), 2);
-    let Response::ResponseRange(read) = response(&answer, 2) else {
+    assert_eq!(revision(&result.header), 2);
+    let Response::ResponseRange(read) = response(&result, 2) else {
         panic!("not a range")
     };
     assert_eq!(
@@ -143,21 +144,21 @@ fn one_revision_whatever_the_number_of_changes() {
         "a read sees the changes before it"
     );
     assert!(read.kvs.iter().all(|kv| kv.mod_revision == 2));
-    let answer = rig
+    let result = fixture
         .txn(txn(
             vec![],
             vec![op(range(b"a", b"")), op(delete(b"x", b""))],
             vec![],
         ))
         .expect("a transaction");
-    assert_eq!(revision(&answer.header), 2, "no change, no revision");
-    rig.check();
+    assert_eq!(revision(&result.header), 2, "no change, no revision");
+    fixture.check();
 }
 
 #[test]
-fn headers_within_hold_the_revision_so_far() {
-    let mut rig = Rig::new();
-    rig.put(b"k", b"v");
+fn inner_headers_hold_the_revision_so_far() {
+    let mut fixture = Fixture::new();
+    fixture.put(b"k", b"v");
     let inner = txn(vec![], vec![op(range(b"k", b""))], vec![]);
     let ops = vec![
         op(range(b"k", b"")),
@@ -166,8 +167,10 @@ fn headers_within_hold_the_revision_so_far() {
         op(delete(b"x", b"")),
         op(inner),
     ];
-    let answer = rig.txn(txn(vec![], ops, vec![])).expect("a transaction");
-    let headers: Vec<_> = answer
+    let result = fixture
+        .txn(txn(vec![], ops, vec![]))
+        .expect("a transaction");
+    let headers: Vec<_> = result
         .responses
         .iter()
         .map(|op| match op.response.as_ref().expect("a response") {
@@ -181,30 +184,31 @@ fn headers_within_hold_the_revision_so_far() {
     assert_eq!(
         headers,
         [2, 2, 3, 3, 0],
-        "a transaction within has an empty header"
+        "a nested transaction has an empty header"
     );
 }
 
 #[test]
-fn comparisons_within_look_at_the_state_before() {
-    let mut rig = Rig::new();
+fn nested_comparisons_see_state_before_txn() {
+    let mut fixture = Fixture::new();
     let inner = txn(
         vec![compare(b"a", CompareResult::Equal, TargetUnion::Version(0))],
         vec![op(put(b"inner", b"then"))],
         vec![op(put(b"inner", b"else"))],
     );
-    rig.txn(txn(vec![], vec![op(put(b"a", b"1")), op(inner)], vec![]))
+    fixture
+        .txn(txn(vec![], vec![op(put(b"a", b"1")), op(inner)], vec![]))
         .expect("a transaction");
-    let read = rig.range(&range(b"inner", b"")).expect("a range");
+    let read = fixture.range(&range(b"inner", b"")).expect("a range");
     assert_eq!(read.kvs[0].value, "then");
 }
 
 #[test]
-fn a_refused_transaction_changes_nothing() {
-    let mut rig = Rig::new();
-    rig.put(b"k", b"1");
-    rig.put(b"k", b"2");
-    rig.compact(3).expect("compact");
+fn rejected_txn_changes_nothing() {
+    let mut fixture = Fixture::new();
+    fixture.put(b"k", b"1");
+    fixture.put(b"k", b"2");
+    fixture.compact(3).expect("compact");
     let at = |revision| {
         op(RangeRequest {
             revision,
@@ -235,27 +239,27 @@ fn a_refused_transaction_changes_nothing() {
         (vec![op(put(b"w", b"2"))], Refusal::DuplicateKey),
         (vec![RequestOp { request: None }], Refusal::KeyNotFound),
     ];
-    for (ops, refusal) in cases {
+    for (ops, rejection) in cases {
         let ops = [vec![op(put(b"w", b"1"))], ops].concat();
         assert_eq!(
-            rig.txn(txn(vec![], ops.clone(), vec![])),
-            Err(refusal),
+            fixture.txn(txn(vec![], ops.clone(), vec![])),
+            Err(rejection),
             "{ops:?}"
         );
-        assert_eq!(rig.range(&range(b"w", b"")).expect("a range").count, 0);
-        assert_eq!(rig.published.revision(), 3);
-        rig.check();
+        assert_eq!(fixture.range(&range(b"w", b"")).expect("a range").count, 0);
+        assert_eq!(fixture.published.revision(), 3);
+        fixture.check();
     }
     let elsewhere = txn(vec![], vec![op(put(b"w", b"1"))], vec![kept]);
     assert!(
-        rig.txn(elsewhere).is_ok(),
-        "a branch that does not run refuses nothing"
+        fixture.txn(elsewhere).is_ok(),
+        "the branch not taken cannot cause a rejection"
     );
 }
 
 #[test]
-fn a_later_revision_of_the_same_transaction_is_the_future() {
-    let mut rig = Rig::new();
+fn txn_cannot_read_at_its_own_revision() {
+    let mut fixture = Fixture::new();
     let ops = vec![
         op(put(b"k", b"v")),
         op(RangeRequest {
@@ -264,7 +268,7 @@ fn a_later_revision_of_the_same_transaction_is_the_future() {
         }),
     ];
     assert_eq!(
-        rig.txn(txn(vec![], ops, vec![])),
+        fixture.txn(txn(vec![], ops, vec![])),
         Err(Refusal::FutureRevision)
     );
     let ops = vec![
@@ -274,29 +278,31 @@ fn a_later_revision_of_the_same_transaction_is_the_future() {
             ..range(b"k", b"")
         }),
     ];
-    let answer = rig.txn(txn(vec![], ops, vec![])).expect("a transaction");
-    let Response::ResponseRange(read) = response(&answer, 1) else {
+    let result = fixture
+        .txn(txn(vec![], ops, vec![]))
+        .expect("a transaction");
+    let Response::ResponseRange(read) = response(&result, 1) else {
         panic!("not a range")
     };
     assert_eq!(
         (read.count, revision(&read.header)),
         (0, 2),
-        "the past, though the present has the key"
+        "a historical read does not see the put"
     );
 }
 
 #[test]
-fn a_read_transaction_answers_like_a_written_one() {
-    let mut rig = Rig::new();
-    rig.put(b"k", b"v");
+fn read_only_txn_matches_logged_txn() {
+    let mut fixture = Fixture::new();
+    fixture.put(b"k", b"v");
     let exists = compare(b"k", CompareResult::Greater, TargetUnion::Version(0));
     let request = txn(
         vec![exists],
         vec![op(range(b"k", b"")), op(range(b"x", b""))],
         vec![],
     );
-    let read = rig.txn_read(&request);
-    assert_eq!(read, rig.txn(request));
+    let read = fixture.txn_read(&request);
+    assert_eq!(read, fixture.txn(request));
     assert_eq!(revision(&read.expect("a transaction").header), 2);
     let future = txn(
         vec![],
@@ -306,19 +312,19 @@ fn a_read_transaction_answers_like_a_written_one() {
         })],
         vec![],
     );
-    assert_eq!(rig.txn_read(&future), Err(Refusal::FutureRevision));
+    assert_eq!(fixture.txn_read(&future), Err(Refusal::FutureRevision));
 }
 
 #[test]
 #[should_panic(expected = "goes through the log")]
-fn a_write_is_never_run_as_a_read() {
-    let _ = Rig::new().txn_read(&txn(vec![], vec![op(put(b"k", b"v"))], vec![]));
+fn txn_read_panics_on_write() {
+    let _ = Fixture::new().txn_read(&txn(vec![], vec![op(put(b"k", b"v"))], vec![]));
 }
 
 #[test]
-fn a_negative_revision_in_a_transaction_is_older_than_a_compaction() {
-    let mut rig = Rig::new();
-    rig.put(b"k", b"v");
+fn negative_revision_in_txn_counts_as_compacted() {
+    let mut fixture = Fixture::new();
+    fixture.put(b"k", b"v");
     let below = txn(
         vec![],
         vec![op(RangeRequest {
@@ -327,13 +333,16 @@ fn a_negative_revision_in_a_transaction_is_older_than_a_compaction() {
         })],
         vec![],
     );
-    assert!(rig.txn(below.clone()).is_ok(), "nothing is compacted yet");
-    rig.compact(0).expect("compact");
-    assert_eq!(rig.txn(below.clone()), Err(Refusal::Compacted));
-    assert_eq!(rig.txn_read(&below), Err(Refusal::Compacted));
+    assert!(
+        fixture.txn(below.clone()).is_ok(),
+        "nothing is compacted yet"
+    );
+    fixture.compact(0).expect("compact");
+    assert_eq!(fixture.txn(below.clone()), Err(Refusal::Compacted));
+    assert_eq!(fixture.txn_read(&below), Err(Refusal::Compacted));
     let alone = RangeRequest {
         revision: -1,
         ..range(b"k", b"")
     };
-    assert_eq!(rig.range(&alone).expect("a range").count, 1);
+    assert_eq!(fixture.range(&alone).expect("a range").count, 1);
 }

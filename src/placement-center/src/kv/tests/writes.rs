@@ -1,23 +1,27 @@
-//! The rules of putting, deleting and forgetting, one by one.
+//! Put, delete and compaction semantics.
 
-use super::fixture::{Answer, Command, Rig};
+use super::fixture::{Command, Fixture, Outcome};
 use crate::kv::testing::{delete, put, range};
 use crate::kv::{CURRENT, HISTORY, REVISION, Refusal};
 use protocol::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 
-fn refusal(rig: &mut Rig, request: PutRequest) -> Option<Refusal> {
-    match rig.apply(&[Command::Put(request)]).pop() {
-        Some(Answer::Put(answer)) => answer.err(),
-        other => panic!("put answered {other:?}"),
+fn put_error(fixture: &mut Fixture, request: PutRequest) -> Option<Refusal> {
+    match fixture.apply(&[Command::Put(request)]).pop() {
+        Some(Outcome::Put(result)) => result.err(),
+        other => panic!("put returned {other:?}"),
     }
 }
 
 #[test]
-fn the_first_write_is_revision_two_and_equal_values_count() {
-    let mut rig = Rig::new();
-    assert_eq!(rig.put(b"k", b"v"), 2);
-    assert_eq!(rig.put(b"k", b"v"), 3);
-    let kv = rig.range(&range(b"k", b"")).expect("a range").kvs.remove(0);
+fn every_put_creates_a_revision_starting_at_two() {
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.put(b"k", b"v"), 2);
+    assert_eq!(fixture.put(b"k", b"v"), 3);
+    let kv = fixture
+        .range(&range(b"k", b""))
+        .expect("a range")
+        .kvs
+        .remove(0);
     assert_eq!(
         (kv.create_revision, kv.mod_revision, kv.version, kv.lease),
         (2, 3, 2, 0)
@@ -25,21 +29,28 @@ fn the_first_write_is_revision_two_and_equal_values_count() {
 }
 
 #[test]
-fn a_deleted_key_starts_anew() {
-    let mut rig = Rig::new();
-    rig.put(b"k", b"v");
-    rig.put(b"k", b"v");
-    assert_eq!(rig.delete(b"k", b"").header.expect("a header").revision, 4);
-    rig.put(b"k", b"w");
-    let kv = rig.range(&range(b"k", b"")).expect("a range").kvs.remove(0);
+fn recreated_key_starts_at_version_one() {
+    let mut fixture = Fixture::new();
+    fixture.put(b"k", b"v");
+    fixture.put(b"k", b"v");
+    assert_eq!(
+        fixture.delete(b"k", b"").header.expect("a header").revision,
+        4
+    );
+    fixture.put(b"k", b"w");
+    let kv = fixture
+        .range(&range(b"k", b""))
+        .expect("a range")
+        .kvs
+        .remove(0);
     assert_eq!((kv.create_revision, kv.mod_revision, kv.version), (5, 5, 1));
 }
 
 #[test]
-fn deleting_nothing_is_no_revision() {
-    let mut rig = Rig::new();
-    rig.put(b"k", b"v");
-    let response = rig.delete(b"x", b"z");
+fn empty_delete_creates_no_revision() {
+    let mut fixture = Fixture::new();
+    fixture.put(b"k", b"v");
+    let response = fixture.delete(b"x", b"z");
     assert_eq!(
         (
             response.deleted,
@@ -47,21 +58,22 @@ fn deleting_nothing_is_no_revision() {
         ),
         (0, 2)
     );
-    assert_eq!(rig.put(b"k", b"v"), 3);
+    assert_eq!(fixture.put(b"k", b"v"), 3);
 }
 
 #[test]
-fn a_range_is_deleted_in_one_revision() {
-    let mut rig = Rig::new();
+fn range_delete_is_one_revision() {
+    let mut fixture = Fixture::new();
     for key in [b"a", b"b", b"c", b"d"] {
-        rig.put(key, key);
+        fixture.put(key, key);
     }
     let request = DeleteRangeRequest {
         prev_kv: true,
         ..delete(b"b", b"d")
     };
-    let Some(Answer::Delete(Ok(response))) = rig.apply(&[Command::Delete(request)]).pop() else {
-        panic!("refused");
+    let Some(Outcome::Delete(Ok(response))) = fixture.apply(&[Command::Delete(request)]).pop()
+    else {
+        panic!("rejected");
     };
     assert_eq!(
         (
@@ -79,12 +91,12 @@ fn a_range_is_deleted_in_one_revision() {
         previous,
         [(&b"b"[..], &b"b"[..], 3), (&b"c"[..], &b"c"[..], 4)]
     );
-    rig.check();
+    fixture.check();
 }
 
 #[test]
-fn puts_refuse_what_is_missing_and_change_nothing() {
-    let mut rig = Rig::new();
+fn put_with_missing_key_or_lease_changes_nothing() {
+    let mut fixture = Fixture::new();
     let keep_value = PutRequest {
         ignore_value: true,
         ..put(b"k", b"")
@@ -94,16 +106,16 @@ fn puts_refuse_what_is_missing_and_change_nothing() {
         ..put(b"k", b"v")
     };
     assert_eq!(
-        refusal(&mut rig, keep_value.clone()),
+        put_error(&mut fixture, keep_value.clone()),
         Some(Refusal::KeyNotFound)
     );
     assert_eq!(
-        refusal(&mut rig, keep_lease.clone()),
+        put_error(&mut fixture, keep_lease.clone()),
         Some(Refusal::KeyNotFound)
     );
     assert_eq!(
-        refusal(
-            &mut rig,
+        put_error(
+            &mut fixture,
             PutRequest {
                 lease: 7,
                 ..put(b"k", b"v")
@@ -116,170 +128,180 @@ fn puts_refuse_what_is_missing_and_change_nothing() {
         ..keep_value.clone()
     };
     assert_eq!(
-        refusal(&mut rig, on_lease),
+        put_error(&mut fixture, on_lease),
         Some(Refusal::LeaseNotFound),
         "the lease is looked up first"
     );
     assert_eq!(
-        refusal(&mut rig, put(b"", b"v")),
+        put_error(&mut fixture, put(b"", b"v")),
         Some(Refusal::EmptyKey),
         "the machine checks what reached the log"
     );
-    assert_eq!(rig.put(b"k", b"v"), 2, "refusals are no revisions");
-    assert_eq!(refusal(&mut rig, keep_value), None);
-    assert_eq!(refusal(&mut rig, keep_lease), None);
-    let kv = rig.range(&range(b"k", b"")).expect("a range").kvs.remove(0);
+    assert_eq!(fixture.put(b"k", b"v"), 2, "rejections create no revision");
+    assert_eq!(put_error(&mut fixture, keep_value), None);
+    assert_eq!(put_error(&mut fixture, keep_lease), None);
+    let kv = fixture
+        .range(&range(b"k", b""))
+        .expect("a range")
+        .kvs
+        .remove(0);
     assert_eq!((&kv.value[..], kv.version), (&b"v"[..], 3));
 }
 
 #[test]
-fn previous_values_come_on_request() {
-    let mut rig = Rig::new();
+fn put_returns_prev_kv_on_request() {
+    let mut fixture = Fixture::new();
     let request = PutRequest {
         prev_kv: true,
         ..put(b"k", b"1")
     };
-    let answers = rig.apply(&[
+    let results = fixture.apply(&[
         Command::Put(request.clone()),
         Command::Put(request),
         Command::Put(put(b"k", b"3")),
     ]);
-    let previous: Vec<_> = answers
+    let previous: Vec<_> = results
         .into_iter()
-        .map(|answer| match answer {
-            Answer::Put(Ok(response)) => response.prev_kv.map(|kv| (kv.value, kv.version)),
-            other => panic!("put answered {other:?}"),
+        .map(|result| match result {
+            Outcome::Put(Ok(response)) => response.prev_kv.map(|kv| (kv.value, kv.version)),
+            other => panic!("put returned {other:?}"),
         })
         .collect();
     assert_eq!(previous, [None, Some(("1".into(), 1)), None]);
 }
 
 #[test]
-fn a_sweep_leaves_what_can_be_read() {
-    let mut rig = Rig::new();
+fn sweep_keeps_readable_versions() {
+    let mut fixture = Fixture::new();
     for value in [b"1", b"2", b"3"] {
-        rig.put(b"k", value);
+        fixture.put(b"k", value);
     }
-    rig.put(b"gone", b"x");
-    rig.delete(b"gone", b"");
-    rig.compact(6).expect("compact");
+    fixture.put(b"gone", b"x");
+    fixture.delete(b"gone", b"");
+    fixture.compact(6).expect("compact");
     assert_eq!(
-        rig.dump(HISTORY).len(),
+        fixture.dump(HISTORY).len(),
         4,
         "nothing is gone before the sweep"
     );
-    rig.housekeep_fully();
-    assert_eq!(rig.dump(CURRENT).len(), 1);
+    fixture.housekeep_fully();
+    assert_eq!(fixture.dump(CURRENT).len(), 1);
     assert_eq!(
-        rig.dump(HISTORY).len(),
+        fixture.dump(HISTORY).len(),
         1,
         "the tombstone at the compacted revision stays"
     );
-    assert_eq!(rig.dump(REVISION).len(), 2);
-    rig.put(b"k", b"4");
-    rig.compact(7).expect("compact");
-    rig.housekeep_fully();
+    assert_eq!(fixture.dump(REVISION).len(), 2);
+    fixture.put(b"k", b"4");
+    fixture.compact(7).expect("compact");
+    fixture.housekeep_fully();
     assert_eq!(
-        (rig.dump(HISTORY).len(), rig.dump(REVISION).len()),
+        (fixture.dump(HISTORY).len(), fixture.dump(REVISION).len()),
         (0, 1),
         "until the next one"
     );
-    rig.check();
+    fixture.check();
 }
 
 #[test]
-fn a_sweep_goes_on_after_a_restart() {
-    let mut rig = Rig::new();
+fn sweep_resumes_after_restart() {
+    let mut fixture = Fixture::new();
     for n in 0..40_u8 {
-        rig.put(b"k", &[n]);
+        fixture.put(b"k", &[n]);
     }
-    rig.compact(41).expect("compact");
-    assert!(rig.housekeep() && rig.housekeep());
-    let left = rig.dump(HISTORY).len();
+    fixture.compact(41).expect("compact");
+    assert!(fixture.housekeep() && fixture.housekeep());
+    let left = fixture.dump(HISTORY).len();
     assert!(0 < left && left < 39, "two steps do not do everything");
-    rig = rig.reopen();
-    rig.check();
-    rig.housekeep_fully();
-    assert_eq!(rig.dump(HISTORY).len(), 0);
-    rig.check();
+    fixture = fixture.reopen();
+    fixture.check();
+    fixture.housekeep_fully();
+    assert_eq!(fixture.dump(HISTORY).len(), 0);
+    fixture.check();
 }
 
 #[test]
-fn a_compaction_during_a_sweep_gets_its_own() {
-    let mut rig = Rig::new();
-    rig.put(b"k", b"1");
-    rig.delete(b"k", b"");
+fn compaction_during_sweep_gets_its_own_sweep() {
+    let mut fixture = Fixture::new();
+    fixture.put(b"k", b"1");
+    fixture.delete(b"k", b"");
     for n in 0..9_u8 {
-        rig.put(b"other", &[n]);
+        fixture.put(b"other", &[n]);
     }
-    rig.compact(3).expect("compact");
-    assert!(rig.housekeep(), "leaves the tombstone at 3");
+    fixture.compact(3).expect("compact");
+    assert!(fixture.housekeep(), "leaves the tombstone at 3");
     for revision in [8, 12] {
-        rig.compact(revision).expect("compact");
-        assert!(rig.housekeep());
+        fixture.compact(revision).expect("compact");
+        assert!(fixture.housekeep());
     }
-    rig.housekeep_fully();
-    assert_eq!((rig.dump(HISTORY).len(), rig.dump(REVISION).len()), (0, 1));
-    rig.check();
+    fixture.housekeep_fully();
+    assert_eq!(
+        (fixture.dump(HISTORY).len(), fixture.dump(REVISION).len()),
+        (0, 1)
+    );
+    fixture.check();
 }
 
 #[test]
-fn a_compaction_in_the_middle_of_a_revision_leaves_no_tombstone_behind() {
-    let mut rig = Rig::new();
+fn compaction_mid_revision_leaves_no_tombstone() {
+    let mut fixture = Fixture::new();
     for key in [b"a", b"b", b"c", b"d"] {
-        rig.put(key, key);
+        fixture.put(key, key);
     }
-    rig.delete(b"a", b"e");
-    rig.compact(6).expect("compact");
-    assert!(rig.housekeep() && rig.housekeep());
-    rig.put(b"x", b"x");
-    rig.compact(7).expect("compact");
-    rig.housekeep_fully();
-    assert_eq!((rig.dump(HISTORY).len(), rig.dump(REVISION).len()), (0, 1));
-    rig.check();
+    fixture.delete(b"a", b"e");
+    fixture.compact(6).expect("compact");
+    assert!(fixture.housekeep() && fixture.housekeep());
+    fixture.put(b"x", b"x");
+    fixture.compact(7).expect("compact");
+    fixture.housekeep_fully();
+    assert_eq!(
+        (fixture.dump(HISTORY).len(), fixture.dump(REVISION).len()),
+        (0, 1)
+    );
+    fixture.check();
 }
 
 #[tokio::test]
-async fn waiting_for_a_sweep_ends_with_it() {
-    let mut rig = Rig::new();
+async fn swept_resolves_when_sweep_ends() {
+    let mut fixture = Fixture::new();
     for n in 0..20_u8 {
-        rig.put(b"k", &[n]);
+        fixture.put(b"k", &[n]);
     }
-    rig.compact(20).expect("compact");
-    assert!(rig.housekeep());
-    let mut waiting = Box::pin(rig.published.swept(20));
+    fixture.compact(20).expect("compact");
+    assert!(fixture.housekeep());
+    let mut waiting = Box::pin(fixture.published.swept(20));
     assert!(
         futures::poll!(waiting.as_mut()).is_pending(),
         "one step is not the sweep"
     );
     drop(waiting);
-    rig.housekeep_fully();
+    fixture.housekeep_fully();
     let deadline = std::time::Duration::from_secs(10);
-    tokio::time::timeout(deadline, rig.published.swept(20))
+    tokio::time::timeout(deadline, fixture.published.swept(20))
         .await
         .expect("swept");
 }
 
 #[test]
 fn counts_stay_exact_through_splits_and_drops() {
-    let mut rig = Rig::new();
+    let mut fixture = Fixture::new();
     let key = |n: u32| format!("k{:05}", (n * 7919) % 997).into_bytes();
     for n in 0..300 {
-        rig.put(&key(n), b"v");
+        fixture.put(&key(n), b"v");
         if n % 11 == 0 {
-            rig.housekeep();
+            fixture.housekeep();
         }
     }
-    rig.check();
+    fixture.check();
     for n in 0..300_u32 {
         let from = key(n);
-        let response = rig
+        let response = fixture
             .range(&RangeRequest {
                 count_only: true,
                 ..range(&from, b"k00500")
             })
             .expect("a range");
-        let walked = rig
+        let walked = fixture
             .range(&RangeRequest {
                 sort_target: 3,
                 ..range(&from, b"k00500")
@@ -287,22 +309,30 @@ fn counts_stay_exact_through_splits_and_drops() {
             .expect("a range");
         assert_eq!(response.count, walked.kvs.len() as i64);
     }
-    rig.delete(b"k00100", b"k00900");
-    rig.check();
-    rig.delete(b"\0", b"\0");
-    rig.check();
-    assert_eq!(rig.published.keys(), 0);
+    fixture.delete(b"k00100", b"k00900");
+    fixture.check();
+    fixture.delete(b"\0", b"\0");
+    fixture.check();
+    assert_eq!(fixture.published.keys(), 0);
 }
 
 #[test]
 fn buckets_stay_small_without_housekeeping() {
-    let mut rig = Rig::new();
+    let mut fixture = Fixture::new();
     for n in 0..200_u32 {
-        rig.put(&n.to_be_bytes(), b"v");
+        fixture.put(&n.to_be_bytes(), b"v");
     }
-    rig.check();
-    assert!(rig.fullest_bucket() <= 8, "{}", rig.fullest_bucket());
-    rig.housekeep_fully();
-    assert!(rig.fullest_bucket() <= 4, "{}", rig.fullest_bucket());
-    rig.check();
+    fixture.check();
+    assert!(
+        fixture.fullest_bucket() <= 8,
+        "{}",
+        fixture.fullest_bucket()
+    );
+    fixture.housekeep_fully();
+    assert!(
+        fixture.fullest_bucket() <= 4,
+        "{}",
+        fixture.fullest_bucket()
+    );
+    fixture.check();
 }

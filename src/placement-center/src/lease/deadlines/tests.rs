@@ -5,8 +5,8 @@ const SLACK: u64 = 1_000;
 const SECOND: u64 = 1_000;
 const NONE: [i64; 0] = [];
 
-fn facts(ttl: i64, remaining_ms: u64) -> Facts {
-    Facts {
+fn facts(ttl: i64, remaining_ms: u64) -> LeaseInfo {
+    LeaseInfo {
         ttl,
         granted: 1,
         remaining_ms,
@@ -18,7 +18,7 @@ fn lease(id: i64) -> LeaseRef {
     LeaseRef { id, granted: 1 }
 }
 
-/// A leader of [`TERM`] at time 0, to whom leases are granted from then on.
+/// A leader of [`TERM`] at time 0 with no leases.
 fn leader() -> Deadlines {
     let mut deadlines = Deadlines::default();
     deadlines.promote(TERM, 0, SLACK);
@@ -28,7 +28,7 @@ fn leader() -> Deadlines {
 fn granted(leases: &[(i64, i64)]) -> Deadlines {
     let mut deadlines = leader();
     for (id, ttl) in leases {
-        deadlines.touched(*id, Some(&facts(*ttl, 0)));
+        deadlines.update(*id, Some(&facts(*ttl, 0)));
     }
     deadlines.look(0);
     deadlines
@@ -45,17 +45,21 @@ fn is_renewed(renewal: Renewal) -> bool {
 }
 
 #[test]
-fn a_lease_ends_when_its_time_is_over_and_is_handed_out_once() {
+fn expired_lease_is_taken_once() {
     let mut deadlines = granted(&[(1, 10), (2, 5)]);
     assert_eq!(expired(&mut deadlines, 5 * SECOND - 1), NONE);
     assert_eq!(expired(&mut deadlines, 5 * SECOND), [2]);
     assert_eq!(expired(&mut deadlines, 10 * SECOND), [1]);
     assert_eq!(expired(&mut deadlines, 100 * SECOND), NONE);
-    assert_eq!(deadlines.len(), 2, "only the log ends a lease");
+    assert_eq!(
+        deadlines.len(),
+        2,
+        "only applying the expiry removes a lease"
+    );
 }
 
 #[test]
-fn a_renewal_gives_the_whole_ttl_again() {
+fn renewal_restores_full_ttl() {
     let mut deadlines = granted(&[(1, 10)]);
     assert!(is_renewed(deadlines.renew(1, 9 * SECOND)));
     assert_eq!(expired(&mut deadlines, 19 * SECOND - 1), NONE);
@@ -63,9 +67,9 @@ fn a_renewal_gives_the_whole_ttl_again() {
 }
 
 #[test]
-fn a_lease_whose_time_is_over_cannot_be_renewed() {
+fn expired_lease_cannot_be_renewed() {
     let mut deadlines = granted(&[(1, 10)]);
-    // Whether or not anybody has looked.
+    // Both before and after the expiry is detected.
     assert_eq!(deadlines.renew(1, 10 * SECOND), Renewal::Expiring);
     assert_eq!(expired(&mut deadlines, 10 * SECOND), [1]);
     assert_eq!(deadlines.renew(1, 10 * SECOND), Renewal::Expiring);
@@ -74,7 +78,7 @@ fn a_lease_whose_time_is_over_cannot_be_renewed() {
 }
 
 #[test]
-fn what_could_not_be_ended_is_due_again() {
+fn failed_expiry_is_requeued() {
     let mut deadlines = granted(&[(1, 10)]);
     deadlines.look(10 * SECOND);
     let due = deadlines.take_expired(1, 1);
@@ -82,7 +86,7 @@ fn what_could_not_be_ended_is_due_again() {
     deadlines.give_back(&due);
     assert_eq!(expired(&mut deadlines, 10 * SECOND), [1]);
     deadlines.give_back(&due);
-    deadlines.touched(1, None);
+    deadlines.update(1, None);
     assert_eq!(
         expired(&mut deadlines, 10 * SECOND),
         NONE,
@@ -91,13 +95,13 @@ fn what_could_not_be_ended_is_due_again() {
 }
 
 #[test]
-fn an_entry_is_bounded_by_leases_and_by_keys() {
+fn expiry_batch_is_bounded_by_leases_and_keys() {
     let mut deadlines = leader();
     for id in 1..=4 {
         let keys = if id == 3 { 500 } else { 1 };
-        deadlines.touched(
+        deadlines.update(
             id,
-            Some(&Facts {
+            Some(&LeaseInfo {
                 keys,
                 ..facts(10, 0)
             }),
@@ -112,14 +116,14 @@ fn an_entry_is_bounded_by_leases_and_by_keys() {
             .collect::<Vec<_>>()
     };
     assert_eq!(take(2, 100), [1, 2]);
-    assert_eq!(take(9, 100), [3], "whatever it holds goes in one revision");
+    assert_eq!(take(9, 100), [3], "a large lease is not split");
     assert_eq!(take(9, 100), [4]);
 }
 
 #[test]
-fn a_new_leader_gives_every_lease_its_time_and_that_of_the_election() {
+fn new_leader_grants_remaining_time_plus_slack() {
     let mut deadlines = granted(&[(1, 10)]);
-    deadlines.touched(2, Some(&facts(3600, 20 * SECOND)));
+    deadlines.update(2, Some(&facts(3600, 20 * SECOND)));
     deadlines.promote(TERM + 1, 100 * SECOND, SLACK);
     assert_eq!(
         deadlines.life(1, 100 * SECOND),
@@ -128,13 +132,13 @@ fn a_new_leader_gives_every_lease_its_time_and_that_of_the_election() {
             remaining_ms: 10 * SECOND
         })
     );
-    // Written down: not the whole hour again.
+    // Checkpointed, so it does not get the full hour again.
     assert_eq!(expired(&mut deadlines, 121 * SECOND - 1), [1]);
     assert_eq!(expired(&mut deadlines, 121 * SECOND), [2]);
 }
 
 #[test]
-fn a_renewal_does_not_take_back_what_a_leader_change_gave() {
+fn renewal_keeps_leader_change_slack() {
     let mut deadlines = granted(&[(1, 10)]);
     deadlines.promote(TERM + 1, 0, SLACK);
     deadlines.renew(1, 0);
@@ -142,26 +146,26 @@ fn a_renewal_does_not_take_back_what_a_leader_change_gave() {
 }
 
 #[test]
-fn a_follower_keeps_no_time() {
+fn follower_tracks_no_deadlines() {
     let mut deadlines = granted(&[(1, 10)]);
     deadlines.demote();
     assert_eq!(deadlines.renew(1, 0), Renewal::NotLeading);
     assert_eq!(deadlines.life(1, 0), None);
     assert_eq!(expired(&mut deadlines, 100 * SECOND), NONE);
-    deadlines.touched(2, Some(&facts(10, 0)));
-    assert_eq!(deadlines.ends().len(), 2, "it knows of them all the same");
+    deadlines.update(2, Some(&facts(10, 0)));
+    assert_eq!(deadlines.ends().len(), 2, "it still lists the leases");
 }
 
 #[test]
-fn a_lease_granted_anew_under_its_old_id_starts_anew() {
+fn regranted_id_gets_new_deadline() {
     let mut deadlines = granted(&[(1, 10)]);
     deadlines.look(10 * SECOND);
-    deadlines.touched(1, None);
-    let again = Facts {
+    deadlines.update(1, None);
+    let again = LeaseInfo {
         granted: 9,
         ..facts(10, 0)
     };
-    deadlines.touched(1, Some(&again));
+    deadlines.update(1, Some(&again));
     assert_eq!(expired(&mut deadlines, 10 * SECOND), NONE);
     assert_eq!(
         deadlines.holds(lease(1)),
@@ -171,8 +175,8 @@ fn a_lease_granted_anew_under_its_old_id_starts_anew() {
     assert_eq!(expired(&mut deadlines, 20 * SECOND), [1]);
 }
 
-/// The first half hour of a lease of an hour that nobody renews.
-fn written_down(deadlines: &mut Deadlines) -> Vec<(u64, u64)> {
+/// The checkpoints of an unrenewed lease during the first 30 minutes.
+fn checkpoints(deadlines: &mut Deadlines) -> Vec<(u64, u64)> {
     let mut written = Vec::new();
     for now in (0..1800 * SECOND).step_by(SECOND as usize) {
         deadlines.look(now);
@@ -184,14 +188,14 @@ fn written_down(deadlines: &mut Deadlines) -> Vec<(u64, u64)> {
 }
 
 #[test]
-fn a_lease_that_nobody_renews_is_written_down_every_five_minutes() {
-    let written = written_down(&mut granted(&[(1, 3600)]));
+fn idle_lease_is_checkpointed_every_five_minutes() {
+    let written = checkpoints(&mut granted(&[(1, 3600)]));
     let at = |minute: u64| (minute * 60 * SECOND, (60 - minute) * 60 * SECOND);
     assert_eq!(written, [5, 10, 15, 20, 25].map(at));
 }
 
 #[test]
-fn a_lease_that_is_renewed_in_time_is_never_written_down() {
+fn regularly_renewed_lease_is_never_checkpointed() {
     let mut deadlines = granted(&[(1, 60), (2, 300)]);
     for now in (0..3600 * SECOND).step_by(SECOND as usize) {
         for (id, ttl) in [(1, 60), (2, 300)] {
@@ -206,12 +210,12 @@ fn a_lease_that_is_renewed_in_time_is_never_written_down() {
 }
 
 #[test]
-fn a_renewal_waits_until_the_checkpoint_is_cleared() {
+fn renewal_waits_for_checkpoint_clear() {
     let mut deadlines = granted(&[(1, 3600)]);
     let now = 400 * SECOND;
     deadlines.look(now);
     assert_eq!(deadlines.take_checkpoints(10, now).len(), 1);
-    // Whether it has been applied yet or not, it stands in the log.
+    // The checkpoint is in the log, whether applied or not.
     let dirty = Renewal::Renewed {
         ttl: 3600,
         granted: 1,
@@ -225,9 +229,9 @@ fn a_renewal_waits_until_the_checkpoint_is_cleared() {
         remaining_ms: 0,
     };
     assert_eq!(deadlines.take_checkpoints(10, now), [clear]);
-    // The checkpoint is applied only now, and keys come and go: none of it is the clear.
-    deadlines.touched(1, Some(&facts(3600, 3200 * SECOND)));
-    deadlines.touched(1, Some(&facts(3600, 0)));
+    // The checkpoint is applied late, then the lease changes again. Neither counts as the clear.
+    deadlines.update(1, Some(&facts(3600, 3200 * SECOND)));
+    deadlines.update(1, Some(&facts(3600, 0)));
     assert_eq!(deadlines.holds(lease(1)), None);
     deadlines.give_back_checkpoints(&[clear]);
     assert_eq!(
@@ -244,7 +248,7 @@ fn a_renewal_waits_until_the_checkpoint_is_cleared() {
 }
 
 #[test]
-fn a_checkpoint_that_was_not_proposed_yet_gives_way_to_the_renewal() {
+fn renewal_supersedes_unproposed_checkpoint() {
     let mut deadlines = granted(&[(1, 3600)]);
     let now = 400 * SECOND;
     deadlines.look(now);
@@ -257,9 +261,9 @@ fn a_checkpoint_that_was_not_proposed_yet_gives_way_to_the_renewal() {
 }
 
 #[test]
-fn a_leader_that_starts_from_a_checkpoint_clears_it_with_the_first_renewal() {
+fn first_renewal_clears_inherited_checkpoint() {
     let mut deadlines = Deadlines::default();
-    deadlines.touched(1, Some(&facts(3600, 20 * SECOND)));
+    deadlines.update(1, Some(&facts(3600, 20 * SECOND)));
     deadlines.promote(TERM, 0, SLACK);
     assert!(matches!(
         deadlines.renew(1, 0),
@@ -272,37 +276,37 @@ fn a_leader_that_starts_from_a_checkpoint_clears_it_with_the_first_renewal() {
 }
 
 #[test]
-fn leases_that_come_and_go_leave_a_bounded_heap_behind() {
+fn heap_stays_bounded_under_lease_churn() {
     let mut deadlines = leader();
     for _ in 0..10 * STALE_MAX {
-        deadlines.touched(1, Some(&facts(3600, 0)));
+        deadlines.update(1, Some(&facts(3600, 0)));
         deadlines.look(0);
-        deadlines.touched(1, None);
+        deadlines.update(1, None);
     }
     assert!(
         deadlines.wakes.len() <= STALE_MAX,
         "{}",
         deadlines.wakes.len()
     );
-    deadlines.touched(1, Some(&facts(10, 0)));
+    deadlines.update(1, Some(&facts(10, 0)));
     deadlines.look(0);
     assert_eq!(expired(&mut deadlines, 10 * SECOND), [1]);
 }
 
 #[test]
-fn the_longest_lease_is_no_overflow() {
+fn max_ttl_does_not_overflow() {
     let mut deadlines = granted(&[(1, crate::lease::TTL_MAX)]);
     let Some(Life::Live { remaining_ms, .. }) = deadlines.life(1, 0) else {
-        panic!("it lives");
+        panic!("the lease is live");
     };
     assert_eq!(remaining_ms, 9_000_000_000_000);
 }
 
-/// Chance for the test below.
-struct Dice(u64);
+/// A minimal deterministic random number generator.
+struct Rng(u64);
 
-impl Dice {
-    fn roll(&mut self, sides: u64) -> u64 {
+impl Rng {
+    fn below(&mut self, sides: u64) -> u64 {
         self.0 = self
             .0
             .wrapping_mul(6_364_136_223_846_793_005)
@@ -311,25 +315,24 @@ impl Dice {
     }
 }
 
-/// Leases, renewals and leader changes at random: no lease is due before what its owner was last promised,
-/// nor later than that plus what leader changes give.
+/// Under random grants, renewals and leader changes, no lease expires before the deadline last promised to its owner.
 #[test]
-fn whatever_happens_no_lease_ends_early() {
+fn no_lease_expires_early_in_random_runs() {
     for seed in 0..50 {
-        let mut dice = Dice(seed);
+        let mut rng = Rng(seed);
         let mut deadlines = leader();
-        // Of each lease: until when its owner may count on it, and what is durable of it.
+        // Per lease: the promised deadline and its replicated state.
         let mut promised = std::collections::BTreeMap::new();
         let (mut now, mut term) = (0, TERM);
         for step in 0..2000_u64 {
-            now += dice.roll(20 * SECOND);
-            match dice.roll(8) {
+            now += rng.below(20 * SECOND);
+            match rng.below(8) {
                 0 => {
-                    let facts = Facts {
+                    let facts = LeaseInfo {
                         granted: step,
-                        ..facts(1 + dice.roll(1200) as i64, 0)
+                        ..facts(1 + rng.below(1200) as i64, 0)
                     };
-                    deadlines.touched(step as i64, Some(&facts));
+                    deadlines.update(step as i64, Some(&facts));
                     deadlines.look(now);
                     promised.insert(step as i64, (now + ttl_ms(&facts), facts));
                 }
@@ -344,7 +347,7 @@ fn whatever_happens_no_lease_ends_early() {
                             continue;
                         };
                         facts.remaining_ms = checkpoint.remaining_ms;
-                        deadlines.touched(id, Some(facts));
+                        deadlines.update(id, Some(facts));
                         if checkpoint.remaining_ms == 0 {
                             deadlines.cleared(id);
                         }
@@ -355,7 +358,7 @@ fn whatever_happens_no_lease_ends_early() {
                     if ids.is_empty() {
                         continue;
                     }
-                    let id = ids[dice.roll(ids.len() as u64) as usize];
+                    let id = ids[rng.below(ids.len() as u64) as usize];
                     if let Renewal::Renewed { is_clean: true, .. } = deadlines.renew(id, now) {
                         let (until, facts) = promised.get_mut(&id).expect("a lease");
                         *until = now + ttl_ms(facts);
@@ -370,7 +373,7 @@ fn whatever_happens_no_lease_ends_early() {
                     "seed {seed} step {step}: {} ended early",
                     lease.id
                 );
-                deadlines.touched(lease.id, None);
+                deadlines.update(lease.id, None);
             }
         }
     }

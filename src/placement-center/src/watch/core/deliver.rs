@@ -1,33 +1,33 @@
-//! Telling synced watchers of the revisions as they come.
+//! Delivery of new revisions to synced watchers.
 
-use super::{Core, Place, WatcherId};
+use super::{Core, SyncState, WatcherId};
 use crate::kv::Revision;
-use crate::watch::metrics::up;
+use crate::watch::metrics::increment;
 use crate::watch::outbox::{Batch, Revisions};
 use std::sync::Arc;
 
 impl Core {
-    /// Tells of the next revision.
+    /// Delivers the next revision.
     ///
     /// # Panics
-    /// When it is not the next: somebody would never hear of what was left out.
+    /// When it is not the next one, because watchers would miss the gap.
     pub(in crate::watch) fn distribute(&mut self, revision: &Arc<Revision>) {
         let number = revision.number();
-        assert_eq!(number, self.distributed + 1, "revisions come one by one");
+        assert_eq!(number, self.distributed + 1, "revisions are consecutive");
         let mut found: Vec<WatcherId> = Vec::new();
         for event in revision.events() {
             let watchers = &self.watchers;
             self.index.find(event.key(), |id| {
                 let wants = |watcher: &super::Watcher| {
-                    watcher.place == Place::Synced
+                    watcher.state == SyncState::Synced
                         && watcher.next <= number
-                        && watcher.spec.takes_kind(event.is_delete())
+                        && watcher.spec.matches_kind(event.is_delete())
                 };
                 if watchers.get(&id).is_some_and(wants) {
                     found.push(id);
                 }
             });
-            // A batch says itself which events of the revision its watcher wants, so it is told of once. This
+            // A batch filters the revision's events itself, so each watcher is offered the revision once. Flushing here
             // keeps the list short when a revision has many events.
             if revision.events().len() > 1 {
                 self.offer_all(&mut found, revision);
@@ -48,20 +48,20 @@ impl Core {
         }
     }
 
-    /// A planted bug: tells of each change of a revision by itself.
+    /// Mutant: delivers each event of a revision separately.
     #[cfg(feature = "mutants")]
     fn offer_parts(&mut self, found: &mut Vec<WatcherId>, revision: &Arc<Revision>) {
         for id in found.drain(..) {
             for part in revision.parts() {
                 let watcher = self.watchers.get(&id);
-                if watcher.is_some_and(|watcher| watcher.spec.takes(&part.events()[0])) {
+                if watcher.is_some_and(|watcher| watcher.spec.matches(&part.events()[0])) {
                     self.offer(id, &part);
                 }
             }
         }
     }
 
-    /// Puts a revision into the outbox of a synced watcher, or lets it fall behind.
+    /// Puts a revision in a synced watcher's outbox, or parks the watcher if it is full.
     fn offer(&mut self, id: WatcherId, revision: &Arc<Revision>) {
         let Some(watcher) = self.watchers.get_mut(&id) else {
             return;
@@ -79,27 +79,31 @@ impl Core {
             bytes: revision.bytes(),
             spec: Arc::clone(&watcher.spec),
         };
-        let is_told = stream.outbox.push(batch).is_ok();
+        let is_queued = stream.outbox.push(batch).is_ok();
         #[cfg(feature = "mutants")]
-        let is_told = is_told || crate::mutation::is_planted(crate::mutation::Mutation::FullMisses);
-        if is_told {
+        let is_queued =
+            is_queued || crate::mutation::is_planted(crate::mutation::Mutation::FullMisses);
+        if is_queued {
             watcher.next = number + 1;
-            watcher.is_quiet = false;
+            watcher.is_idle = false;
         } else {
             watcher.next = number;
-            up(&self.figures.fell_behind);
-            self.place(id, Place::Parked);
+            increment(&self.figures.fell_behind);
+            self.set_state(id, SyncState::Parked);
         }
     }
 
-    /// What comes up to the revision `upto` cannot be told as it comes: everybody has to be brought up past it.
+    /// Revisions up to `upto` are not in memory: moves the synced watchers that need them to the catch-up queue.
     pub(in crate::watch) fn skip(&mut self, upto: i64) {
         let first = self.distributed + 1;
-        let owed =
-            |watcher: &super::Watcher| watcher.place == Place::Synced && watcher.next <= upto;
-        let watchers = self.watchers.iter().filter(|(_, watcher)| owed(watcher));
+        let is_affected =
+            |watcher: &super::Watcher| watcher.state == SyncState::Synced && watcher.next <= upto;
+        let watchers = self
+            .watchers
+            .iter()
+            .filter(|(_, watcher)| is_affected(watcher));
         let mut skipped: Vec<WatcherId> = watchers.map(|(id, _)| *id).collect();
-        // In the order of their creation, whatever order the map has.
+        // Creation order, independent of hash map order.
         skipped.sort_unstable();
         for id in skipped {
             if let Some(watcher) = self.watchers.get_mut(&id) {

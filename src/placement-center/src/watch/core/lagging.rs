@@ -1,31 +1,30 @@
-//! Bringing up those who are behind: choosing whom together, and what becomes of them after a step.
+//! Catch-up scheduling: groups lagging watchers into steps and applies the results.
 
-use super::{Core, Place, StreamId, WatcherId};
-use crate::watch::catch_up::{Follower, Read, Source, Step, Stepped};
-use crate::watch::metrics::up;
+use super::{Core, StreamId, SyncState, WatcherId};
+use crate::watch::catch_up::{LaggingWatcher, RevisionSpan, Source, Step, StepResult};
+use crate::watch::metrics::increment;
 use crate::watch::outbox::{Batch, Cause, Revisions};
 use crate::watch::recent::Recent;
 use std::sync::Arc;
 
-/// Watchers looked at for each place in a group: choosing stays cheap when many are behind at revisions far
-/// apart.
-const CANDIDATES_PER_PLACE: usize = 4;
+/// Candidates examined per group slot. Keeps selection cheap when many watchers lag at distant revisions.
+const CANDIDATES_PER_SLOT: usize = 4;
 
 impl Core {
-    /// Whether somebody waits to be brought up who may have room for it.
-    pub(in crate::watch) fn is_anybody_behind(&self) -> bool {
+    /// Whether any watcher is queued for catch-up.
+    pub(in crate::watch) fn has_lagging(&self) -> bool {
         !self.behind.is_empty()
     }
 
-    /// The next step, if anybody of those who wait longest can be brought up. If nobody can, they step aside, so that
-    /// the next call looks at others.
+    /// The next step, if any of the longest-waiting watchers can catch up. Those without room are parked, so the next
+    /// call considers others.
     pub(in crate::watch) fn next_step(&mut self, recent: &Recent) -> Option<Step> {
         let group = self.choose()?;
-        let from = group.iter().map(|follower| follower.next).min()?;
+        let from = group.iter().map(|lagging| lagging.next).min()?;
         let source = match recent.since(from, self.tuning.step_revisions_max) {
             Some(revisions) => Source::Memory(revisions),
             None => {
-                up(&self.figures.replays);
+                increment(&self.figures.replays);
                 Source::Store
             }
         };
@@ -36,14 +35,14 @@ impl Core {
         })
     }
 
-    /// The one who waits longest, and those who need what it needs. Whoever has no room in the outbox steps
-    /// aside until there is some.
-    fn choose(&mut self) -> Option<Vec<Follower>> {
-        let mut group: Vec<Follower> = Vec::new();
+    /// Groups the longest-waiting watcher with others that need the same revisions. Watchers whose outbox is full are
+    /// parked.
+    fn choose(&mut self) -> Option<Vec<LaggingWatcher>> {
+        let mut group: Vec<LaggingWatcher> = Vec::new();
         let group_max = self.tuning.group_max;
         let span = self.tuning.step_revisions_max as i64;
         let candidates = self.behind.values().copied();
-        let candidates = candidates.take(CANDIDATES_PER_PLACE * group_max);
+        let candidates = candidates.take(CANDIDATES_PER_SLOT * group_max);
         for id in candidates.collect::<Vec<WatcherId>>() {
             let Some(watcher) = self.watchers.get(&id) else {
                 continue;
@@ -55,15 +54,15 @@ impl Core {
             }
             let stream = self.streams.get(&watcher.stream);
             if !stream.is_some_and(|stream| stream.outbox.has_room()) {
-                self.place(id, Place::Parked);
+                self.set_state(id, SyncState::Parked);
                 continue;
             }
-            group.push(Follower {
+            group.push(LaggingWatcher {
                 id,
                 spec: Arc::clone(&watcher.spec),
                 next: watcher.next,
             });
-            self.place(id, Place::Stepping);
+            self.set_state(id, SyncState::CatchingUp);
             if group.len() == group_max {
                 break;
             }
@@ -71,28 +70,33 @@ impl Core {
         (!group.is_empty()).then_some(group)
     }
 
-    /// Takes in a step that is done.
-    pub(in crate::watch) fn stepped(&mut self, stepped: Stepped) {
-        match stepped.read {
+    /// Applies the result of a step.
+    pub(in crate::watch) fn finish_step(&mut self, result: StepResult) {
+        match result.read {
             Ok(read) => {
                 self.newest = self.newest.max(read.newest);
                 let bytes = read.revisions.iter().map(|revision| revision.bytes()).sum();
-                for (follower, is_hit) in stepped.group {
-                    self.advance(&follower, is_hit, (&read, bytes));
+                for (lagging, is_hit) in result.group {
+                    self.advance(&lagging, is_hit, (&read, bytes));
                 }
             }
             Err(error) => {
-                log::error!("read the past for watches: {error}");
-                for (follower, _) in stepped.group {
-                    self.cancel_for(follower.id, Cause::Unreadable);
+                log::error!("read history for watches: {error}");
+                for (lagging, _) in result.group {
+                    self.cancel_for(lagging.id, Cause::Unreadable);
                 }
             }
         }
     }
 
-    /// Moves one watcher over what was read.
-    fn advance(&mut self, follower: &Follower, is_hit: bool, (read, bytes): (&Read, usize)) {
-        let id = follower.id;
+    /// Delivers the revisions read to one watcher and advances it.
+    fn advance(
+        &mut self,
+        lagging: &LaggingWatcher,
+        is_hit: bool,
+        (read, bytes): (&RevisionSpan, usize),
+    ) {
+        let id = lagging.id;
         let Some(watcher) = self.watchers.get_mut(&id) else {
             return;
         };
@@ -119,19 +123,19 @@ impl Core {
             };
             watcher.header = batch.revision;
             if stream.outbox.push(batch).is_err() {
-                return self.place(id, Place::Parked);
+                return self.set_state(id, SyncState::Parked);
             }
-            watcher.is_quiet = false;
+            watcher.is_idle = false;
         }
         watcher.next = watcher.next.max(read.upto + 1);
         match watcher.next > self.distributed {
-            true => self.place(id, Place::Synced),
+            true => self.set_state(id, SyncState::Synced),
             false => self.fall_behind(id),
         }
     }
 
-    /// A stream has room again: those who waited for it are to be brought up.
-    pub(in crate::watch) fn has_room(&mut self, stream: StreamId) {
+    /// Requeues a stream's parked watchers now that its outbox has room.
+    pub(in crate::watch) fn unpark(&mut self, stream: StreamId) {
         let Some(open) = self.streams.get(&stream) else {
             return;
         };

@@ -1,60 +1,60 @@
-//! Who watches what, and how far behind, for operators.
+//! Lists watchers and their lag, for operators.
 
-use super::{Core, Place, StreamId, Watcher};
+use super::{Core, StreamId, SyncState, Watcher};
 use crate::watch::spec::Keys;
 
-/// Watchers that a survey tells of at most.
-pub const SURVEYED_MAX: usize = 1000;
+/// Maximum number of watchers in one listing.
+pub const LISTED_MAX: usize = 1000;
 
-/// Which watchers to tell of.
+/// Selects a page of watchers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SurveyRequest {
-    /// Those behind this stream and watch id.
+    /// Start after this stream and watch id.
     pub after: Option<(u64, i64)>,
-    /// So many at most.
+    /// Maximum number of watchers.
     pub limit: usize,
 }
 
-/// Some watchers, in the order of their streams and ids, and figures of all of them.
+/// A page of watchers, ordered by stream and id, with totals for all watchers.
 #[derive(Clone, Debug, Default)]
-pub struct Survey {
+pub struct WatcherList {
     /// The watchers.
     pub watchers: Vec<WatcherView>,
-    /// Whether there are more behind them.
+    /// Whether more watchers follow.
     pub more: bool,
-    /// Watchers of this node.
+    /// Total number of watchers on this member.
     pub count: usize,
-    /// Newest revision.
+    /// The latest revision.
     pub revision: i64,
-    /// Revisions by which the watcher that is furthest behind is so.
+    /// The largest lag of any watcher, in revisions.
     pub lag_max: i64,
 }
 
 /// One watcher.
 #[derive(Clone, Debug)]
 pub struct WatcherView {
-    /// Number of its stream on this node.
+    /// Its stream's number on this member.
     pub stream: u64,
     /// Its id in that stream.
     pub watch_id: i64,
-    /// What it watches.
+    /// The watched keys.
     pub keys: Keys,
-    /// First revision that its client has not taken.
+    /// The first revision that its client has not consumed.
     pub next: i64,
-    /// Revisions that it is behind the newest.
+    /// Its lag behind the latest revision.
     pub lag: i64,
-    /// Whether it is told each revision as it comes.
+    /// Whether it receives each revision as it is committed.
     pub is_synced: bool,
 }
 
 impl Core {
-    /// Looks at all watchers.
-    pub(in crate::watch) fn survey(&self, request: SurveyRequest) -> Survey {
-        let limit = request.limit.min(SURVEYED_MAX);
-        let mut survey = Survey {
+    /// Builds a listing. Scans all watchers.
+    pub(in crate::watch) fn survey(&self, request: SurveyRequest) -> WatcherList {
+        let limit = request.limit.min(LISTED_MAX);
+        let mut survey = WatcherList {
             count: self.watchers.len(),
             revision: self.newest,
-            ..Survey::default()
+            ..WatcherList::default()
         };
         for (id, stream) in &self.streams {
             let waiting = stream.outbox.oldest();
@@ -79,20 +79,22 @@ impl Core {
         survey
     }
 
-    /// A watcher, given the revision of the oldest batch that waits for its stream.
+    /// Describes a watcher. `waiting` is the revision of the oldest batch in its stream's outbox.
     fn view(&self, stream: StreamId, watcher: &Watcher, waiting: Option<i64>) -> WatcherView {
-        let told = match watcher.place {
-            Place::Synced => watcher.next.max(self.distributed + 1),
+        let queued = match watcher.state {
+            SyncState::Synced => watcher.next.max(self.distributed + 1),
             _ => watcher.next,
         };
-        let next = waiting.map_or(told, |waiting| told.min(waiting.max(watcher.spec.start)));
+        let next = waiting.map_or(queued, |waiting| {
+            queued.min(waiting.max(watcher.spec.start))
+        });
         WatcherView {
             stream: stream.0,
             watch_id: watcher.watch_id,
             keys: watcher.spec.keys.clone(),
             next,
             lag: (self.newest + 1 - next).max(0),
-            is_synced: watcher.place == Place::Synced,
+            is_synced: watcher.state == SyncState::Synced,
         }
     }
 }

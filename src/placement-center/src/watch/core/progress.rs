@@ -1,35 +1,35 @@
-//! Telling watchers how far they have seen: on request, and now and then those who asked for that.
+//! Progress notifications, both on request and periodic.
 
-use super::{Core, Limits, Place, StreamId, WatcherId};
+use super::{Core, Limits, StreamId, SyncState, WatcherId};
 use crate::watch::outbox::Notice;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Part of the interval that is drawn for each stream on top of it, so that streams do not speak all at once.
+/// Each stream's interval gets up to this fraction of jitter, so that streams do not all notify at once.
 const JITTER_DIVISOR: u32 = 10;
 
-/// Who is to be told, and when.
+/// Pending progress requests and the schedule of periodic notifications.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Streams that asked, and the revision from which on they can be answered; `None` when that is to be found
-    /// out anew because a watcher of theirs moved.
-    asked: BTreeMap<StreamId, Option<i64>>,
-    /// When the watchers of a stream are looked at next, in time since the start of the hub.
+    /// Streams with a pending request, and the distributed revision at which it can be served. `None` if that must be
+    /// recomputed because one of their watchers changed.
+    requested: BTreeMap<StreamId, Option<i64>>,
+    /// Next tick of each stream, as time since the hub started.
     due: BTreeSet<(Duration, StreamId)>,
     due_of: BTreeMap<StreamId, Duration>,
 }
 
 impl Progress {
-    /// A watcher of the stream moved, came or went.
-    pub(super) fn moved(&mut self, stream: StreamId) {
-        if let Some(revision) = self.asked.get_mut(&stream) {
+    /// Call when a watcher of the stream is added, removed or changes state.
+    pub(super) fn invalidate(&mut self, stream: StreamId) {
+        if let Some(revision) = self.requested.get_mut(&stream) {
             *revision = None;
         }
     }
 
-    /// A watcher wants to be told now and then: its stream is looked at from now on.
-    pub(super) fn wanted(&mut self, stream: StreamId, now: Duration, limits: &Limits) {
+    /// Starts periodic ticks for the stream, unless already scheduled.
+    pub(super) fn enable_ticks(&mut self, stream: StreamId, now: Duration, limits: &Limits) {
         if !self.due_of.contains_key(&stream) {
             self.schedule(stream, now + interval(stream, limits));
         }
@@ -41,48 +41,48 @@ impl Progress {
     }
 
     pub(super) fn forget(&mut self, stream: StreamId) {
-        self.asked.remove(&stream);
+        self.requested.remove(&stream);
         if let Some(at) = self.due_of.remove(&stream) {
             self.due.remove(&(at, stream));
         }
     }
 }
 
-/// The interval of a stream: the configured one and up to a tenth more.
+/// A stream's interval: the configured one plus up to a tenth.
 fn interval(stream: StreamId, limits: &Limits) -> Duration {
     let share = f64::from(u32::from(xxh3_64(&stream.0.to_be_bytes()) as u16)) / f64::from(u16::MAX);
     limits.progress_interval + (limits.progress_interval / JITTER_DIVISOR).mul_f64(share)
 }
 
 impl Core {
-    /// A stream asks how far all its watchers have seen. It is answered once they are all synced.
+    /// Records a progress request. It is served once all of the stream's watchers are synced.
     pub(in crate::watch) fn ask_progress(&mut self, stream: StreamId) {
         if self.streams.contains_key(&stream) {
-            self.progress.asked.insert(stream, None);
+            self.progress.requested.insert(stream, None);
         }
     }
 
-    /// Answers those who asked and can be answered. Behind every event of a revision up to the one told, because
-    /// it goes through the same outbox.
-    pub(in crate::watch) fn answer_progress(&mut self) {
-        let asked: Vec<(StreamId, Option<i64>)> = (self.progress.asked.iter())
+    /// Serves the pending requests that are ready. The notification shares the outbox with events, so it follows all
+    /// events up to its revision.
+    pub(in crate::watch) fn serve_progress_requests(&mut self) {
+        let requested: Vec<(StreamId, Option<i64>)> = (self.progress.requested.iter())
             .map(|(stream, revision)| (*stream, *revision))
             .collect();
-        for (stream, known) in asked {
-            let Some(revision) = known.or_else(|| self.seen_by_all(stream)) else {
+        for (stream, known) in requested {
+            let Some(revision) = known.or_else(|| self.min_stream_progress(stream)) else {
                 continue;
             };
-            self.progress.asked.insert(stream, Some(revision));
+            self.progress.requested.insert(stream, Some(revision));
             if revision <= self.distributed {
-                self.progress.asked.remove(&stream);
-                self.tell_progress(stream, None);
+                self.progress.requested.remove(&stream);
+                self.send_progress(stream, None);
             }
         }
     }
 
-    /// The revision that must have been distributed before the stream can be told of progress; `None` while one
-    /// of its watchers is behind.
-    fn seen_by_all(&self, stream: StreamId) -> Option<i64> {
+    /// The revision that must be distributed before the stream can be notified; `None` while any of its watchers is
+    /// behind.
+    fn min_stream_progress(&self, stream: StreamId) -> Option<i64> {
         let open = self.streams.get(&stream)?;
         #[cfg(feature = "mutants")]
         if crate::mutation::is_planted(crate::mutation::Mutation::ProgressAhead) {
@@ -95,15 +95,20 @@ impl Core {
             .watchers
             .values()
             .filter_map(|id| self.watchers.get(id));
-        Some(watchers.map(super::Watcher::seen_from).max().unwrap_or(0))
+        Some(
+            watchers
+                .map(super::Watcher::min_progress)
+                .max()
+                .unwrap_or(0),
+        )
     }
 
-    /// When [`Core::tick`] is due, in time since the start of the hub.
+    /// When [`Core::tick`] is next due, as time since the hub started.
     pub(in crate::watch) fn tick_at(&self) -> Option<Duration> {
         self.progress.due.first().map(|(at, _)| *at)
     }
 
-    /// Tells the quiet watchers of the streams whose time has come how far they have seen.
+    /// Sends progress notifications to the idle watchers of all streams that are due.
     pub(in crate::watch) fn tick(&mut self, now: Duration) {
         while let Some((at, stream)) = self.progress.due.first().copied()
             && at <= now
@@ -117,7 +122,7 @@ impl Core {
         }
     }
 
-    /// Tells the quiet watchers of one stream; returns whether any wants to be told again.
+    /// Notifies the idle watchers of one stream. Returns whether any watcher still wants notifications.
     fn tick_stream(&mut self, stream: StreamId) -> bool {
         let Some(open) = self.streams.get(&stream) else {
             return false;
@@ -132,23 +137,23 @@ impl Core {
                 continue;
             }
             is_wanted = true;
-            let was_quiet = std::mem::replace(&mut watcher.is_quiet, true);
-            let is_synced = watcher.place == Place::Synced;
-            if was_quiet && is_synced && watcher.seen_from() <= self.distributed {
+            let was_idle = std::mem::replace(&mut watcher.is_idle, true);
+            let is_synced = watcher.state == SyncState::Synced;
+            if was_idle && is_synced && watcher.min_progress() <= self.distributed {
                 let watch_id = watcher.watch_id;
-                self.tell_progress(stream, Some(watch_id));
+                self.send_progress(stream, Some(watch_id));
             }
         }
         is_wanted
     }
 
-    fn tell_progress(&self, stream: StreamId, watch_id: Option<i64>) {
+    fn send_progress(&self, stream: StreamId, watch_id: Option<i64>) {
         let Some(open) = self.streams.get(&stream) else {
             return;
         };
-        // Nobody asked for the periodic ones: they do not pile up for a stream that does not read.
+        // Periodic notifications are dropped rather than piling up for a stream that is not reading.
         if watch_id.is_none() || !open.outbox.is_backed_up() {
-            open.outbox.tell(Notice::Progress {
+            open.outbox.push_notice(Notice::Progress {
                 watch_id,
                 revision: self.distributed,
             });
@@ -157,9 +162,9 @@ impl Core {
 }
 
 impl super::Watcher {
-    /// The revision that must have been distributed before this watcher can be told of progress: it has seen
-    /// nothing below its start, and its answers told of revisions that must not be taken back.
-    fn seen_from(&self) -> i64 {
+    /// The revision that must be distributed before this watcher can be notified: not below its start, and not below
+    /// any revision already reported to it.
+    fn min_progress(&self) -> i64 {
         self.spec.start.max(self.next - 1).max(self.header)
     }
 }

@@ -1,7 +1,7 @@
 //! Creating and cancelling watchers.
 
-use super::{Core, Place, StreamId, Watcher, WatcherId};
-use crate::watch::metrics::up;
+use super::{Core, StreamId, SyncState, Watcher, WatcherId};
+use crate::watch::metrics::increment;
 use crate::watch::outbox::{Cause, Notice};
 use crate::watch::spec::{Refusal, Spec};
 use std::sync::Arc;
@@ -9,47 +9,48 @@ use std::time::Duration;
 
 /// A request to create a watcher.
 #[derive(Debug)]
-pub(in crate::watch) struct Creation {
-    /// Its id in its stream; `None` lets the hub choose.
+pub(in crate::watch) struct CreateRequest {
+    /// Its id within the stream; `None` lets the hub choose.
     pub(in crate::watch) watch_id: Option<i64>,
-    /// What it asks for, unless that was refused already.
+    /// The watch parameters, or an earlier rejection to report in order.
     pub(in crate::watch) spec: Result<Spec, Refusal>,
-    /// Lowest readable revision of the store.
+    /// The store's lowest readable revision.
     pub(in crate::watch) compacted: i64,
-    /// Time since the start of the hub.
+    /// Time since the hub started.
     pub(in crate::watch) now: Duration,
 }
 
 impl Core {
-    /// Creates a watcher and answers. The newest revision was told to [`Core::learn`] just before: what is newer
-    /// than that reaches the watcher, what is not only if it asked for it.
-    pub(in crate::watch) fn create(&mut self, stream: StreamId, creation: Creation) {
+    /// Creates a watcher and responds. The caller has just passed the latest revision to [`Core::observe_latest`]. The watcher
+    /// receives all later revisions, and earlier ones only if it asked for them.
+    pub(in crate::watch) fn create(&mut self, stream: StreamId, request: CreateRequest) {
         let revision = self.newest;
         let Some(open) = self.streams.get(&stream) else {
             return;
         };
         let outbox = Arc::clone(&open.outbox);
-        let admitted = creation
+        let admitted = request
             .spec
-            .and_then(|spec| self.admit(stream, creation.watch_id, spec));
+            .and_then(|spec| self.admit(stream, request.watch_id, spec));
         let (watch_id, spec) = match admitted {
             Ok(admitted) => admitted,
-            Err(refusal) => return outbox.tell(Notice::Refused { revision, refusal }),
+            Err(refusal) => return outbox.push_notice(Notice::Refused { revision, refusal }),
         };
-        outbox.tell(Notice::Created { watch_id, revision });
-        if (1..creation.compacted).contains(&spec.start) {
+        outbox.push_notice(Notice::Created { watch_id, revision });
+        if (1..request.compacted).contains(&spec.start) {
             let cause = Cause::Compacted {
-                revision: creation.compacted,
+                revision: request.compacted,
             };
-            return outbox.tell(Notice::Canceled { watch_id, cause });
+            return outbox.push_notice(Notice::Canceled { watch_id, cause });
         }
         if spec.progress {
-            self.progress.wanted(stream, creation.now, &self.limits);
+            self.progress
+                .enable_ticks(stream, request.now, &self.limits);
         }
         self.register(stream, watch_id, Arc::new(spec));
     }
 
-    /// Checks a watcher, in the order in which etcd would complain, and gives it an id.
+    /// Validates a watcher, in etcd's error order, and assigns its id.
     fn admit(
         &mut self,
         stream: StreamId,
@@ -99,15 +100,15 @@ impl Core {
             spec,
             next,
             header: self.newest,
-            place: Place::Synced,
-            is_quiet: true,
+            state: SyncState::Synced,
+            is_idle: true,
         };
         self.watchers.insert(id, watcher);
-        up(&self.figures.watchers);
+        increment(&self.figures.watchers);
         if let Some(stream) = self.streams.get_mut(&stream) {
             stream.watchers.insert(watch_id, id);
         }
-        self.progress.moved(stream);
+        self.progress.invalidate(stream);
         let is_behind = next <= self.distributed;
         #[cfg(feature = "mutants")]
         let is_behind =
@@ -117,7 +118,7 @@ impl Core {
         }
     }
 
-    /// Cancels a watcher and answers; an id that nobody has is passed over, as etcd does.
+    /// Cancels a watcher and responds. As in etcd, an unknown id is ignored.
     pub(in crate::watch) fn cancel(&mut self, stream: StreamId, watch_id: i64) {
         let Some(open) = self.streams.get(&stream) else {
             return;
@@ -130,15 +131,17 @@ impl Core {
         }
     }
 
-    /// Ends a watcher and tells it why.
+    /// Removes a watcher and notifies it of the cause.
     pub(super) fn cancel_for(&mut self, id: WatcherId, cause: Cause) {
         let Some(watcher) = self.watchers.get(&id) else {
             return;
         };
         if let Some(stream) = self.streams.get(&watcher.stream) {
             let watch_id = watcher.watch_id;
-            stream.outbox.tell(Notice::Canceled { watch_id, cause });
+            stream
+                .outbox
+                .push_notice(Notice::Canceled { watch_id, cause });
         }
-        self.forget(id);
+        self.remove_watcher(id);
     }
 }

@@ -1,4 +1,4 @@
-//! The index against a list that is searched from end to end.
+//! Checks the index against a linear search.
 
 use super::*;
 use proptest::prelude::*;
@@ -6,7 +6,7 @@ use proptest::prelude::*;
 #[derive(Clone, Debug)]
 enum Step {
     Insert(Keys),
-    /// Removes one of those that are there, counted from any place.
+    /// Removes the entry at this index, modulo the number of entries.
     Remove(usize),
 }
 
@@ -15,7 +15,7 @@ fn key() -> impl Strategy<Value = Bytes> {
 }
 
 fn keys() -> impl Strategy<Value = Keys> {
-    (key(), key()).prop_filter_map("an empty range is refused", |(key, end)| {
+    (key(), key()).prop_filter_map("an empty range is rejected", |(key, end)| {
         Keys::new(key, end).ok()
     })
 }
@@ -30,7 +30,7 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
     #[test]
-    fn finds_what_a_list_finds(steps in prop::collection::vec(step(), 1..120), looked_up in prop::collection::vec(key(), 1..20)) {
+    fn index_matches_linear_search(steps in prop::collection::vec(step(), 1..120), looked_up in prop::collection::vec(key(), 1..20)) {
         let mut index = Index::default();
         let mut list: Vec<(Keys, WatcherId)> = Vec::new();
         for (number, step) in steps.into_iter().enumerate() {
@@ -41,8 +41,8 @@ proptest! {
                     list.push((keys, id));
                 }
                 Step::Remove(_) if list.is_empty() => {}
-                Step::Remove(place) => {
-                    let (keys, id) = list.swap_remove(place % list.len());
+                Step::Remove(position) => {
+                    let (keys, id) = list.swap_remove(position % list.len());
                     index.remove(&keys, id);
                 }
             }
@@ -65,7 +65,7 @@ proptest! {
 }
 
 #[test]
-fn a_tree_of_ordered_ranges_stays_low() {
+fn tree_stays_balanced_with_sorted_inserts() {
     let mut index = Index::default();
     let range = |number: u64| Keys::Range {
         start: Bytes::from(format!("{number:08}")),

@@ -1,13 +1,12 @@
-//! Ranges of keys that may overlap, and which of them hold a key: a height-balanced tree in the order of the
-//! ranges' starts, where each node knows how far the ranges below it reach. Finding costs the logarithm of the
-//! number of ranges for each range found, whatever ranges clients choose.
+//! Interval tree of possibly overlapping key ranges: an AVL tree ordered by range start, in which each node stores the
+//! highest end in its subtree. A lookup costs O(log n) per match, whatever ranges clients choose.
 
 use crate::watch::core::WatcherId;
 use bytes::Bytes;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-/// All ranges.
+/// The interval tree.
 #[derive(Debug, Default)]
 pub(super) struct Tree {
     root: Link,
@@ -18,11 +17,11 @@ type Link = Option<Box<Node>>;
 #[derive(Debug)]
 struct Node {
     start: Bytes,
-    /// `None`: without end.
+    /// `None` means unbounded.
     end: Option<Bytes>,
     ids: BTreeSet<WatcherId>,
     /// Highest end in this subtree.
-    reach: Option<Bytes>,
+    max_end: Option<Bytes>,
     height: u32,
     left: Link,
     right: Link,
@@ -37,7 +36,7 @@ impl Tree {
         remove(&mut self.root, (start, end), id);
     }
 
-    /// Calls `found` with every id whose range holds `key`.
+    /// Calls `found` with every id whose range contains `key`.
     pub(super) fn find(&self, key: &[u8], found: &mut impl FnMut(WatcherId)) {
         find(&self.root, key, found);
     }
@@ -65,7 +64,7 @@ fn insert(link: &mut Link, range: Range<'_>, id: WatcherId) {
             start: range.0.clone(),
             end: range.1.cloned(),
             ids: BTreeSet::from([id]),
-            reach: range.1.cloned(),
+            max_end: range.1.cloned(),
             height: 1,
             left: None,
             right: None,
@@ -109,7 +108,7 @@ fn remove(link: &mut Link, range: Range<'_>, id: WatcherId) {
     balance(link);
 }
 
-/// Takes the first node of a subtree out of it.
+/// Removes and returns the leftmost node of a subtree.
 fn take_first(link: &mut Link) -> Link {
     let node = link.as_mut()?;
     if node.left.is_some() {
@@ -127,7 +126,7 @@ fn find(link: &Link, key: &[u8], found: &mut impl FnMut(WatcherId)) {
         return;
     };
     let is_before = |end: &Option<Bytes>| end.as_ref().is_none_or(|end| key < end);
-    if !is_before(&node.reach) {
+    if !is_before(&node.max_end) {
         return;
     }
     find(&node.left, key, found);
@@ -145,20 +144,20 @@ fn height(link: &Link) -> u32 {
 }
 
 impl Node {
-    /// Knows again what it says of its subtree, after its children changed.
+    /// Recomputes the height and highest end after the children changed.
     fn update(&mut self) {
         self.height = 1 + height(&self.left).max(height(&self.right));
-        let mut reach = &self.end;
+        let mut max_end = &self.end;
         for child in [&self.left, &self.right].into_iter().flatten() {
-            if compare_ends(child.reach.as_ref(), reach.as_ref()).is_gt() {
-                reach = &child.reach;
+            if compare_ends(child.max_end.as_ref(), max_end.as_ref()).is_gt() {
+                max_end = &child.max_end;
             }
         }
-        self.reach = reach.clone();
+        self.max_end = max_end.clone();
     }
 }
 
-/// Restores the balance of a subtree whose children are balanced and differ by two in height at most.
+/// Rebalances a subtree whose children are balanced and differ in height by at most two.
 fn balance(link: &mut Link) {
     let Some(node) = link else {
         return;
@@ -217,7 +216,7 @@ fn rotate_left(link: &mut Link) {
 
 #[cfg(test)]
 impl Tree {
-    /// Checks what every node must know, and returns the height.
+    /// Checks the tree's invariants and returns its height.
     pub(super) fn check(&self) -> u32 {
         check(&self.root)
     }
@@ -230,11 +229,11 @@ fn check(link: &Link) -> u32 {
     };
     let (left, right) = (check(&node.left), check(&node.right));
     assert!(left.abs_diff(right) <= 1, "a node is out of balance");
-    assert_eq!(node.height, 1 + left.max(right), "a node knows its height");
+    assert_eq!(node.height, 1 + left.max(right), "cached height");
     let ends = [&node.left, &node.right].into_iter().flatten();
-    let ends = ends.map(|child| &child.reach).chain([&node.end]);
-    let reach = ends.max_by(|one, other| compare_ends(one.as_ref(), other.as_ref()));
-    assert_eq!(Some(&node.reach), reach, "a node knows its reach");
-    assert!(!node.ids.is_empty(), "a node is there for somebody");
+    let ends = ends.map(|child| &child.max_end).chain([&node.end]);
+    let max_end = ends.max_by(|one, other| compare_ends(one.as_ref(), other.as_ref()));
+    assert_eq!(Some(&node.max_end), max_end, "cached highest end");
+    assert!(!node.ids.is_empty(), "a node has watchers");
     node.height
 }
