@@ -1,9 +1,9 @@
-//! What a run met: faults that really took effect, and work that was done. A fault that is never observed
-//! tests nothing, so the suite fails when one stays at zero.
+//! Coverage counters: the faults that took effect and the work done in a run. A fault that never occurs tests nothing,
+//! so the suite fails if a counter stays at zero.
 
 use std::fmt;
 
-/// Something worth counting.
+/// A coverage counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(usize)]
 pub enum Count {
@@ -15,17 +15,17 @@ pub enum Count {
     Committed,
     /// Writes acknowledged to a client.
     WritesAcknowledged,
-    /// Writes whose outcome the client never learnt.
+    /// Writes whose outcome the client never learned.
     WritesUnknown,
-    /// Writes that a client was told are not applied.
+    /// Writes reported to the client as not applied.
     WritesNotApplied,
-    /// Linearizable reads answered.
+    /// Linearizable reads served.
     LinearizableReads,
-    /// Linearizable reads answered by a node that does not lead.
+    /// Linearizable reads served by a non-leader.
     FollowerReads,
-    /// Serializable reads answered.
+    /// Serializable reads served.
     SerializableReads,
-    /// Session reads answered.
+    /// Session reads served.
     SessionReads,
     /// Session reads that had to wait for the state.
     SessionWaits,
@@ -35,9 +35,9 @@ pub enum Count {
     Lost,
     /// Messages delivered twice.
     Duplicated,
-    /// Messages that overtook another one of their link.
+    /// Messages that overtook another on the same link.
     Reordered,
-    /// Messages that took very long.
+    /// Messages with a long delay.
     Delayed,
     /// Messages lost in a symmetric partition.
     CutBothWays,
@@ -47,11 +47,11 @@ pub enum Count {
     CutBridge,
     /// Messages held up by a clogged link and delivered together.
     Clogged,
-    /// Lost messages that their sender learnt of.
+    /// Message losses reported to the sender.
     LossesNoticed,
-    /// Messages refused because too much waits to be applied, or a snapshot to be installed.
+    /// Messages rejected because of an apply backlog or a pending snapshot install.
     Busy,
-    /// Proposals refused because too much is uncommitted.
+    /// Proposals rejected because the uncommitted log is full.
     UncommittedFull,
     /// Crashes at a random time.
     CrashAnytime,
@@ -65,47 +65,47 @@ pub enum Count {
     CrashBetweenBatches,
     /// Crashes while a node starts.
     CrashDuringStart,
-    /// Crashes of the process alone: it lost no more than what the state had not flushed.
+    /// Process crashes without power loss, which lose only unflushed state.
     ProcessKilled,
-    /// Crashes that lost all that the log had not synced, and there was something.
+    /// Crashes that lost a non-empty unsynced log tail entirely.
     UnsyncedLost,
-    /// Crashes that lost a part of it.
+    /// Crashes that lost part of the unsynced log tail.
     TailTorn,
-    /// Power failures of all nodes at once, several of which were up.
+    /// Cluster-wide power failures with several nodes running.
     PowerFailedEverywhere,
-    /// Errors of the device.
+    /// Disk I/O errors.
     DeviceErrors,
     /// Full disks.
     DiskFull,
-    /// Writes that took very long.
+    /// Writes with a long delay.
     SlowWrites,
-    /// Pauses of a node that something had to wait for.
+    /// Node pauses that delayed at least one event.
     Paused,
     /// Nodes whose ticks were too fast or too slow.
     TicksOffRate,
     /// Jumps of a wall clock.
     WallClockJumps,
-    /// Changes of membership that took effect.
+    /// Membership changes that took effect.
     MembersChanged,
-    /// Changes through a joint membership.
+    /// Changes through joint consensus.
     JointChanges,
     /// Nodes that joined as learners.
     LearnersAdded,
     /// Learners that became voters.
     Promotions,
-    /// Members that left.
+    /// Members removed.
     Removals,
-    /// Leaders asked to hand leadership over.
+    /// Leadership transfers started.
     Transfers,
-    /// Crashes when a change of membership was handed out or applied.
+    /// Crashes while a membership change was committed or applied.
     CrashAtChange,
     /// Disks replaced by empty ones.
     Wiped,
-    /// Flipped bits of synced data that kept a node from starting.
-    BitFlipsRefused,
-    /// Messages of a node with an empty disk under an old id, refused.
-    WipedRefused,
-    /// Snapshots that set out.
+    /// Bit flips in synced data that were detected at startup.
+    BitFlipsDetected,
+    /// Rejected messages from or to a wiped node that kept its old id.
+    WipedRejected,
+    /// Snapshots delivered.
     SnapshotsSent,
     /// Snapshots that did not arrive.
     SnapshotsFailed,
@@ -115,60 +115,60 @@ pub enum Count {
     CrashWhileReceiving,
     /// Crashes right before or right after a snapshot was installed.
     CrashAtInstall,
-    /// Voters that stayed down or cut off after the faults, until the others had served.
-    KeptAway,
-    /// Watches that began.
-    WatchesBegun,
-    /// Watches that went on elsewhere, or after a crash, where they had stopped.
+    /// Voters kept down or partitioned after the fault phase, until the rest had served.
+    VotersKeptOffline,
+    /// Watches started.
+    WatchesStarted,
+    /// Watches resumed after a reconnect or crash.
     WatchesResumed,
-    /// Watches that ended because what they had yet to see was compacted.
+    /// Watches ended by compaction.
     WatchesCompacted,
     /// Watches that were cancelled.
     WatchesCanceled,
-    /// Events that watchers were told.
+    /// Events delivered to watchers.
     WatchEvents,
-    /// Times watchers were told how far they have seen.
+    /// Progress notifications delivered to watchers.
     WatchProgress,
-    /// Watchers that fell behind because their stream took nothing.
+    /// Watchers that fell behind because their outbox was full.
     WatchersFellBehind,
-    /// Reads of the past for watchers.
+    /// Catch-up reads from the store.
     WatchReplays,
-    /// Snapshots installed on a node while somebody watched there.
+    /// Snapshots installed on a node with active watchers.
     WatchedInstalls,
     /// Leases granted.
     LeasesGranted,
-    /// Leases that ended because their time was over.
+    /// Leases that expired.
     LeasesExpired,
-    /// Renewals that were promised.
+    /// Renewals acknowledged.
     Renewals,
-    /// Looks at renewals that had to wait until the state says nothing else.
+    /// Times a renewal had to wait for its checkpoint to be cleared.
     RenewalsWaited,
-    /// Leases of which was written down how much is left.
-    LeasesWrittenDown,
-    /// Decisions about leases that were committed in a later term, and had no effect.
+    /// Lease checkpoints applied.
+    LeasesCheckpointed,
+    /// Lease expiries and checkpoints that committed in a later term and had no effect.
     StaleDecisions,
-    /// Names, locks and leads that were free and were taken.
-    ClaimsTaken,
-    /// Those that went from one holder to the next.
-    ClaimsPassedOn,
-    /// Members of groups, and instances of services, that left or died.
-    InstancesGone,
-    /// Changes of the health of instances.
+    /// Free names, locks and elections that were acquired.
+    ClaimsAcquired,
+    /// Claims passed directly from one holder to the next.
+    ClaimsTransferred,
+    /// Group members and service instances that were removed.
+    InstancesRemoved,
+    /// Instance health changes.
     HealthChanges,
-    /// Barriers that all had reached.
-    Gatherings,
-    /// Broadcasts that all had answered, or whose time was over.
+    /// Barriers reached by all participants.
+    BarriersReached,
+    /// Broadcasts that were fully acknowledged or timed out.
     BroadcastsClosed,
     /// Brokers that stopped serving.
     BrokersFenced,
-    /// Times that somebody who follows the registry was told all of it.
-    MonitorsBegun,
-    /// Changes of the registry that somebody was told.
+    /// Full registry snapshots received by monitors.
+    MonitorSnapshots,
+    /// Registry changes received by monitors.
     MonitoredChanges,
 }
 
 impl Count {
-    /// All of them.
+    /// All counters.
     pub const ALL: [Count; 79] = [
         Count::Events,
         Count::Elections,
@@ -217,15 +217,15 @@ impl Count {
         Count::Transfers,
         Count::CrashAtChange,
         Count::Wiped,
-        Count::BitFlipsRefused,
-        Count::WipedRefused,
+        Count::BitFlipsDetected,
+        Count::WipedRejected,
         Count::SnapshotsSent,
         Count::SnapshotsFailed,
         Count::SnapshotsInstalled,
         Count::CrashWhileReceiving,
         Count::CrashAtInstall,
-        Count::KeptAway,
-        Count::WatchesBegun,
+        Count::VotersKeptOffline,
+        Count::WatchesStarted,
         Count::WatchesResumed,
         Count::WatchesCompacted,
         Count::WatchesCanceled,
@@ -238,21 +238,21 @@ impl Count {
         Count::LeasesExpired,
         Count::Renewals,
         Count::RenewalsWaited,
-        Count::LeasesWrittenDown,
+        Count::LeasesCheckpointed,
         Count::StaleDecisions,
-        Count::ClaimsTaken,
-        Count::ClaimsPassedOn,
-        Count::InstancesGone,
+        Count::ClaimsAcquired,
+        Count::ClaimsTransferred,
+        Count::InstancesRemoved,
         Count::HealthChanges,
-        Count::Gatherings,
+        Count::BarriersReached,
         Count::BroadcastsClosed,
         Count::BrokersFenced,
-        Count::MonitorsBegun,
+        Count::MonitorSnapshots,
         Count::MonitoredChanges,
     ];
 }
 
-/// The counts of one run, or of many.
+/// The counters of one or more runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counters([u64; Count::ALL.len()]);
 
@@ -267,7 +267,7 @@ impl Counters {
         self.0[count as usize] += 1;
     }
 
-    /// How often it was seen.
+    /// The value of one counter.
     pub fn get(&self, count: Count) -> u64 {
         self.0[count as usize]
     }
@@ -279,7 +279,7 @@ impl Counters {
         }
     }
 
-    /// What was never seen.
+    /// The counters that are still zero.
     pub fn unseen(&self) -> Vec<Count> {
         Count::ALL
             .into_iter()

@@ -1,18 +1,18 @@
-//! Deterministic simulation of whole clusters: the core and the state machine of the product, on a virtual
-//! clock, network and disk, on one thread, by seed. The same seed gives the same run, byte for byte.
+//! Deterministic simulation of whole clusters. The production Raft core and state machine run on one thread with a
+//! virtual clock, network and disk. The same seed gives the same run, byte for byte.
 //!
-//! * [`simulate`] runs one seed under faults and says which rule broke, if one did.
-//! * [`Mutant`] plants a bug in what the driver does, to see that the checkers find it.
-//! * Clients read, write, hold leases and watch, through whichever member they reach. Others coordinate: they take
-//!   names and locks, join groups, offer services, count, gather, and follow the registry.
-//! * [`Counters`] tell which faults really took effect.
+//! * [`simulate`] runs one seed with fault injection and reports the first invariant violation.
+//! * [`Mutant`] injects a bug into the driver, to verify that the checkers detect it.
+//! * Clients read, write, hold leases and watch through any member they reach.
+//! * Other processes acquire names and locks, join groups and services, use counters and barriers, or watch the
+//! registry.
+//! * [`Counters`] report which faults took effect.
 //!
-//! [`linear`] and [`watches`] check what clients saw, of a simulation or of real processes.
+//! [`linear`] and [`watches`] check client histories, from a simulation or from real processes.
 //!
-//! The core, the identity of a node, the state machine, the reckoning of leases, the registry and the hub of the
-//! watches are those of the product. The driver is not, nor are its threads: `node` does by itself what they do, in the
-//! same order, and what it does otherwise is not tested here. Of tokio, sockets, RocksDB and the services of clients
-//! nothing runs.
+//! The Raft core, node identity, state machine, lease deadlines, registry and watch hub are production code. The driver
+//! and its threads are not: `node` reimplements their steps in the same order, so any difference is untested here.
+//! Tokio, sockets, RocksDB and the client services do not run.
 
 mod counters;
 mod mutant;
@@ -43,5 +43,5 @@ pub use counters::{Count, Counters};
 pub use mutant::Mutant;
 pub use options::{DiskOptions, Fault, NetworkOptions, Options};
 pub use queue::{MILLI, Micros, SECOND};
-pub use rng::Dice;
+pub use rng::Rng;
 pub use simulation::{Outcome, Plan, simulate};

@@ -1,8 +1,8 @@
-//! A process that follows the registry, at whichever member it reaches, and compares all that it is told with what
-//! happened.
+//! A process that watches the registry through any member it reaches, and checks everything it receives against the
+//! model.
 
 use crate::model::{CLUSTER, Coordination};
-use crate::rng::Dice;
+use crate::rng::Rng;
 use crate::watches::Broken;
 use crate::world::Run;
 use placement_center::coordination::{Follower, Part, Published, Sieve, Told};
@@ -11,71 +11,71 @@ use registry::entity::{Entry, Key, Place};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What one part tells, in bytes: so little that most changes of an owner take several.
+/// Size limit of one part. So small that most changes of an owner span several parts.
 const PART_BYTES: usize = 300;
 
-/// A follower of the registry, and what it was told.
+/// A registry watcher and what it has received.
 #[derive(Debug)]
 pub(crate) struct Monitor {
-    pub(crate) dice: Dice,
-    wish: Wish,
+    pub(crate) rng: Rng,
+    filter: MonitorFilter,
     pub(crate) at: Option<Run>,
     follower: Option<Follower>,
-    /// The last revision that came: it goes on behind it.
+    /// The last complete revision received. It resumes after this one.
     seen: u64,
-    /// A state that is on its way.
-    anew: Option<BTreeMap<Place, Arc<Entry>>>,
-    /// Changes behind `seen`.
+    /// A partially received snapshot.
+    snapshot: Option<BTreeMap<Place, Arc<Entry>>>,
+    /// Received changes after `seen`.
     changes: Vec<Event>,
 }
 
-/// All of it, or claims alone.
+/// Selects all entries, or only claims.
 #[derive(Clone, Copy, Debug)]
-struct Wish {
+struct MonitorFilter {
     claims_only: bool,
 }
 
-impl Wish {
-    fn names(self, key: &Key) -> bool {
+impl MonitorFilter {
+    fn selects(self, key: &Key) -> bool {
         !self.claims_only || matches!(key, Key::Claim(..))
     }
 }
 
-impl Sieve for Wish {
+impl Sieve for MonitorFilter {
     fn lets_through(&self, key: &Key, _: &Entry) -> bool {
-        self.names(key)
+        self.selects(key)
     }
 
     fn passes(&self, event: &Event) -> bool {
-        self.names(&event.place.key)
+        self.selects(&event.place.key)
     }
 }
 
-/// What came of a look.
+/// The result of one poll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Heard {
+pub(crate) enum PollResult {
     Nothing,
-    /// A whole state.
+    /// A complete snapshot.
     State,
     Changes(usize),
 }
 
 impl Monitor {
-    pub(crate) fn new(mut dice: Dice) -> Monitor {
+    pub(crate) fn new(mut rng: Rng) -> Monitor {
         Monitor {
-            wish: Wish {
-                claims_only: dice.chance(300),
+            filter: MonitorFilter {
+                claims_only: rng.chance(300),
             },
-            dice,
+            rng,
             at: None,
             follower: None,
             seen: 0,
-            anew: None,
+            snapshot: None,
             changes: Vec::new(),
         }
     }
 
-    /// Whether it knows of everything up to a revision.
+    /// Whether it has received everything up to `revision`.
     pub(crate) fn has_seen(&self, revision: u64) -> bool {
         self.seen >= revision
     }
@@ -83,68 +83,70 @@ impl Monitor {
     pub(crate) fn connect(&mut self, to: Run) {
         self.at = Some(to);
         self.follower = Some(Follower::new(CLUSTER, self.seen, PART_BYTES));
-        (self.anew, self.changes) = (None, Vec::new());
+        (self.snapshot, self.changes) = (None, Vec::new());
     }
 
     pub(crate) fn leave(&mut self) {
         (self.at, self.follower) = (None, None);
     }
 
-    /// Takes the next part, and holds it against what happened.
-    pub(crate) fn look(
+    /// Fetches the next part and checks it against the model.
+    pub(crate) fn poll(
         &mut self,
         published: &Published,
         past: &Coordination,
-    ) -> Result<Heard, Broken> {
+    ) -> Result<PollResult, Broken> {
         let Some(follower) = &mut self.follower else {
-            return Ok(Heard::Nothing);
+            return Ok(PollResult::Nothing);
         };
-        let part = follower.next(published, &self.wish);
+        let part = follower.next(published, &self.filter);
         let part = part.unwrap_or_else(|| follower.progress());
         self.take(part, past)
     }
 
-    fn take(&mut self, part: Part, past: &Coordination) -> Result<Heard, Broken> {
+    fn take(&mut self, part: Part, past: &Coordination) -> Result<PollResult, Broken> {
         if part.reset {
-            (self.anew, self.changes) = (Some(BTreeMap::new()), Vec::new());
+            (self.snapshot, self.changes) = (Some(BTreeMap::new()), Vec::new());
         }
-        match (part.told, &mut self.anew) {
-            (Told::State(entries), Some(anew)) => anew.extend(entries),
+        match (part.told, &mut self.snapshot) {
+            (Told::State(entries), Some(snapshot)) => snapshot.extend(entries),
             (Told::Changes(events), _) => self.changes.extend(events),
             (Told::State(_), None) => {
-                return Err(broken("a state begins with a reset", String::new()));
+                return Err(broken("a snapshot starts with a reset", String::new()));
             }
         }
         if part.revision == 0 && !part.complete {
-            return Ok(Heard::Nothing);
+            return Ok(PollResult::Nothing);
         }
-        let wish = self.wish;
-        if let Some(anew) = self.anew.take() {
-            let mut due = past.state_at(part.revision);
-            due.retain(|place, _| wish.names(&place.key));
+        let filter = self.filter;
+        if let Some(snapshot) = self.snapshot.take() {
+            let mut expected = past.state_at(part.revision);
+            expected.retain(|place, _| filter.selects(&place.key));
             self.seen = part.revision;
-            let is_due = due.iter().map(|(place, entry)| (*place, *entry));
-            if !anew.iter().eq(is_due) {
-                let how = format!("{anew:?} at {}, not {due:?}", part.revision);
-                return Err(broken("a monitor is told what there is", how));
+            let expected_entries = expected.iter().map(|(place, entry)| (*place, *entry));
+            if !snapshot.iter().eq(expected_entries) {
+                let how = format!("{snapshot:?} at {}, not {expected:?}", part.revision);
+                return Err(broken("a monitor's snapshot matches the model", how));
             }
-            return Ok(Heard::State);
+            return Ok(PollResult::State);
         }
-        let told: Vec<Event> = self
+        let received: Vec<Event> = self
             .changes
             .extract_if(.., |event| event.revision <= part.revision)
             .collect();
-        let due = past.changes(self.seen, part.revision);
-        let due = due.iter().filter(|event| wish.names(&event.place.key));
-        if !due.clone().eq(&told) {
-            let due: Vec<&Event> = due.collect();
-            let how = format!("behind {}: {told:?}, not {due:?}", self.seen);
+        let expected = past.changes(self.seen, part.revision);
+        let expected = expected
+            .iter()
+            .filter(|event| filter.selects(&event.place.key));
+        if !expected.clone().eq(&received) {
+            let expected: Vec<&Event> = expected.collect();
+            let how = format!("after {}: {received:?}, not {expected:?}", self.seen);
             return Err(broken("a monitor misses nothing", how));
         }
         self.seen = self.seen.max(part.revision);
         Ok(match part.complete {
-            true => Heard::Changes(told.len()),
-            false => Heard::Nothing,
+            true => PollResult::Changes(received.len()),
+            false => PollResult::Nothing,
         })
     }
 }

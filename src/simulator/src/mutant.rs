@@ -1,7 +1,7 @@
-//! Planted bugs in the duties of the driver: each breaks one rule the real driver keeps. The simulator must
-//! find every one of them, or it would not find the real thing either.
+//! Driver mutants: each breaks one rule that the real driver follows. The simulator must detect all of them, or it
+//! would miss the equivalent real bug.
 
-/// A planted bug.
+/// A deliberately injected driver bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// A write that changes only term and vote is not synced.
@@ -10,50 +10,50 @@ pub enum Mutant {
     LazySync,
     /// Writes are reported durable when they begin.
     AckBeforePersist,
-    /// A failed write is reported durable, and the node goes on.
+    /// A failed write is reported durable, and the node continues.
     WriteErrorIgnored,
-    /// The applied position is committed first, the data it stands for afterwards.
+    /// The applied position is committed before the data it covers.
     AppliedAheadOfData,
-    /// A start replays one entry too many: the applied position is read one too low.
+    /// On startup the applied position is read one too low, so an entry is applied twice.
     AppliedTwice,
     /// The log is truncated up to the applied state instead of the flushed state.
     TruncatedPastFlushed,
     /// The watermark is saved at the durable index instead of the committed one.
     WatermarkUncommitted,
-    /// A client is answered by index, whatever the term of the entry that committed there.
+    /// Proposals are matched to committed entries by index, ignoring the term.
     ReplyByIndex,
-    /// A client is answered when its entry is durable on the leader.
+    /// A write is acknowledged once it is durable on the leader.
     ReplyBeforeCommit,
-    /// A node that believes to lead answers linearizable reads without asking anyone.
+    /// A node that believes it is the leader serves linearizable reads without confirming that.
     ReadWithoutRound,
-    /// A read is answered when its round is confirmed, not when the index is applied.
+    /// A read is served when its read index is confirmed, before that index is applied.
     ReadBeforeApplied,
-    /// A session read is answered at once, whatever the session has seen.
+    /// A session read is served at once, regardless of the session's revision.
     SessionNotWaited,
-    /// Proposals carry the wall clock as it is, though the log has seen later stamps.
+    /// Proposals use the raw wall clock even if the log has later timestamps.
     StampNotRaised,
-    /// A truncated log forgets the newest time stamp.
+    /// Log truncation loses the latest timestamp.
     StampNotKept,
-    /// A change of membership is not stored with the state.
+    /// A membership change is not stored with the state.
     MembershipNotStored,
-    /// A node whose disk was replaced takes part under its old id.
+    /// A node whose disk was replaced rejoins under its old id.
     WipedAdmitted,
-    /// Nobody says how sending a snapshot ended, and no clock gives it up.
+    /// The outcome of a snapshot transfer is never reported, and it never times out.
     SnapshotNotReported,
-    /// The state machine keeps in memory what a snapshot has replaced.
+    /// The state machine keeps its in-memory state after a snapshot install.
     MachineNotRestored,
     /// A snapshot is reported installed before it is.
     InstallReportedEarly,
-    /// A lease is renewed without proof that the node still leads.
+    /// A lease is renewed without confirming leadership.
     RenewalUnproven,
-    /// A renewal is answered while the state still says that little is left of the lease.
+    /// A renewal is acknowledged before the lease's checkpoint is cleared.
     RenewalUncleared,
-    /// A leader takes no writes while a member is silent.
-    EverybodyNeeded,
+    /// A leader accepts no writes while any member is unresponsive.
+    AllMembersRequired,
 }
 
 impl Mutant {
-    /// All of them.
+    /// All mutants.
     pub const ALL: [Mutant; 23] = [
         Mutant::VoteNotSynced,
         Mutant::LazySync,
@@ -77,6 +77,6 @@ impl Mutant {
         Mutant::InstallReportedEarly,
         Mutant::RenewalUnproven,
         Mutant::RenewalUncleared,
-        Mutant::EverybodyNeeded,
+        Mutant::AllMembersRequired,
     ];
 }

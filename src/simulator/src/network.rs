@@ -1,15 +1,15 @@
-//! The links between nodes: how long a message takes, whether it arrives, and how often. It keeps no
-//! order: a transport that does is a special case.
+//! The simulated network: delay, loss and duplication per link. It does not preserve order; an ordered transport is a
+//! special case.
 
 use crate::counters::{Count, Counters};
 use crate::options::NetworkOptions;
 use crate::queue::Micros;
-use crate::rng::Dice;
+use crate::rng::Rng;
 
-/// Lost messages that their sender learns of, in a thousand.
+/// Per mille of lost messages that are reported to their sender.
 const NOTICED_PER_MILLE: u64 = 300;
 
-/// Why a link loses everything.
+/// The kind of partition that cuts a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cut {
     BothWays,
@@ -22,7 +22,7 @@ enum Cut {
 struct Link {
     cut: Option<Cut>,
     clogged_until: Micros,
-    /// Latest arrival so far; an earlier one overtakes.
+    /// Latest arrival so far, used to count reordering.
     latest: Micros,
 }
 
@@ -30,22 +30,22 @@ struct Link {
 #[derive(Debug)]
 pub(crate) struct Network {
     options: NetworkOptions,
-    dice: Dice,
+    rng: Rng,
     links: Vec<Vec<Link>>,
     healed: bool,
 }
 
 impl Network {
-    pub(crate) fn new(options: NetworkOptions, nodes: usize, dice: Dice) -> Self {
+    pub(crate) fn new(options: NetworkOptions, nodes: usize, rng: Rng) -> Self {
         Network {
             options,
-            dice,
+            rng,
             links: vec![vec![Link::default(); nodes]; nodes],
             healed: false,
         }
     }
 
-    /// When a message sent now arrives: never, once, or twice.
+    /// The arrival times of a message sent now: none, one or two.
     pub(crate) fn send(
         &mut self,
         (from, to): (usize, usize),
@@ -61,16 +61,16 @@ impl Network {
             });
             return [None, None];
         }
-        let (dice, options) = (&mut self.dice, &self.options);
-        if !self.healed && dice.chance(options.lost_per_mille) {
+        let (rng, options) = (&mut self.rng, &self.options);
+        if !self.healed && rng.chance(options.lost_per_mille) {
             counters.add(Count::Lost);
             return [None, None];
         }
         let mut arrive = || {
-            let mut at = now + options.delay_min + dice.around(options.delay_mean);
-            if !self.healed && dice.chance(options.slow_per_mille) {
+            let mut at = now + options.delay_min + rng.exponential(options.delay_mean);
+            if !self.healed && rng.chance(options.slow_per_mille) {
                 counters.add(Count::Delayed);
-                at += dice.around(options.slow_mean);
+                at += rng.exponential(options.slow_mean);
             }
             if at < link.clogged_until {
                 counters.add(Count::Clogged);
@@ -83,29 +83,30 @@ impl Network {
             Some(at)
         };
         let first = arrive();
-        if !self.healed && self.dice.chance(self.options.doubled_per_mille) {
+        if !self.healed && self.rng.chance(self.options.duplicated_per_mille) {
             counters.add(Count::Duplicated);
-            let again = now + self.options.delay_min + self.dice.around(self.options.delay_mean);
+            let again =
+                now + self.options.delay_min + self.rng.exponential(self.options.delay_mean);
             return [first, Some(again)];
         }
         [first, None]
     }
 
-    /// Splits the nodes, in one of three ways; `leader` is the one worth cutting off.
+    /// Partitions the nodes by isolating a random node, isolating `leader`, or splitting at random.
     pub(crate) fn partition(&mut self, leader: Option<usize>) {
-        self.mend();
+        self.end_partition();
         let nodes = self.links.len();
-        let side: Vec<bool> = match self.dice.below(3) {
-            // One alone.
+        let side: Vec<bool> = match self.rng.below(3) {
+            // Isolate one node.
             0 => {
-                let alone = self.dice.below(nodes as u64);
+                let alone = self.rng.below(nodes as u64);
                 (0..nodes as u64).map(|node| node == alone).collect()
             }
             1 if leader.is_some() => (0..nodes).map(|node| Some(node) == leader).collect(),
-            _ => (0..nodes).map(|_| self.dice.chance(500)).collect(),
+            _ => (0..nodes).map(|_| self.rng.chance(500)).collect(),
         };
-        let bridge = usize::try_from(self.dice.below(nodes as u64)).unwrap_or(0);
-        let mode = self.dice.below(4);
+        let bridge = usize::try_from(self.rng.below(nodes as u64)).unwrap_or(0);
+        let mode = self.rng.below(4);
         for from in 0..nodes {
             for to in 0..nodes {
                 let across = side[from] != side[to];
@@ -120,29 +121,29 @@ impl Network {
     }
 
     /// Ends the partition.
-    pub(crate) fn mend(&mut self) {
+    pub(crate) fn end_partition(&mut self) {
         for link in self.links.iter_mut().flatten() {
             link.cut = None;
         }
     }
 
-    /// Holds back what one link carries until then.
+    /// Holds back all messages on a random link until `until`.
     pub(crate) fn clog(&mut self, until: Micros) {
         let nodes = self.links.len() as u64;
-        let from = usize::try_from(self.dice.below(nodes)).unwrap_or(0);
-        let to = usize::try_from(self.dice.below(nodes)).unwrap_or(0);
+        let from = usize::try_from(self.rng.below(nodes)).unwrap_or(0);
+        let to = usize::try_from(self.rng.below(nodes)).unwrap_or(0);
         self.links[from][to].clogged_until = until;
     }
 
-    /// Whether somebody notices that a message was lost, as a transport does whose connection breaks.
+    /// Whether a loss is reported to the sender, as when a connection breaks.
     pub(crate) fn is_noticed(&mut self) -> bool {
-        self.dice.chance(NOTICED_PER_MILLE)
+        self.rng.chance(NOTICED_PER_MILLE)
     }
 
-    /// From now on every message arrives once.
+    /// Ends all network faults. From now on every message arrives exactly once.
     pub(crate) fn heal(&mut self) {
         self.healed = true;
-        self.mend();
+        self.end_partition();
         for link in self.links.iter_mut().flatten() {
             link.clogged_until = 0;
         }

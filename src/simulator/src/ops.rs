@@ -1,4 +1,4 @@
-//! The requests of all clients, from invocation to answer.
+//! The requests of all clients, from invocation to response.
 
 use crate::queue::Micros;
 use crate::workload::Request;
@@ -9,57 +9,57 @@ use placement_center::lease::Life;
 use placement_center::machine::Reply;
 use protocol::etcdserverpb::RangeResponse;
 
-/// Names one request.
+/// Identifies a request.
 pub(crate) type OpId = usize;
 
-/// What a client is told.
+/// The result that a client receives.
 #[derive(Clone, Debug)]
-pub(crate) enum Answer {
+pub(crate) enum OpResult {
     /// A write was applied as the command at `slot` of the entry at `position`.
     Written {
         position: Position,
         slot: usize,
         reply: Reply,
     },
-    /// A read, of the state after entry `applied`.
+    /// A read of the state after entry `applied`.
     Read {
         applied: u64,
         response: Result<RangeResponse, Refusal>,
     },
-    /// A lease was renewed, or is over.
+    /// The lease's lifetime after a renewal, or that it has ended.
     Renewed(Life),
     /// It had no effect and never will.
     NotApplied,
-    /// It may have had an effect, or may have it later.
+    /// It may have taken effect, or may still do so.
     Unknown,
 }
 
-/// Who makes a request.
+/// The origin of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Asker {
+pub(crate) enum Requester {
     Client(usize),
-    /// Whoever holds a lease.
+    /// A lease owner.
     Owner(usize),
     /// A process that coordinates with others.
     Peer(usize),
-    /// A node, of its own group.
+    /// A node's own proposal or barrier.
     Node(Run),
 }
 
 /// One request.
 #[derive(Debug)]
 pub(crate) struct Op {
-    pub(crate) asker: Asker,
+    pub(crate) requester: Requester,
     pub(crate) request: Request,
-    /// The newest entry any client knew of when it was invoked; it must take effect behind it.
+    /// The highest log index that any client had observed at invocation. The request must take effect after it.
     pub(crate) floor: u64,
-    /// What the client's session had seen.
+    /// The latest revision that the client's session had seen.
     pub(crate) seen: i64,
     pub(crate) invoked: Micros,
     /// Nodes it was sent to so far.
     pub(crate) attempts: u32,
-    /// The client has its answer, or gave up.
+    /// The client received a result or timed out.
     pub(crate) done: bool,
-    /// A node told the client that it was not applied.
+    /// A node reported it as not applied.
     pub(crate) refused: bool,
 }

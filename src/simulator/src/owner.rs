@@ -1,40 +1,40 @@
-//! Whoever holds a lease: has it granted, attaches keys, renews it for a while, then gives it up with a word or
-//! without. What it was told of its lease it believes until the time is over, counted from when it asked.
+//! A lease owner: obtains a lease, attaches keys, renews it for a while, then revokes or abandons it. It relies on each
+//! promised TTL, counted from when it sent the request.
 
 use crate::model::Change;
-use crate::ops::Answer;
+use crate::ops::OpResult;
 use crate::queue::{MILLI, Micros};
-use crate::rng::Dice;
+use crate::rng::Rng;
 use crate::workload::{Request, key};
 use placement_center::lease::Life;
 use placement_center::machine::Reply;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 
-/// Milliseconds that leases take to pass in one of the simulation: what a lease goes through takes minutes, and a run
-/// has one.
+/// Lease time runs this many times faster than simulated time, because a lease's life takes minutes and a run lasts
+/// one.
 pub(crate) const LEASE_SPEED: u64 = 40;
-/// Seconds of leases: shorter than an election, longer, and so long that what is left of them is written down.
-const LENGTHS: [i64; 3] = [20, 60, 240];
-/// Leases that one owner may come to have.
+/// TTLs in seconds: shorter than an election, longer than one, and long enough to be checkpointed.
+const TTLS: [i64; 3] = [20, 60, 240];
+/// Size of each owner's range of lease ids.
 const LEASES_MAX: i64 = 1 << 20;
 
-/// An owner of one lease after the other, with one request at a time.
+/// A client that holds one lease at a time and makes one request at a time.
 #[derive(Debug)]
 pub(crate) struct Owner {
-    dice: Dice,
+    rng: Rng,
     keys: u64,
     number: i64,
     leases: i64,
-    held: Option<Held>,
+    held: Option<HeldLease>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Held {
+struct HeldLease {
     id: i64,
     seconds: i64,
 }
 
-/// What an owner may count on: its lease lives for so long from when it asked.
+/// A guarantee that the lease lasts this long from the time of the request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Promise {
     pub(crate) lease: i64,
@@ -42,9 +42,9 @@ pub(crate) struct Promise {
 }
 
 impl Owner {
-    pub(crate) fn new(number: usize, keys: u64, dice: Dice) -> Owner {
+    pub(crate) fn new(number: usize, keys: u64, rng: Rng) -> Owner {
         Owner {
-            dice,
+            rng,
             keys,
             number: i64::try_from(number).unwrap_or(0),
             leases: 0,
@@ -52,27 +52,27 @@ impl Owner {
         }
     }
 
-    pub(crate) fn dice(&mut self) -> &mut Dice {
-        &mut self.dice
+    pub(crate) fn rng(&mut self) -> &mut Rng {
+        &mut self.rng
     }
 
-    /// The lease that it keeps alive.
+    /// The lease that it is keeping alive.
     pub(crate) fn lease(&self) -> Option<i64> {
         self.held.map(|held| held.id)
     }
 
-    /// The next request; `unique` is part of what it writes.
+    /// The next request. `unique` makes its written value distinct.
     pub(crate) fn request(&mut self, unique: u64) -> Request {
-        let Some(Held { id, .. }) = self.held else {
+        let Some(HeldLease { id, .. }) = self.held else {
             self.leases += 1;
             return Request::Write(Change::Grant(LeaseGrantRequest {
-                ttl: *self.dice.pick(&LENGTHS),
+                ttl: *self.rng.pick(&TTLS),
                 id: self.number * LEASES_MAX + self.leases,
             }));
         };
-        match self.dice.below(100) {
+        match self.rng.below(100) {
             0..=24 => Request::Write(Change::Put(PutRequest {
-                key: key(self.dice.below(self.keys)),
+                key: key(self.rng.below(self.keys)),
                 value: format!("value {unique}").into(),
                 lease: id,
                 ..PutRequest::default()
@@ -85,21 +85,21 @@ impl Owner {
         }
     }
 
-    /// Learns from an answer, and whether it was promised something.
-    pub(crate) fn learn(&mut self, request: &Request, answer: &Answer) -> Option<Promise> {
-        match (request, answer) {
+    /// Handles a result and returns the guarantee it gives, if any.
+    pub(crate) fn learn(&mut self, request: &Request, result: &OpResult) -> Option<Promise> {
+        match (request, result) {
             (
                 _,
-                Answer::Written {
+                OpResult::Written {
                     reply: Reply::LeaseGrant(Ok(granted)),
                     ..
                 },
             ) => {
                 let (id, seconds) = (granted.id, granted.ttl);
-                self.held = Some(Held { id, seconds });
+                self.held = Some(HeldLease { id, seconds });
             }
-            (Request::Renew(_), Answer::Renewed(Life::Live { .. })) => {}
-            (Request::Renew(_), Answer::Renewed(_)) => self.held = None,
+            (Request::Renew(_), OpResult::Renewed(Life::Live { .. })) => {}
+            (Request::Renew(_), OpResult::Renewed(_)) => self.held = None,
             _ => return None,
         }
         let held = self.held?;
@@ -109,21 +109,21 @@ impl Owner {
         })
     }
 
-    /// When it asks again: mostly in time for its lease, sometimes late, and now and then it forgets it.
+    /// Delay until the next request: usually within the TTL, sometimes too late. Occasionally abandons the lease.
     pub(crate) fn pause(&mut self) -> Micros {
         let Some(held) = self.held else {
-            return self.dice.around(500 * MILLI);
+            return self.rng.exponential(500 * MILLI);
         };
-        if self.dice.chance(60) {
+        if self.rng.chance(60) {
             self.held = None;
-            return self.dice.around(500 * MILLI);
+            return self.rng.exponential(500 * MILLI);
         }
         let third = lasts(held.seconds) / 3;
-        third + self.dice.below(2 * third)
+        third + self.rng.below(2 * third)
     }
 }
 
-/// How long that many seconds of a lease take here.
+/// Converts lease seconds to simulated time.
 fn lasts(seconds: i64) -> Micros {
     seconds.unsigned_abs() * 1000 * MILLI / LEASE_SPEED
 }

@@ -1,9 +1,9 @@
-//! A process that coordinates with others: takes names and locks, joins groups, offers a service, counts, gathers, runs
-//! as a broker, tells all brokers something. It shares its lease with whoever keeps it alive.
+//! A coordinating process: acquires names and locks, joins groups and services, uses counters and barriers, runs as a
+//! broker and sends broadcasts. It uses a lease that an owner keeps alive.
 
 use crate::model::{CLUSTER, Change};
-use crate::ops::Answer;
-use crate::rng::Dice;
+use crate::ops::OpResult;
+use crate::rng::Rng;
 use crate::workload::Request;
 use placement_center::machine::Reply;
 use registry::entity::*;
@@ -12,7 +12,7 @@ use scheduler::Session;
 use scheduler::entity::{Caps, Labels, Liveness, NodeKey};
 use std::collections::BTreeMap;
 
-/// What the center does to find out about instances.
+/// The health check configured for service instances.
 pub(crate) const CHECK: Check = Check {
     probe: Probe::Tcp,
     interval: 2_000,
@@ -24,34 +24,34 @@ pub(crate) const CHECK: Check = Check {
 /// One process, with one request at a time.
 #[derive(Debug)]
 pub(crate) struct Peer {
-    pub(crate) dice: Dice,
+    pub(crate) rng: Rng,
     number: u32,
-    /// Bids for claims so far. Each is made as another holder: what is left of an earlier one is not taken for it.
+    /// Number of bids so far. Each uses a new holder id, so leftovers of an earlier bid are not mistaken for it.
     bids: u64,
-    claim: Option<Wanted>,
-    /// Its registration as a broker, and whether it serves.
+    claim: Option<ClaimAttempt>,
+    /// Its broker session, and whether it is serving.
     broker: Option<(Session, bool)>,
-    /// The one before. A part of the process that hung for long may still go by it.
+    /// Its previous session, which a long-stalled part of the process may still use.
     earlier: Option<Session>,
-    /// The newest broadcast that it knows of.
+    /// The latest broadcast that it knows of.
     broadcast: u64,
 }
 
-/// A claim that it wants or has.
+/// A claim that it wants or holds.
 #[derive(Clone, Debug)]
-struct Wanted {
+struct ClaimAttempt {
     purpose: Purpose,
     holder: Holder,
-    /// It has begun to give it back, and does so until it is told that it has.
+    /// It has started to release the claim, and retries until that is acknowledged.
     is_leaving: bool,
 }
 
 const NAME: &str = "a";
 
 impl Peer {
-    pub(crate) fn new(number: usize, dice: Dice) -> Peer {
+    pub(crate) fn new(number: usize, rng: Rng) -> Peer {
         Peer {
-            dice,
+            rng,
             number: u32::try_from(number).unwrap_or(0) + 1,
             bids: 0,
             claim: None,
@@ -61,10 +61,10 @@ impl Peer {
         }
     }
 
-    /// The next request, under a lease if there is one.
+    /// The next request, owned by `lease` if there is one.
     pub(crate) fn request(&mut self, lease: Option<i64>) -> Request {
         let of_broker = |session: Session| Owner::Node(session.node.node, session.epoch);
-        let hung = self.earlier.filter(|_| self.dice.chance(50));
+        let hung = self.earlier.filter(|_| self.rng.chance(50));
         let broker = self.broker.filter(|(_, serves)| *serves);
         let broker = broker.map(|(session, _)| of_broker(session));
         let owner = hung.map(of_broker).or(lease.map(Owner::Lease)).or(broker);
@@ -78,7 +78,7 @@ impl Peer {
         {
             self.claim = None;
         }
-        let command = match self.dice.below(100) {
+        let command = match self.rng.below(100) {
             0..=44 => self.claim_step(owner),
             45..=62 => self.member_step(owner),
             63..=66 => Command::SetService {
@@ -97,7 +97,7 @@ impl Peer {
                 cluster: CLUSTER,
                 subject: "news".to_owned(),
                 payload: String::new(),
-                patience: self.dice.between(500, 20_000),
+                patience: self.rng.between(500, 20_000),
             },
             83..=90 => match self.broker {
                 Some((session, _)) => Command::Acknowledge {
@@ -123,8 +123,8 @@ impl Peer {
                 Purpose::Name,
                 Purpose::Election,
             ];
-            self.claim = Some(Wanted {
-                purpose: *self.dice.pick(&purposes),
+            self.claim = Some(ClaimAttempt {
+                purpose: *self.rng.pick(&purposes),
                 holder: Holder {
                     owner,
                     id: format!("{}/{}", self.number, self.bids),
@@ -135,7 +135,7 @@ impl Peer {
             });
         }
         let claim = self.claim.as_mut().expect("it was made if there was none");
-        claim.is_leaving |= self.dice.chance(250);
+        claim.is_leaving |= self.rng.chance(250);
         if claim.is_leaving {
             return Command::Release {
                 cluster: CLUSTER,
@@ -145,23 +145,23 @@ impl Peer {
                 token: None,
             };
         }
-        let hold = self.dice.between(100, 5_000);
+        let hold = self.rng.between(100, 5_000);
         Command::Acquire(Bid {
             cluster: CLUSTER,
             purpose: claim.purpose,
             name: NAME.to_owned(),
             holder: claim.holder.clone(),
-            // By the center's clock, which jumps here: nobody can count on it.
+            // Measured by the center's clock, which jumps in the simulation, so it guarantees nothing.
             hold: (claim.purpose == Purpose::Election).then_some(hold),
-            waits: self.dice.chance(700),
+            waits: self.rng.chance(700),
         })
     }
 
     /// Joins or leaves a group, a service or a barrier.
     fn member_step(&mut self, owner: Owner) -> Command {
-        let service = (*self.dice.pick(&["group", "served", "served", "barrier"])).to_owned();
+        let service = (*self.rng.pick(&["group", "served", "served", "barrier"])).to_owned();
         let id = self.number.to_string();
-        if self.dice.chance(200) {
+        if self.rng.chance(200) {
             return Command::Unregister {
                 cluster: CLUSTER,
                 service,
@@ -187,20 +187,20 @@ impl Peer {
         })
     }
 
-    /// Runs as a broker, until somebody fences it.
+    /// Takes the next step in a broker's life: register, serve, get fenced.
     fn broker_step(&mut self) -> Request {
         let node = NodeKey {
             cluster: CLUSTER,
             node: NodeId(self.number),
         };
         let command = match self.broker {
-            None if self.dice.chance(300) => scheduler::Command::CreateCluster {
+            None if self.rng.chance(300) => scheduler::Command::CreateCluster {
                 name: "one".to_owned(),
                 kind: "test".to_owned(),
             },
             None => scheduler::Command::RegisterNode(scheduler::Registration {
                 node,
-                incarnation: u128::from(self.dice.number()),
+                incarnation: u128::from(self.rng.next_u64()),
                 alias: String::new(),
                 addresses: Vec::new(),
                 labels: Labels::default(),
@@ -219,9 +219,9 @@ impl Peer {
         Request::Write(Change::Placement(command))
     }
 
-    /// Learns from an answer.
-    pub(crate) fn learn(&mut self, request: &Request, answer: &Answer) {
-        let Answer::Written { reply, .. } = answer else {
+    /// Updates its state from a result.
+    pub(crate) fn learn(&mut self, request: &Request, result: &OpResult) {
+        let OpResult::Written { reply, .. } = result else {
             return;
         };
         match (request, reply) {

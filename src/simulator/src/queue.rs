@@ -1,4 +1,4 @@
-//! The virtual clock: events in the order of their times, equal times in the order they were made.
+//! The event queue behind the virtual clock, ordered by time and then by insertion.
 
 use std::collections::BTreeMap;
 
@@ -10,24 +10,24 @@ pub const MILLI: Micros = 1_000;
 /// A second.
 pub const SECOND: Micros = 1_000_000;
 
-/// Events to come.
+/// Pending events.
 #[derive(Debug)]
 pub(crate) struct Queue<E> {
     events: BTreeMap<(Micros, u64), E>,
-    made: u64,
+    sequence: u64,
 }
 
 impl<E> Queue<E> {
     pub(crate) fn new() -> Self {
         Queue {
             events: BTreeMap::new(),
-            made: 0,
+            sequence: 0,
         }
     }
 
     pub(crate) fn push(&mut self, at: Micros, event: E) {
-        self.made += 1;
-        self.events.insert((at, self.made), event);
+        self.sequence += 1;
+        self.events.insert((at, self.sequence), event);
     }
 
     pub(crate) fn pop(&mut self) -> Option<(Micros, E)> {
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_come_by_time_then_by_birth() {
+    fn events_are_ordered_by_time_then_insertion() {
         let mut queue = Queue::new();
         queue.push(5, "c");
         queue.push(1, "a");

@@ -1,4 +1,4 @@
-//! Running one seed, and what comes out of it.
+//! Runs one seed and reports its outcome.
 
 use crate::check::Violation;
 use crate::counters::Counters;
@@ -11,18 +11,18 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 /// What to simulate.
 #[derive(Clone, Copy)]
 pub struct Plan {
-    /// Decides everything.
+    /// Determines the entire run.
     pub seed: u64,
-    /// Virtual length of the phase of faults.
+    /// Virtual duration of the fault phase.
     pub duration: Micros,
-    /// Keep the text of what happened.
+    /// Keep the trace as text.
     pub keep_text: bool,
-    /// A bug to plant in the driver.
+    /// A mutant to inject into the driver.
     pub mutant: Option<Mutant>,
 }
 
 impl Plan {
-    /// Sixty virtual seconds of faults, no planted bug.
+    /// Sixty virtual seconds of faults, without a mutant.
     pub fn new(seed: u64) -> Self {
         Plan {
             seed,
@@ -33,20 +33,20 @@ impl Plan {
     }
 }
 
-/// What came out.
+/// The outcome of a run.
 #[derive(Debug)]
 pub struct Outcome {
     /// The seed.
     pub seed: u64,
-    /// The first rule that broke. A panic of the product is one too.
+    /// The first invariant violation. A panic counts as one.
     pub violation: Option<Violation>,
-    /// What the run met.
+    /// Coverage counters.
     pub counters: Counters,
-    /// Hash over everything that happened.
+    /// Hash of the trace.
     pub trace_hash: u64,
-    /// The text of it, if it was kept.
+    /// The trace as text, if requested.
     pub trace: Option<String>,
-    /// Conditions of the seed, printed with a violation; `None` after a panic.
+    /// The seed's configuration, printed with a violation; `None` after a panic.
     pub options: Option<Options>,
     /// Virtual time at the end.
     pub elapsed: Micros,
@@ -88,6 +88,6 @@ pub fn simulate(plan: &Plan) -> Outcome {
 fn message(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied())
-        .unwrap_or("a panic without words")
+        .unwrap_or("panic without a message")
         .to_owned()
 }

@@ -1,17 +1,17 @@
-//! What happened, in order: always a hash over all of it, and the text on request. Two runs of one seed
-//! have the same trace, byte for byte.
+//! The ordered trace of a run: always hashed, and kept as text on request. Two runs of one seed produce identical
+//! traces.
 
 use crate::queue::Micros;
 use std::fmt::{Display, Write};
 use xxhash_rust::xxh3::Xxh3;
 
-/// Bytes that are hashed at once.
-const PIECE_BYTES: usize = 4096;
+/// Bytes buffered before hashing.
+const CHUNK_BYTES: usize = 4096;
 
-/// The record of one run.
+/// The trace of one run.
 pub(crate) struct Trace {
     hasher: Xxh3,
-    /// Not hashed yet: one long piece takes less time than many short ones.
+    /// Bytes not yet hashed. Hashing one large chunk is faster than many small ones.
     pending: Vec<u8>,
     text: Option<String>,
 }
@@ -20,19 +20,19 @@ impl Trace {
     pub(crate) fn new(keep_text: bool) -> Self {
         Trace {
             hasher: Xxh3::new(),
-            pending: Vec::with_capacity(2 * PIECE_BYTES),
+            pending: Vec::with_capacity(2 * CHUNK_BYTES),
             text: keep_text.then(String::new),
         }
     }
 
-    /// An event: its kind and the numbers that make it up.
+    /// Records an event. `kind` and `numbers` enter the hash.
     pub(crate) fn event(&mut self, now: Micros, kind: &'static str, numbers: &[u64]) {
         self.pending.extend_from_slice(&now.to_le_bytes());
         self.pending.extend_from_slice(kind.as_bytes());
         for number in numbers {
             self.pending.extend_from_slice(&number.to_le_bytes());
         }
-        if self.pending.len() >= PIECE_BYTES {
+        if self.pending.len() >= CHUNK_BYTES {
             self.hasher.update(&self.pending);
             self.pending.clear();
         }
@@ -42,7 +42,7 @@ impl Trace {
         }
     }
 
-    /// A remark for whoever reads the text; no part of the hash.
+    /// Adds a remark to the text only; it does not affect the hash.
     pub(crate) fn remark(&mut self, now: Micros, remark: impl Display) {
         if let Some(text) = &mut self.text {
             let _ = writeln!(text, "{now:>10}   {remark}");
@@ -64,7 +64,7 @@ impl Trace {
     }
 }
 
-/// A short name of some bytes.
+/// A 64-bit hash of `bytes`.
 pub(crate) fn digest(bytes: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64(bytes)
 }

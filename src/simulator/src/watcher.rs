@@ -1,46 +1,46 @@
-//! A client that watches: whatever becomes of its connection, it goes on where it stopped, at another member if need
-//! be, and writes down what it was told, as a whole and by each connection.
+//! A watch client. After losing its connection it resumes where it stopped, possibly on another member. It records what
+//! it receives, both per connection and overall.
 
-use crate::rng::Dice;
-use crate::watches::{Broken, Past, Told, Watched, Wish, changes, check};
+use crate::rng::Rng;
+use crate::watches::{Broken, Delivery, StoreHistory, WatchHistory, WatchOptions, changes, check};
 use crate::workload::key;
 use crate::world::Run;
 use placement_center::watch::{Cause, Keys, Notice, Refusal, Spec};
 
-/// Looks without news after which it tries another member.
+/// Idle polls after which it tries another member.
 const QUIET_MAX: u32 = 8;
 
-/// One watcher at a time, each on a connection of its own.
+/// A client with one watch at a time, each on its own connection.
 #[derive(Debug)]
 pub(crate) struct Watcher {
-    pub(crate) dice: Dice,
+    pub(crate) rng: Rng,
     keys: u64,
-    /// Counts connections; what arrives of an earlier one is not heard.
+    /// Connection counter. Notices from earlier connections are ignored.
     pub(crate) session: u64,
-    /// Who was asked last; `None` when the connection is known to have ended.
+    /// The run it last connected to; `None` once the connection is known to be closed.
     pub(crate) at: Option<Run>,
     pub(crate) watch_id: Option<i64>,
     wants_progress: bool,
-    /// Everything since the wish was made.
-    story: Watched,
-    /// Everything of this connection.
-    part: Watched,
-    /// The first revision that it has not seen; 0 before it knows where it begins.
+    /// Everything received since the watch was first started.
+    history: WatchHistory,
+    /// Everything received on this connection.
+    part: WatchHistory,
+    /// The first revision not yet seen; 0 until the start revision is known.
     next: i64,
-    /// Revision of the last header of this connection.
+    /// The last header revision on this connection.
     header: i64,
     quiet: u32,
 }
 
-/// What a notice was.
+/// The kind of a received notice. Its `Debug` output enters the trace hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Heard {
+pub(crate) enum NoticeKind {
     Created,
     Events(usize),
     Progress,
-    /// What it had yet to see is compacted.
+    /// Revisions it still needed were compacted.
     Compacted,
-    /// It ended because it asked for that.
+    /// The watch was cancelled at its own request.
     Canceled,
 }
 
@@ -49,106 +49,106 @@ fn broken(rule: &'static str, how: String) -> Broken {
 }
 
 impl Watcher {
-    pub(crate) fn new(keys: u64, dice: Dice) -> Watcher {
+    pub(crate) fn new(keys: u64, rng: Rng) -> Watcher {
         Watcher {
-            dice,
+            rng,
             keys,
             session: 0,
             at: None,
             watch_id: None,
             wants_progress: false,
-            story: Watched::default(),
-            part: Watched::default(),
+            history: WatchHistory::default(),
+            part: WatchHistory::default(),
             next: 0,
             header: 0,
             quiet: 0,
         }
     }
 
-    /// Draws new wishes, of a store that is at `revision`.
-    pub(crate) fn wish(&mut self, revision: i64) {
-        let dice = &mut self.dice;
-        let first = dice.below(self.keys);
-        let range_end = match dice.below(4) {
+    /// Draws new watch options for a store at `revision`.
+    pub(crate) fn draw_options(&mut self, revision: i64) {
+        let rng = &mut self.rng;
+        let first = rng.below(self.keys);
+        let range_end = match rng.below(4) {
             0 => Vec::new(),
-            1 => key(first + 1 + dice.below(self.keys)).to_vec(),
+            1 => key(first + 1 + rng.below(self.keys)).to_vec(),
             _ => vec![0],
         };
-        let start = match dice.below(10) {
+        let start = match rng.below(10) {
             0..=3 => 0,
-            4..=8 => (revision - i64::try_from(dice.below(60)).unwrap_or(0)).max(1),
-            _ => revision + i64::try_from(dice.below(20)).unwrap_or(0),
+            4..=8 => (revision - i64::try_from(rng.below(60)).unwrap_or(0)).max(1),
+            _ => revision + i64::try_from(rng.below(20)).unwrap_or(0),
         };
-        let wish = Wish {
+        let options = WatchOptions {
             key: key(first).to_vec(),
             range_end,
             start,
-            no_put: dice.chance(100),
-            no_delete: dice.chance(150),
-            previous: dice.chance(500),
+            no_put: rng.chance(100),
+            no_delete: rng.chance(150),
+            previous: rng.chance(500),
         };
-        self.wants_progress = dice.chance(300);
-        self.begin(wish);
+        self.wants_progress = rng.chance(300);
+        self.begin(options);
     }
 
-    fn begin(&mut self, wish: Wish) {
-        self.next = wish.start;
-        self.story = Watched {
-            wish,
-            told: Vec::new(),
+    fn begin(&mut self, options: WatchOptions) {
+        self.next = options.start;
+        self.history = WatchHistory {
+            options,
+            received: Vec::new(),
         };
     }
 
-    /// Whether it has yet to make its first wish.
+    /// Whether it has not drawn any watch options yet.
     pub(crate) fn is_new(&self) -> bool {
-        self.story.wish.key.is_empty()
+        self.history.options.key.is_empty()
     }
 
-    /// Whether anybody has told it anything since it made its wish.
-    pub(crate) fn has_heard(&self) -> bool {
-        !self.story.told.is_empty()
+    /// Whether it has received anything since the watch was first started.
+    pub(crate) fn has_received(&self) -> bool {
+        !self.history.received.is_empty()
     }
 
-    /// Begins a connection: what to ask for, from where it stopped.
+    /// Opens a connection and returns the watch to request, resuming where it stopped.
     pub(crate) fn connect(&mut self, to: Run) -> Result<Spec, Refusal> {
         (self.at, self.watch_id, self.header, self.quiet) = (Some(to), None, 0, 0);
         self.session += 1;
-        let wish = Wish {
+        let options = WatchOptions {
             start: self.next,
-            ..self.story.wish.clone()
+            ..self.history.options.clone()
         };
-        let keys = Keys::new(wish.key.clone().into(), wish.range_end.clone().into())?;
+        let keys = Keys::new(options.key.clone().into(), options.range_end.clone().into())?;
         let spec = Spec {
-            no_put: wish.no_put,
-            no_delete: wish.no_delete,
-            previous: wish.previous,
+            no_put: options.no_put,
+            no_delete: options.no_delete,
+            previous: options.previous,
             progress: self.wants_progress,
-            ..Spec::new(keys, wish.start)
+            ..Spec::new(keys, options.start)
         };
-        self.part = Watched {
-            wish,
-            told: Vec::new(),
+        self.part = WatchHistory {
+            options,
+            received: Vec::new(),
         };
         Ok(spec)
     }
 
-    /// Ends a connection; which rules it broke.
-    pub(crate) fn disconnect(&mut self, past: &Past) -> Vec<Broken> {
+    /// Closes the connection and returns the rules that were violated on it.
+    pub(crate) fn disconnect(&mut self, past: &StoreHistory) -> Vec<Broken> {
         self.at = None;
         self.session += 1;
         let part = std::mem::take(&mut self.part);
-        match part.wish.start {
-            // It never heard where it began.
+        match part.options.start {
+            // It never learned its start revision.
             0 => Vec::new(),
             _ => check(past, &part),
         }
     }
 
-    /// Which rules all that it was told has broken, whoever told it.
-    pub(crate) fn judge(&self, past: &Past) -> Vec<Broken> {
-        match self.story.wish.start {
+    /// Checks everything received, across all connections.
+    pub(crate) fn check_history(&self, past: &StoreHistory) -> Vec<Broken> {
+        match self.history.options.start {
             0 => Vec::new(),
-            _ => check(past, &self.story),
+            _ => check(past, &self.history),
         }
     }
 
@@ -157,34 +157,34 @@ impl Watcher {
         self.next > revision
     }
 
-    /// Whether it has heard nothing for long; asked at each of its looks.
-    pub(crate) fn is_bored(&mut self) -> bool {
+    /// Counts an idle poll and returns whether it has been idle too long.
+    pub(crate) fn is_idle_too_long(&mut self) -> bool {
         self.quiet += 1;
         self.quiet > QUIET_MAX
     }
 
-    /// Takes what it is told.
-    pub(crate) fn heed(&mut self, notice: &Notice) -> Result<Heard, Broken> {
+    /// Handles a notice.
+    pub(crate) fn handle_notice(&mut self, notice: &Notice) -> Result<NoticeKind, Broken> {
         let before = self.next;
-        let heard = self.read(notice);
-        // To hear again what it knows is no news: a member that was left behind says nothing else.
+        let kind = self.read(notice);
+        // Only progress resets the idle count, because a stale member keeps repeating the same revision.
         if self.next > before {
             self.quiet = 0;
         }
-        heard
+        kind
     }
 
-    fn read(&mut self, notice: &Notice) -> Result<Heard, Broken> {
+    fn read(&mut self, notice: &Notice) -> Result<NoticeKind, Broken> {
         match notice {
             Notice::Created { watch_id, revision } => {
                 self.watch_id = Some(*watch_id);
                 self.see_header(*revision)?;
                 if self.next == 0 {
                     self.next = revision + 1;
-                    self.story.wish.start = self.next;
-                    self.part.wish.start = self.next;
+                    self.history.options.start = self.next;
+                    self.part.options.start = self.next;
                 }
-                Ok(Heard::Created)
+                Ok(NoticeKind::Created)
             }
             Notice::Refused { refusal, .. } => {
                 Err(broken("a good watch is taken", refusal.to_string()))
@@ -197,29 +197,29 @@ impl Watcher {
                 };
                 self.next = self.next.max(last.revision + 1);
                 let count = events.len();
-                self.write_down(Told::Events(events));
-                Ok(Heard::Events(count))
+                self.record(Delivery::Events(events));
+                Ok(NoticeKind::Events(count))
             }
             Notice::Progress { revision, .. } => {
                 self.see_header(*revision)?;
                 self.next = self.next.max(revision + 1);
-                self.write_down(Told::Progress(*revision));
-                Ok(Heard::Progress)
+                self.record(Delivery::Progress(*revision));
+                Ok(NoticeKind::Progress)
             }
             Notice::Canceled { cause, .. } => match cause {
-                Cause::Asked { .. } => Ok(Heard::Canceled),
+                Cause::Asked { .. } => Ok(NoticeKind::Canceled),
                 Cause::Compacted { revision } => {
-                    self.write_down(Told::Compacted(*revision));
-                    Ok(Heard::Compacted)
+                    self.record(Delivery::Compacted(*revision));
+                    Ok(NoticeKind::Compacted)
                 }
                 Cause::Unreadable => Err(broken("the past can be read", format!("{cause:?}"))),
             },
         }
     }
 
-    fn write_down(&mut self, told: Told) {
-        self.story.told.push(told.clone());
-        self.part.told.push(told);
+    fn record(&mut self, received: Delivery) {
+        self.history.received.push(received.clone());
+        self.part.received.push(received);
     }
 
     fn see_header(&mut self, revision: i64) -> Result<(), Broken> {
@@ -231,12 +231,12 @@ impl Watcher {
         Ok(())
     }
 
-    /// Goes on at the lowest revision that is left, as clients do.
-    pub(crate) fn begin_behind(&mut self, compacted: i64) {
-        let wish = Wish {
+    /// Restarts at the lowest remaining revision, as real clients do.
+    pub(crate) fn restart_at(&mut self, compacted: i64) {
+        let options = WatchOptions {
             start: compacted,
-            ..self.story.wish.clone()
+            ..self.history.options.clone()
         };
-        self.begin(wish);
+        self.begin(options);
     }
 }

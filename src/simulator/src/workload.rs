@@ -1,8 +1,8 @@
-//! What clients ask: few keys, so that they meet; unique values, so that every write can be told from
-//! every other.
+//! The client workload. It uses few keys, so that requests conflict, and unique values, so that every write is
+//! distinguishable.
 
 use crate::model::Change;
-use crate::rng::Dice;
+use crate::rng::Rng;
 use bytes::Bytes;
 use placement_center::machine;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -10,7 +10,7 @@ use protocol::etcdserverpb::request_op::Request as Operation;
 use protocol::etcdserverpb::*;
 use std::collections::BTreeMap;
 
-/// How fresh a read must be.
+/// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Freshness {
     Linearizable,
@@ -24,9 +24,9 @@ pub(crate) enum Freshness {
 pub(crate) enum Request {
     Write(Change),
     Read(RangeRequest, Freshness),
-    /// Gives a lease its whole time again.
+    /// Renews a lease.
     Renew(i64),
-    /// A node that has come to lead waits until it knows everything committed before.
+    /// A new leader's read barrier, which completes once all earlier entries are applied.
     Barrier,
 }
 
@@ -50,12 +50,12 @@ impl Change {
     }
 }
 
-/// A client: one request at a time.
+/// A client that makes one request at a time.
 #[derive(Debug)]
 pub(crate) struct Client {
-    dice: Dice,
+    rng: Rng,
     keys: u64,
-    /// Highest revision it has been told of.
+    /// The highest revision it has seen.
     pub(crate) seen: i64,
     /// Modification revisions of keys as it last read them.
     known: BTreeMap<Bytes, i64>,
@@ -66,27 +66,27 @@ pub(crate) fn key(number: u64) -> Bytes {
 }
 
 impl Client {
-    pub(crate) fn new(keys: u64, dice: Dice) -> Self {
+    pub(crate) fn new(keys: u64, rng: Rng) -> Self {
         Client {
-            dice,
+            rng,
             keys,
             seen: 0,
             known: BTreeMap::new(),
         }
     }
 
-    pub(crate) fn dice(&mut self) -> &mut Dice {
-        &mut self.dice
+    pub(crate) fn rng(&mut self) -> &mut Rng {
+        &mut self.rng
     }
 
-    /// The next request; `unique` is part of every value it writes.
+    /// The next request. `unique` makes its written values distinct.
     pub(crate) fn request(&mut self, unique: u64) -> Request {
-        match self.dice.below(100) {
+        match self.rng.below(100) {
             0..=34 => Request::Write(self.put(unique)),
             35..=41 => Request::Write(self.delete()),
             42..=53 => Request::Write(self.txn(unique)),
             54 => Request::Write(Change::Compact(CompactionRequest {
-                revision: self.seen - i64::try_from(self.dice.below(20)).unwrap_or(0),
+                revision: self.seen - i64::try_from(self.rng.below(20)).unwrap_or(0),
                 physical: false,
             })),
             55..=79 => Request::Read(self.range(), Freshness::Linearizable),
@@ -95,7 +95,7 @@ impl Client {
         }
     }
 
-    /// A write or a read that must succeed once the faults are over.
+    /// A write or read that must succeed after the fault phase.
     pub(crate) fn probe(&mut self, unique: u64, writes: bool) -> Request {
         match writes {
             true => Request::Write(self.put(unique)),
@@ -104,14 +104,14 @@ impl Client {
     }
 
     fn key(&mut self) -> Bytes {
-        key(self.dice.below(self.keys))
+        key(self.rng.below(self.keys))
     }
 
     /// One key, or a range of keys.
     fn span(&mut self) -> (Bytes, Bytes) {
         let start = self.key();
-        let end = if self.dice.chance(300) {
-            key(self.dice.below(self.keys + 1))
+        let end = if self.rng.chance(300) {
+            key(self.rng.below(self.keys + 1))
         } else {
             Bytes::new()
         };
@@ -122,7 +122,7 @@ impl Client {
         Change::Put(PutRequest {
             key: self.key(),
             value: format!("value {unique}").into(),
-            prev_kv: self.dice.chance(300),
+            prev_kv: self.rng.chance(300),
             ..PutRequest::default()
         })
     }
@@ -132,11 +132,11 @@ impl Client {
         Change::Delete(DeleteRangeRequest {
             key,
             range_end,
-            prev_kv: self.dice.chance(300),
+            prev_kv: self.rng.chance(300),
         })
     }
 
-    /// Writes a key if it is what this client last saw, and reads it otherwise.
+    /// Compare-and-swap on the revision this client last saw; reads the key on failure.
     fn txn(&mut self, unique: u64) -> Change {
         let key = self.key();
         let known = self.known.get(&key).copied().unwrap_or(0);
@@ -163,7 +163,7 @@ impl Client {
             key,
             ..DeleteRangeRequest::default()
         }));
-        let success = if self.dice.chance(200) {
+        let success = if self.rng.chance(200) {
             vec![delete]
         } else {
             vec![put, read.clone()]
@@ -177,8 +177,8 @@ impl Client {
 
     fn range(&mut self) -> RangeRequest {
         let (key, range_end) = self.span();
-        let behind = i64::try_from(self.dice.below(30)).unwrap_or(0);
-        let revision = if self.dice.chance(150) {
+        let behind = i64::try_from(self.rng.below(30)).unwrap_or(0);
+        let revision = if self.rng.chance(150) {
             (self.seen - behind).max(0)
         } else {
             0
@@ -187,7 +187,7 @@ impl Client {
             key,
             range_end,
             revision,
-            limit: if self.dice.chance(200) { 2 } else { 0 },
+            limit: if self.rng.chance(200) { 2 } else { 0 },
             ..RangeRequest::default()
         }
     }
@@ -200,7 +200,7 @@ impl Client {
         }
     }
 
-    /// Learns from an answer.
+    /// Remembers the modification revisions in a response.
     pub(crate) fn learn(&mut self, response: &RangeResponse) {
         for kv in &response.kvs {
             self.known.insert(kv.key.clone(), kv.mod_revision);

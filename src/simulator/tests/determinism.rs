@@ -1,4 +1,4 @@
-//! One seed, one run: everything that happens is the same, byte for byte, however often it is run.
+//! A seed produces the same run, byte for byte, every time.
 
 use simulator::{Plan, SECOND, simulate};
 
@@ -6,7 +6,7 @@ use simulator::{Plan, SECOND, simulate};
 const SEEDS: u64 = 12;
 
 #[test]
-fn a_seed_run_twice_leaves_the_same_trace() {
+fn same_seed_gives_same_trace() {
     for seed in 0..SEEDS {
         let plan = Plan {
             duration: 10 * SECOND,
@@ -26,7 +26,7 @@ fn a_seed_run_twice_leaves_the_same_trace() {
 }
 
 #[test]
-fn the_text_of_a_trace_does_not_change_the_run() {
+fn keeping_trace_text_does_not_change_the_run() {
     let quiet = Plan {
         duration: 10 * SECOND,
         ..Plan::new(1)

@@ -1,7 +1,7 @@
-//! The black-box checker against histories whose verdict is known: small classics by hand, long ones made
-//! by a store that is linearizable or breaks the rule in a known way.
+//! Tests the linearizability checker on histories with a known result: small classic cases, and long ones generated
+//! from a store that is either linearizable or broken in a known way.
 
-use simulator::Dice;
+use simulator::Rng;
 use simulator::linear::{Answer, Call, Operation, Verdict, check};
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ fn operation(invoked: u64, returned: u64, call: Call, answer: Answer) -> Operati
     }
 }
 
-/// A read of `x`; an empty text is a missing key.
+/// A read of `x`. An empty string means the key is missing.
 fn read(invoked: u64, returned: u64, value: &str) -> Operation {
     let call = Call::Read { key: "x".into() };
     operation(invoked, returned, call, Answer::Value(text(value)))
@@ -47,7 +47,7 @@ fn swap(invoked: u64, returned: u64, (expected, value): (&str, &str), swapped: b
     operation(invoked, returned, call, Answer::Swapped(swapped))
 }
 
-/// An operation that never answered.
+/// An operation that never returned.
 fn lost(operation: Operation) -> Operation {
     Operation {
         returned: None,
@@ -77,12 +77,12 @@ fn is_linearizable(history: &[Operation]) -> bool {
     match check(history, STEPS_MAX) {
         Verdict::Linearizable => true,
         Verdict::Violation { .. } => false,
-        Verdict::Unknown => panic!("the search was cut off"),
+        Verdict::Unknown => panic!("the search exceeded its bound"),
     }
 }
 
 #[test]
-fn histories_that_are_linearizable() {
+fn linearizable_histories_pass() {
     let histories: [(&str, Vec<Operation>); 12] = [
         ("nothing happened", vec![]),
         ("a key that was never written", vec![read(1, 2, "")]),
@@ -149,16 +149,16 @@ fn histories_that_are_linearizable() {
 }
 
 #[test]
-fn histories_that_are_not() {
+fn non_linearizable_histories_fail() {
     let histories: [(&str, Vec<Operation>); 12] = [
-        ("a value nobody wrote", vec![read(1, 2, "a")]),
+        ("a value that was never written", vec![read(1, 2, "a")]),
         (
             "stale read",
             vec![write(1, 2, "a"), write(3, 4, "b"), read(5, 6, "a")],
         ),
         ("lost update", vec![write(1, 2, "a"), read(3, 4, "")]),
         (
-            "a read goes back behind another read",
+            "a read is older than an earlier read",
             vec![
                 write(1, 2, "a"),
                 write(3, 10, "b"),
@@ -184,7 +184,7 @@ fn histories_that_are_not() {
             ],
         ),
         (
-            "a refused write took effect",
+            "a rejected write took effect",
             vec![
                 Operation {
                     answer: Some(Answer::NotApplied),
@@ -229,26 +229,26 @@ fn histories_that_are_not() {
     }
 }
 
-/// A history of overlapping clients on a store that is one: each operation takes effect somewhere between
-/// its invocation and its answer. In order of invocation.
-fn honest(seed: u64, clients: u64, operations: u64, keys: u64) -> Vec<Operation> {
-    let mut dice = Dice::new(seed);
+/// A history of concurrent clients on a linearizable store, ordered by invocation. Each operation takes effect between
+/// its invocation and its response.
+fn linearizable_history(seed: u64, clients: u64, operations: u64, keys: u64) -> Vec<Operation> {
+    let mut rng = Rng::new(seed);
     let mut free: Vec<u64> = (0..clients).collect();
     let mut planned = Vec::new();
     for unique in 0..operations {
-        let client = dice.below(clients) as usize;
-        let invoked = free[client] + 1 + dice.below(20);
-        let effect = invoked + 1 + dice.below(20);
-        let returned = effect + 1 + dice.below(20);
+        let client = rng.below(clients) as usize;
+        let invoked = free[client] + 1 + rng.below(20);
+        let effect = invoked + 1 + rng.below(20);
+        let returned = effect + 1 + rng.below(20);
         free[client] = returned;
-        let key = format!("key {}", dice.below(keys));
+        let key = format!("key {}", rng.below(keys));
         let value = text(&format!("value {unique}"));
-        let call = match dice.below(10) {
+        let call = match rng.below(10) {
             0..=4 => Call::Read { key },
             5..=8 => Call::Write { key, value },
             _ => Call::Write { key, value: None },
         };
-        planned.push((effect, invoked, returned, call, dice.chance(30)));
+        planned.push((effect, invoked, returned, call, rng.chance(30)));
     }
     planned.sort_by_key(|(effect, ..)| *effect);
     let mut store: BTreeMap<String, String> = BTreeMap::new();
@@ -273,20 +273,19 @@ fn honest(seed: u64, clients: u64, operations: u64, keys: u64) -> Vec<Operation>
 }
 
 #[test]
-fn long_histories_of_an_honest_store_pass() {
+fn long_linearizable_histories_pass() {
     for (seed, clients, operations, keys) in [
         (1, 10, 64_000, 50),
         (2, 10, 6_400, 1),
         (3, 30, 5_000, 3),
         (4, 3, 20_000, 1),
     ] {
-        let history = honest(seed, clients, operations, keys);
+        let history = linearizable_history(seed, clients, operations, keys);
         assert!(is_linearizable(&history), "seed {seed}");
     }
 }
 
-/// Turns one read into one that sees a value overwritten for certain before it began; `None` if this read
-/// has no such value.
+/// Makes one read return a value that was certainly overwritten before it started; `None` if there is no such value.
 fn made_stale(history: &[Operation], at: usize) -> Option<Vec<Operation>> {
     let Call::Read { key } = &history[at].call else {
         return None;
@@ -300,7 +299,7 @@ fn made_stale(history: &[Operation], at: usize) -> Option<Vec<Operation>> {
             own && other.returned.is_some_and(|returned| returned < begins)
         })
         .collect();
-    // Written and then certainly overwritten by a write that began after it was answered.
+    // A value overwritten by a write that started after its own write returned.
     let (old, value) = certain.iter().find_map(|old| match &old.call {
         Call::Write {
             value: Some(value), ..
@@ -319,10 +318,10 @@ fn made_stale(history: &[Operation], at: usize) -> Option<Vec<Operation>> {
 }
 
 #[test]
-fn one_stale_read_in_a_long_history_is_found() {
+fn stale_read_in_long_history_is_detected() {
     let mut forged = 0;
     for seed in 0..20 {
-        let history = honest(100 + seed, 8, 2_000, 5);
+        let history = linearizable_history(100 + seed, 8, 2_000, 5);
         let stale = (1_000..2_000).find_map(|at| made_stale(&history, at));
         let Some(stale) = stale else { continue };
         forged += 1;
@@ -333,11 +332,11 @@ fn one_stale_read_in_a_long_history_is_found() {
 }
 
 #[test]
-fn one_swallowed_write_in_a_long_history_is_found() {
+fn visible_rejected_write_is_detected() {
     let mut forged = 0;
     for seed in 0..20 {
-        let mut history = honest(200 + seed, 8, 2_000, 5);
-        // A value that somebody saw, whose write is said to have been refused.
+        let mut history = linearizable_history(200 + seed, 8, 2_000, 5);
+        // Mark the write of an observed value as not applied.
         let seen: Vec<Option<String>> = history
             .iter()
             .filter_map(|operation| match &operation.answer {
@@ -359,13 +358,13 @@ fn one_swallowed_write_in_a_long_history_is_found() {
 }
 
 #[test]
-fn a_search_that_is_cut_off_says_so() {
-    let history = honest(5, 10, 1_000, 1);
+fn exhausted_search_returns_unknown() {
+    let history = linearizable_history(5, 10, 1_000, 1);
     assert_eq!(check(&history, 100), Verdict::Unknown);
 }
 
 #[test]
-fn a_violation_names_its_keys_and_operations() {
+fn violation_names_keys_and_operations() {
     let history = vec![write_to("y", 1, 2, "a"), write(3, 4, "b"), read(5, 6, "c")];
     let verdict = check(&history, STEPS_MAX);
     let (keys, unplaced) = (vec!["x".to_owned()], vec![2]);
@@ -373,8 +372,8 @@ fn a_violation_names_its_keys_and_operations() {
 }
 
 #[test]
-fn a_history_survives_a_file() {
-    let history = honest(6, 3, 100, 3);
+fn history_round_trips_through_json() {
+    let history = linearizable_history(6, 3, 100, 3);
     let text = serde_json::to_string(&history).unwrap();
     let read: Vec<Operation> = serde_json::from_str(&text).unwrap();
     assert_eq!(read, history);

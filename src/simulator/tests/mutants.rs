@@ -1,5 +1,5 @@
-//! Planted bugs: each must be found within its number of seeds. One that is not found shows a blind spot
-//! of the faults or of the checkers.
+//! Mutation tests: each mutant must be detected within a fixed number of seeds. A survivor reveals a gap in the faults
+//! or the checkers.
 
 use consensus::core::mutation::{self, Mutation};
 use placement_center::mutation::{self as product, Mutation as Bug};
@@ -9,27 +9,28 @@ use std::fmt::Debug;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// A third of the time of a seed went into the allocator of the system.
+/// The system allocator took a third of each seed's run time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Seeds within which each planted bug must show; most show within a hundred.
+/// Seeds within which each mutant must be detected; most are within a hundred.
 const SEEDS: u64 = 2_000;
 
-/// Bugs that are hunted for at once. One that is planted is planted on one thread.
+/// Mutants tested in parallel. A mutant is enabled per thread.
 const THREADS: usize = 2;
 
-/// Hunts for all of these bugs. `hunt` plants one, finds the first seed that shows it, and takes it out again.
+/// Checks that all `bugs` are detected. `detect` enables one, finds the first seed that exposes it, and disables it
+/// again.
 fn find_each<B: Copy + Debug + Send + Sync>(
     bugs: &[B],
-    hunt: impl Fn(B) -> Option<(u64, Violation)> + Sync,
+    detect: impl Fn(B) -> Option<(u64, Violation)> + Sync,
 ) {
     let (next, missed) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     let share = || {
         while let Some(bug) = bugs.get(next.fetch_add(1, Relaxed)) {
-            match hunt(*bug) {
+            match detect(*bug) {
                 Some((seed, violation)) => println!("{bug:?}: seed {seed}: {violation:.300}"),
-                None => missed.lock().expect("no hunter panics").push(*bug),
+                None => missed.lock().expect("no thread panics").push(*bug),
             }
         }
     };
@@ -38,12 +39,12 @@ fn find_each<B: Copy + Debug + Send + Sync>(
             scope.spawn(share);
         }
     });
-    let missed = missed.into_inner().expect("no hunter panics");
+    let missed = missed.into_inner().expect("no thread panics");
     assert!(missed.is_empty(), "not found: {missed:?}");
 }
 
-/// The first seed that breaks a rule.
-fn hunt(mutant: Option<Mutant>) -> Option<(u64, Violation)> {
+/// The first seed that violates an invariant.
+fn detect(mutant: Option<Mutant>) -> Option<(u64, Violation)> {
     (0..SEEDS).find_map(|seed| {
         let plan = Plan {
             mutant,
@@ -55,25 +56,25 @@ fn hunt(mutant: Option<Mutant>) -> Option<(u64, Violation)> {
 
 #[test]
 #[ignore = "takes minutes even when optimized: make test-long"]
-fn every_planted_bug_of_the_driver_is_found() {
-    find_each(&Mutant::ALL, |mutant| hunt(Some(mutant)));
+fn every_driver_mutant_is_detected() {
+    find_each(&Mutant::ALL, |mutant| detect(Some(mutant)));
 }
 
 #[test]
 #[ignore = "takes minutes even when optimized: make test-long"]
-fn every_planted_bug_of_the_core_is_found() {
+fn every_core_mutant_is_detected() {
     let mut bugs = Mutation::ALL.to_vec();
-    // Breaks no rule; see below.
+    // Violates no invariant; see the last test.
     bugs.retain(|bug| *bug != Mutation::ElectionTimeoutKept);
     find_each(&bugs, |bug| {
         mutation::plant(Some(bug));
-        let found = hunt(None);
+        let found = detect(None);
         mutation::plant(None);
         found
     });
 }
 
-/// The rules of watches, and for each a planted bug that breaks it.
+/// Each watch rule, with a mutant that violates it.
 const WATCHES: [(&str, Bug); 9] = [
     ("filter", Bug::KindForgotten),
     ("ordered", Bug::NewestFirst),
@@ -86,7 +87,7 @@ const WATCHES: [(&str, Bug); 9] = [
     ("created", Bug::AlwaysNew),
 ];
 
-/// Planted bugs of leases in the state machine and in the leader's reckoning.
+/// Lease mutants in the state machine and in the leader's deadline tracking.
 const LEASES: [Bug; 4] = [
     Bug::ExpiryOfAnyTerm,
     Bug::CheckpointOfAnyTerm,
@@ -94,12 +95,12 @@ const LEASES: [Bug; 4] = [
     Bug::CheckpointKept,
 ];
 
-/// The first seed of which this bug breaks a rule that `is_it`.
-fn hunt_product(bug: Bug, is_it: impl Fn(&Violation) -> bool) -> Option<(u64, Violation)> {
+/// The first seed in which this mutant causes a violation accepted by `matches`.
+fn detect_in_center(bug: Bug, matches: impl Fn(&Violation) -> bool) -> Option<(u64, Violation)> {
     product::plant(Some(bug));
     let found = (0..SEEDS).find_map(|seed| {
         let violation = simulate(&Plan::new(seed)).violation?;
-        is_it(&violation).then_some((seed, violation))
+        matches(&violation).then_some((seed, violation))
     });
     product::plant(None);
     found
@@ -107,24 +108,24 @@ fn hunt_product(bug: Bug, is_it: impl Fn(&Violation) -> bool) -> Option<(u64, Vi
 
 #[test]
 #[ignore = "takes minutes even when optimized: make test-long"]
-fn every_rule_of_watches_notices_its_planted_bug() {
+fn every_watch_rule_detects_its_mutant() {
     find_each(&WATCHES, |(rule, bug)| {
-        // A violation names every rule that the watcher saw broken.
+        // A violation lists every rule that the watcher found violated.
         let quoted = format!("{rule:?}");
-        hunt_product(bug, |violation| violation.detail.contains(&quoted))
+        detect_in_center(bug, |violation| violation.detail.contains(&quoted))
     });
 }
 
 #[test]
 #[ignore = "takes minutes even when optimized: make test-long"]
-fn every_planted_bug_of_leases_is_found() {
-    find_each(&LEASES, |bug| hunt_product(bug, |_| true));
+fn every_lease_mutant_is_detected() {
+    find_each(&LEASES, |bug| detect_in_center(bug, |_| true));
 }
 
-/// Planted bugs in what the center does with its registry.
+/// Mutants in the center's use of the registry.
 const REGISTRY: [Bug; 3] = [Bug::DeathUntold, Bug::HistoryKept, Bug::PartCounts];
 
-/// Planted bugs in the registry itself.
+/// Mutants in the registry itself.
 const FLAWS: [Flaw; 9] = [
     Flaw::StaleOwnerAccepted,
     Flaw::FencedOwnerAccepted,
@@ -139,24 +140,24 @@ const FLAWS: [Flaw; 9] = [
 
 #[test]
 #[ignore = "takes minutes even when optimized: make test-long"]
-fn every_planted_bug_of_the_registry_is_found() {
-    find_each(&REGISTRY, |bug| hunt_product(bug, |_| true));
+fn every_registry_mutant_is_detected() {
+    find_each(&REGISTRY, |bug| detect_in_center(bug, |_| true));
 }
 
 #[test]
 #[ignore = "takes minutes even when optimized: make test-long"]
-fn every_planted_bug_of_coordination_is_found() {
+fn every_coordination_mutant_is_detected() {
     find_each(&FLAWS, |flaw| {
         registry::plant(Some(flaw));
-        let found = hunt(None);
+        let found = detect(None);
         registry::plant(None);
         found
     });
 }
 
-/// Timeouts by chance break no rule; what they break is that a seed repeats itself.
+/// Unseeded election timeouts violate no invariant, but they break determinism.
 #[test]
-fn election_timeouts_by_chance_are_found_by_running_a_seed_twice() {
+fn unseeded_election_timeouts_break_determinism() {
     mutation::plant(Some(Mutation::ElectionTimeoutKept));
     let differs = (0..10).any(|seed| {
         let hash = || simulate(&Plan::new(seed)).trace_hash;

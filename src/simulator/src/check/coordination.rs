@@ -1,8 +1,8 @@
-//! The rules of coordination as processes see it: who believes to have a name or a lock is the only one, with a token
-//! greater than all before; nothing belongs to the dead; health changes at its thresholds, not sooner and not later.
+//! Coordination invariants as processes observe them: a name or lock has one holder, whose token exceeds all earlier
+//! ones; ended owners own nothing; health changes exactly at its thresholds.
 
 use super::Checker;
-use crate::model::place;
+use crate::model::cluster_key;
 use crate::queue::Micros;
 use placement_center::coordination::Published;
 use registry::entity::{Check, Health, Holder, Instance, Key, Owner, Place, Purpose};
@@ -10,24 +10,24 @@ use registry::health::successes_needed;
 use std::collections::{BTreeMap, BTreeSet};
 use storage::Applied;
 
-/// What processes believe, and what the checks of instances have seen.
+/// The claims that processes believe they hold, and the health check streaks.
 #[derive(Debug, Default)]
-pub(super) struct Beliefs {
-    holders: BTreeMap<Place, Vec<Belief>>,
-    /// Leases whose owner has begun to give them up.
-    given_up: BTreeSet<i64>,
+pub(super) struct RegistryObservations {
+    holders: BTreeMap<Place, Vec<HeldClaim>>,
+    /// Leases that their owner has started to revoke.
+    revoked: BTreeSet<i64>,
     streaks: BTreeMap<([u64; 3], Place), Streak>,
 }
 
 #[derive(Debug)]
-struct Belief {
+struct HeldClaim {
     holder: Holder,
     token: u64,
-    /// It has begun to give it back.
+    /// The holder has started to release it.
     is_over: bool,
 }
 
-/// Looks at one registration by one leader that came to the same, one after the other.
+/// Consecutive equal health check results for one registration under one leader.
 #[derive(Clone, Copy, Debug, Default)]
 struct Streak {
     epoch: u64,
@@ -35,30 +35,30 @@ struct Streak {
     length: u32,
 }
 
-/// What a look at an instance came to.
-pub(crate) struct Tried<'a> {
-    /// Node, run, and how often that has begun to look after instances.
-    pub(crate) reign: [u64; 3],
+/// The result of one health check.
+pub(crate) struct HealthCheckResult<'a> {
+    /// Node, boot number and controller generation.
+    pub(crate) generation: [u64; 3],
     pub(crate) place: &'a Place,
     pub(crate) check: &'a Check,
-    /// As the leader knew it.
+    /// The instance as the leader knew it.
     pub(crate) instance: &'a Instance,
     pub(crate) is_good: bool,
-    /// What the leader made of it: whether the instance is well, if that is news.
+    /// The health change that the leader derived, if any.
     pub(crate) found: Option<bool>,
 }
 
 impl Checker {
-    /// Whether whoever holds things by a lease may still count on it.
+    /// Whether the owner can still rely on its lease.
     fn is_promised(&self, owner: Owner, now: Micros) -> bool {
         let Owner::Lease(lease) = owner else {
             return false;
         };
-        now < self.promised_until(lease) && !self.beliefs.given_up.contains(&lease)
+        now < self.promised_until(lease) && !self.observations.revoked.contains(&lease)
     }
 
-    /// A process is told that it has a name or a lock.
-    pub(crate) fn believes(
+    /// Records that a process was granted a name or lock.
+    pub(crate) fn claim_granted(
         &mut self,
         (purpose, name): (Purpose, &str),
         (holder, token): (&Holder, u64),
@@ -67,8 +67,8 @@ impl Checker {
         if !self.is_promised(holder.owner, now) {
             return;
         }
-        let place = place(Key::Claim(purpose, name.to_owned()));
-        let mut known = self.beliefs.holders.remove(&place).unwrap_or_default();
+        let place = cluster_key(Key::Claim(purpose, name.to_owned()));
+        let mut known = self.observations.holders.remove(&place).unwrap_or_default();
         let others = known.iter().filter(|known| !known.holder.is(holder));
         let rival = others
             .clone()
@@ -76,7 +76,7 @@ impl Checker {
         let rival = rival.map(|rival| format!("{rival:?}"));
         let newest = others.map(|known| known.token).max().unwrap_or(0);
         known.retain(|known| !known.holder.is(holder) || known.is_over);
-        known.push(Belief {
+        known.push(HeldClaim {
             holder: holder.clone(),
             token,
             is_over: false,
@@ -84,33 +84,33 @@ impl Checker {
         self.require(rival.is_none(), "a claim has one holder at a time", || {
             format!("{holder:?} has {place:?} with token {token}, and so has {rival:?}")
         });
-        self.require(token > newest, "tokens of a claim rise", || {
+        self.require(token > newest, "claim tokens increase", || {
             format!("{holder:?} has {place:?} with token {token}, {newest} was given before")
         });
-        self.beliefs.holders.insert(place, known);
+        self.observations.holders.insert(place, known);
     }
 
-    /// A process is about to give something back.
-    pub(crate) fn lets_go(&mut self, purpose: Purpose, name: &str, holder: &Holder) {
-        let place = place(Key::Claim(purpose, name.to_owned()));
-        for belief in self.beliefs.holders.entry(place).or_default() {
+    /// Records that a process is about to release a claim.
+    pub(crate) fn claim_released(&mut self, purpose: Purpose, name: &str, holder: &Holder) {
+        let place = cluster_key(Key::Claim(purpose, name.to_owned()));
+        for belief in self.observations.holders.entry(place).or_default() {
             belief.is_over |= belief.holder.is(holder);
         }
     }
 
-    /// The owner of a lease is about to give it up, and with it everything.
-    pub(crate) fn gives_up(&mut self, lease: i64) {
-        self.beliefs.given_up.insert(lease);
+    /// Records that an owner is about to revoke its lease.
+    pub(crate) fn lease_revoked(&mut self, lease: i64) {
+        self.observations.revoked.insert(lease);
     }
 
-    /// A node has applied a batch: nothing in its registry belongs to an owner that has ended by then.
+    /// After a node applies a batch, checks that nothing in its registry belongs to an ended owner.
     pub(crate) fn coordinated(&mut self, node: usize, applied: Applied, published: &Published) {
         let known = &self.committed.model.coordination;
-        let looked = &mut self.nodes[node].looked;
+        let last_scan = &mut self.nodes[node].last_scan;
         let dead = published.read(|state| {
             let now = (state.revision(), applied.index);
             let is_same = |(revision, index)| revision == now.0 && !known.had_endings(index, now.1);
-            if looked.replace(now).is_some_and(is_same) {
+            if last_scan.replace(now).is_some_and(is_same) {
                 return None;
             }
             let mut entries = state.entries();
@@ -118,46 +118,46 @@ impl Checker {
             let dead = entries.find(|(_, entry)| entry.owners().iter().any(is_dead));
             dead.map(|(place, entry)| format!("{place:?}: {entry:?}"))
         });
-        self.require(dead.is_none(), "nothing belongs to the dead", || {
+        self.require(dead.is_none(), "ended owners own nothing", || {
             format!("node {} at {applied:?}: {dead:?}", node + 1)
         });
     }
 
-    /// A leader has looked at an instance.
-    pub(crate) fn tried(&mut self, tried: &Tried<'_>) {
-        let key = (tried.reign, tried.place.clone());
-        let streak = self.beliefs.streaks.entry(key).or_default();
-        let goes_on = (streak.epoch, streak.is_good) == (tried.instance.epoch, tried.is_good);
+    /// Checks the leader's reaction to a health check result.
+    pub(crate) fn health_checked(&mut self, result: &HealthCheckResult<'_>) {
+        let key = (result.generation, result.place.clone());
+        let streak = self.observations.streaks.entry(key).or_default();
+        let goes_on = (streak.epoch, streak.is_good) == (result.instance.epoch, result.is_good);
         *streak = Streak {
-            epoch: tried.instance.epoch,
-            is_good: tried.is_good,
+            epoch: result.instance.epoch,
+            is_good: result.is_good,
             length: if goes_on { streak.length + 1 } else { 1 },
         };
         let length = streak.length;
-        let (is_other, needed) = match tried.is_good {
+        let (is_other, needed) = match result.is_good {
             true => (
-                tried.instance.health != Health::Healthy,
-                successes_needed(tried.check, tried.instance),
+                result.instance.health != Health::Healthy,
+                successes_needed(result.check, result.instance),
             ),
             false => (
-                tried.instance.health != Health::Unhealthy,
-                u32::from(tried.check.unhealthy_after),
+                result.instance.health != Health::Unhealthy,
+                u32::from(result.check.unhealthy_after),
             ),
         };
-        let due = (is_other && length >= needed).then_some(tried.is_good);
-        let found = tried.found;
+        let due = (is_other && length >= needed).then_some(result.is_good);
+        let found = result.found;
         self.require(found == due, "health changes at its thresholds", || {
-            let instance = tried.instance;
-            format!("{length} of {needed} looks say {due:?}, the leader {found:?} of {instance:?}")
+            let instance = result.instance;
+            format!("{length} of {needed} checks imply {due:?}, the leader has {found:?} for {instance:?}")
         });
     }
 
-    /// The registry of a node is that of the log.
+    /// Checks a node's registry against the model.
     pub(crate) fn compare_registry(&mut self, id: u64, published: &Published) {
         let expected = self.committed.model.coordination.registry();
         let equal = published.read(|state| state == expected);
-        self.require(equal, "a registry is what the log made it", || {
-            format!("that of node {id} is not")
+        self.require(equal, "the registry matches the model", || {
+            format!("node {id} differs")
         });
     }
 }

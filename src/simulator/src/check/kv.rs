@@ -1,30 +1,30 @@
-//! The rules of the key-value store as clients see it: every answer is the one the committed log gives,
-//! nothing acknowledged is lost, reads are as fresh as they claim.
+//! Key-value invariants as clients observe them: every response matches the committed log, no acknowledged write is
+//! lost, and reads meet their consistency level.
 
 use super::Checker;
 use crate::model::{revision, same};
-use crate::ops::{Answer, Op, OpId};
+use crate::ops::{Op, OpId, OpResult};
 use crate::workload::Freshness;
 use consensus::core::Position;
 use placement_center::kv::Refusal;
 use placement_center::machine::Reply;
 use protocol::etcdserverpb::{RangeRequest, RangeResponse};
 
-/// A read that a node answered.
-pub(crate) struct Served<'a> {
+/// A read served by a node.
+pub(crate) struct ServedRead<'a> {
     pub(crate) op: OpId,
     pub(crate) node: u64,
     pub(crate) request: &'a RangeRequest,
     pub(crate) freshness: Freshness,
-    /// Index its round was confirmed at.
+    /// The confirmed read index.
     pub(crate) read_index: Option<u64>,
-    /// Position of the state that was read.
+    /// Applied index of the state that was read.
     pub(crate) applied: u64,
     pub(crate) response: &'a Result<RangeResponse, Refusal>,
 }
 
 impl Checker {
-    /// A node applied an entry.
+    /// Checks a node's replies for an applied entry against the model.
     pub(crate) fn applied(&mut self, id: u64, position: Position, replies: &[Reply]) {
         let expected = self.committed.get(position.index);
         let equal = expected.is_some_and(|entry| {
@@ -33,38 +33,42 @@ impl Checker {
         });
         if !equal {
             let expected = expected.map(|entry| format!("{:?}", entry.replies));
-            self.fail("every node answers as the model does", || {
+            self.fail("replies match the model", || {
                 format!("node {id} at {position:?}: {replies:?}, the model: {expected:?}")
             });
         }
     }
 
-    /// A node answered a read.
-    pub(crate) fn served(&mut self, served: &Served<'_>, op: &Op) {
-        let Served {
+    /// Checks a read served by a node.
+    pub(crate) fn served(&mut self, served: &ServedRead<'_>, op: &Op) {
+        let ServedRead {
             op: id, applied, ..
         } = *served;
         let expected = self.committed.model.range_after(applied, served.request);
         let node = served.node;
-        self.require(expected == *served.response, "a read sees the log", || {
-            format!(
-                "request {id} on node {node} at {applied}: {:?}, the model: {expected:?}",
-                served.response
-            )
-        });
+        self.require(
+            expected == *served.response,
+            "reads match the model",
+            || {
+                format!(
+                    "request {id} on node {node} at {applied}: {:?}, the model: {expected:?}",
+                    served.response
+                )
+            },
+        );
         if let Some(read_index) = served.read_index {
             self.require(applied >= read_index, "a read waits for its index", || {
-                format!("request {id} read {applied}, its round says {read_index}")
+                format!("request {id} read {applied}, its read index is {read_index}")
             });
         }
         if served.freshness == Freshness::Linearizable {
             let oldest = served.read_index.unwrap_or(applied).min(applied);
             self.require(
                 oldest >= op.floor,
-                "a linearizable read sees what was known",
+                "a linearizable read sees all completed operations",
                 || {
                     format!(
-                        "request {id} on node {node} read {oldest}, known was {}",
+                        "request {id} on node {node} read {oldest}, clients had seen {}",
                         op.floor
                     )
                 },
@@ -72,7 +76,7 @@ impl Checker {
         }
         if let (Freshness::Session, Ok(response)) = (served.freshness, served.response) {
             let shown = response.header.as_ref().map_or(0, |header| header.revision);
-            self.require(shown >= op.seen, "a session never goes back", || {
+            self.require(shown >= op.seen, "session reads are monotonic", || {
                 format!(
                     "request {id} on node {node} shows {shown} after {}",
                     op.seen
@@ -81,10 +85,10 @@ impl Checker {
         }
     }
 
-    /// A client has its answer.
-    pub(crate) fn answered(&mut self, id: OpId, op: &Op, answer: &Answer) {
-        match answer {
-            Answer::Written {
+    /// Checks the result that a client received.
+    pub(crate) fn answered(&mut self, id: OpId, op: &Op, result: &OpResult) {
+        match result {
+            OpResult::Written {
                 position,
                 slot,
                 reply,
@@ -103,23 +107,23 @@ impl Checker {
                 });
                 self.floor = self.floor.max(position.index);
             }
-            Answer::Read { applied, .. } => self.floor = self.floor.max(*applied),
-            Answer::NotApplied => {
+            OpResult::Read { applied, .. } => self.floor = self.floor.max(*applied),
+            OpResult::NotApplied => {
                 let applied = self.committed.ops.contains(&id);
-                self.require(!applied, "what was refused is not applied", || {
+                self.require(!applied, "a rejected request is not applied", || {
                     format!("request {id}")
                 });
             }
-            Answer::Renewed(_) | Answer::Unknown => {}
+            OpResult::Renewed(_) | OpResult::Unknown => {}
         }
     }
 }
 
-/// Revision a client learns from an answer.
-pub(crate) fn learnt(answer: &Answer) -> Option<i64> {
-    match answer {
-        Answer::Written { reply, .. } => revision(reply),
-        Answer::Read {
+/// The revision that a client learns from a result.
+pub(crate) fn observed_revision(result: &OpResult) -> Option<i64> {
+    match result {
+        OpResult::Written { reply, .. } => revision(reply),
+        OpResult::Read {
             response: Ok(response),
             ..
         } => response.header.as_ref().map(|header| header.revision),

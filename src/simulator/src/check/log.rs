@@ -1,7 +1,7 @@
-//! The committed log, as the first node to hand out each entry showed it: the witness against which every
-//! other node and every answer is checked.
+//! The committed log, as reported by the first node to commit each entry. It is the reference for checking all other
+//! nodes and all responses.
 
-use super::{Checker, Scene};
+use super::{CheckContext, Checker};
 use crate::counters::{Count, Counters};
 use crate::model::{Change, Model};
 use crate::ops::OpId;
@@ -31,7 +31,7 @@ pub(super) struct Proposed {
     ops: Vec<OpId>,
 }
 
-/// A membership, from the entry on that brought it.
+/// A membership, in effect from the entry that introduced it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Members {
     pub(super) index: u64,
@@ -41,24 +41,24 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    /// Index of the entry that brought it.
+    /// Index of the entry that introduced it.
     pub(crate) fn since(&self) -> u64 {
         self.index
     }
 
-    /// Whether it is a member of any kind.
+    /// Whether `id` is a voter, outgoing voter or learner.
     pub(crate) fn contains(&self, id: u64) -> bool {
         let voters = self.voters.iter().chain(&self.outgoing);
         voters.chain(&self.learners).any(|member| *member == id)
     }
 }
 
-/// The entries from 1 on.
+/// The committed entries, from index 1.
 pub(super) struct CommittedLog {
     entries: Vec<Entry>,
-    /// Never empty; the founding one first.
+    /// Never empty; starts with the initial membership.
     pub(super) members: Vec<Members>,
-    /// Where a change of membership was proposed.
+    /// Positions at which a membership change was proposed.
     pub(super) changes: BTreeSet<(u64, u64)>,
     pub(super) proposed: BTreeMap<(u64, u64), Proposed>,
     /// Requests that were committed.
@@ -68,16 +68,16 @@ pub(super) struct CommittedLog {
 }
 
 impl CommittedLog {
-    pub(super) fn new(founders: Vec<u64>) -> Self {
-        let founding = Members {
+    pub(super) fn new(initial_voters: Vec<u64>) -> Self {
+        let initial = Members {
             index: 0,
-            voters: founders,
+            voters: initial_voters,
             outgoing: Vec::new(),
             learners: Vec::new(),
         };
         CommittedLog {
             entries: Vec::new(),
-            members: vec![founding],
+            members: vec![initial],
             changes: BTreeSet::new(),
             proposed: BTreeMap::new(),
             ops: BTreeSet::new(),
@@ -109,32 +109,37 @@ impl CommittedLog {
 }
 
 impl Checker {
-    /// A leader appended the commands of these requests.
+    /// Records that a leader appended the commands of these requests.
     pub(crate) fn proposed(&mut self, position: Position, payload: &[u8], ops: &[OpId]) {
         let proposed = Proposed {
             digest: digest(payload),
             ops: ops.to_vec(),
         };
-        let place = (position.index, position.term);
-        let twice = self.committed.proposed.insert(place, proposed).is_some();
+        let key = (position.index, position.term);
+        let twice = self.committed.proposed.insert(key, proposed).is_some();
         self.require(!twice, "one entry at a position", || {
             format!("{position:?}")
         });
     }
 
-    /// An entry that nobody else can know of is gone, and its term with it: another may take its place.
-    pub(super) fn unproposed(&mut self, place: (u64, u64)) {
-        self.committed.proposed.remove(&place);
-        self.committed.changes.remove(&place);
+    /// Drops a proposal that was lost, with its term, before any other node saw it. The position may be reused.
+    pub(super) fn unproposed(&mut self, key: (u64, u64)) {
+        self.committed.proposed.remove(&key);
+        self.committed.changes.remove(&key);
     }
 
-    /// A node hands out a committed entry.
-    pub(crate) fn committed(&mut self, core: &Core, committed: &Committed, scene: &mut Scene<'_>) {
+    /// Checks an entry that a node reports as committed.
+    pub(crate) fn committed(
+        &mut self,
+        core: &Core,
+        committed: &Committed,
+        context: &mut CheckContext<'_>,
+    ) {
         let position = committed.position;
         let bytes = digest(&committed.payload);
         if let Some(entry) = self.committed.get(position.index) {
             let same = (entry.term, entry.digest) == (position.term, bytes);
-            self.require(same, "what is committed stays", || {
+            self.require(same, "committed entries never change", || {
                 format!("node {} has another entry at {position:?}", core.node_id())
             });
             self.check_members(core, committed);
@@ -147,50 +152,48 @@ impl Checker {
         if self.violation.is_some() {
             return;
         }
-        scene.counters.add(Count::Committed);
-        self.check_quorum(scene.node, core, position);
+        context.counters.add(Count::Committed);
+        self.check_quorum(context.node, core, position);
         self.check_stamp(committed);
-        self.note_members(committed, scene.counters);
-        self.replay(core, committed, scene);
+        self.note_members(committed, context.counters);
+        self.replay(core, committed, context);
     }
 
-    /// The newest membership.
+    /// The latest membership.
     pub(crate) fn members(&self) -> &Members {
         self.committed
             .members
             .last()
-            .expect("the founding membership is never removed")
+            .expect("the initial membership is never removed")
     }
 
-    /// Whether it is, or ever was, a member.
+    /// Whether `id` is or ever was a member.
     pub(crate) fn was_member(&self, id: u64) -> bool {
         let mut all = self.committed.members.iter();
         all.any(|members| members.contains(id))
     }
 
-    /// Whether a change of membership may yet take effect that was proposed.
+    /// Whether a proposed membership change may still take effect.
     pub(crate) fn may_change_members(&self) -> bool {
         let open = (self.committed.last() + 1, 0);
         self.committed.changes.range(open..).next().is_some()
     }
 
-    /// A leader appended a change of membership.
+    /// Records that a leader appended a membership change.
     pub(crate) fn proposed_change(&mut self, position: Position) {
-        let place = (position.index, position.term);
-        self.committed.changes.insert(place);
+        let key = (position.index, position.term);
+        self.committed.changes.insert(key);
     }
 
-    /// Learns of a change that takes effect with a new entry.
+    /// Records a membership change introduced by a newly committed entry.
     fn note_members(&mut self, committed: &Committed, counters: &mut Counters) {
         let position = committed.position;
-        let place = (position.index, position.term);
+        let key = (position.index, position.term);
         let CommittedKind::Membership { conf_state, .. } = &committed.kind else {
-            let swallowed = self.committed.changes.contains(&place);
-            self.require(
-                !swallowed,
-                "a change of membership is not swallowed",
-                || format!("{position:?}"),
-            );
+            let dropped = self.committed.changes.contains(&key);
+            self.require(!dropped, "a membership change is not dropped", || {
+                format!("{position:?}")
+            });
             return;
         };
         if conf_state.is_none() {
@@ -211,7 +214,7 @@ impl Checker {
             .filter(|id| old.learners.contains(id))
             .count();
         let all = [&old.voters, &old.outgoing, &old.learners];
-        let gone = all
+        let removed = all
             .into_iter()
             .flatten()
             .filter(|id| !new.contains(**id))
@@ -219,14 +222,14 @@ impl Checker {
         for (count, times) in [
             (Count::LearnersAdded, added),
             (Count::Promotions, promoted),
-            (Count::Removals, gone),
+            (Count::Removals, removed),
         ] {
             (0..times).for_each(|_| counters.add(count));
         }
         self.committed.members.push(new);
     }
 
-    /// A change takes effect alike on every node.
+    /// Checks that a membership change has the same effect on every node.
     fn check_members(&mut self, core: &Core, committed: &Committed) {
         let index = committed.position.index;
         let expected = self
@@ -239,7 +242,7 @@ impl Checker {
         let found = members_of(committed);
         if expected != found.as_ref() {
             let expected = expected.cloned();
-            self.fail("a change of membership is the same everywhere", || {
+            self.fail("membership changes agree across nodes", || {
                 format!("node {}: {found:?}, not {expected:?}", core.node_id())
             });
         }
@@ -249,14 +252,14 @@ impl Checker {
         if let Some(stamp) = payload::time_ms(&committed.payload) {
             let before = self.committed.stamp;
             self.committed.stamp = stamp;
-            self.require(stamp >= before, "stamps never decrease", || {
+            self.require(stamp >= before, "timestamps never decrease", || {
                 format!("{stamp} after {before} at {:?}", committed.position)
             });
         }
     }
 
     /// Replays a new entry through the model.
-    fn replay(&mut self, core: &Core, committed: &Committed, scene: &mut Scene<'_>) {
+    fn replay(&mut self, core: &Core, committed: &Committed, context: &mut CheckContext<'_>) {
         let position = committed.position;
         let bytes = digest(&committed.payload);
         let proposed = self
@@ -266,13 +269,15 @@ impl Checker {
         let ops = match proposed {
             Some(proposed) if proposed.digest == bytes => proposed.ops.clone(),
             Some(_) => {
-                self.fail("what is committed was proposed", || format!("{position:?}"));
+                self.fail("committed entries were proposed", || {
+                    format!("{position:?}")
+                });
                 return;
             }
             None => Vec::new(),
         };
         let invented = ops.is_empty() && payload::time_ms(&committed.payload).is_some();
-        self.require(!invented, "what is committed was proposed", || {
+        self.require(!invented, "committed entries were proposed", || {
             format!("{position:?}")
         });
         self.committed.ops.extend(&ops);
@@ -280,31 +285,36 @@ impl Checker {
         self.committed.model.begin_entry(stamp);
         let mut replies = Vec::new();
         for id in &ops {
-            let op = &scene.ops[*id];
+            let op = &context.ops[*id];
             if let Request::Write(change) = &op.request {
                 let reply = self.committed.model.apply(change, position);
                 if let Some(count) = counted(change, &reply) {
-                    scene.counters.add(count);
+                    context.counters.add(count);
                 }
                 replies.push(reply);
             }
-            self.require(!op.refused, "what was refused is not applied", || {
+            self.require(!op.refused, "a rejected request is not applied", || {
                 format!("request {id} at {position:?}")
             });
             self.require(
                 op.floor < position.index,
                 "a write takes effect after its invocation",
-                || format!("request {id} at {position:?}, known then {}", op.floor),
+                || {
+                    format!(
+                        "request {id} at {position:?}, clients had seen {}",
+                        op.floor
+                    )
+                },
             );
         }
         let ended = self.committed.model.leases.take_expired();
-        self.ended(&ended, scene.now);
-        (0..ended.len()).for_each(|_| scene.counters.add(Count::LeasesExpired));
+        self.ended(&ended, context.now);
+        (0..ended.len()).for_each(|_| context.counters.add(Count::LeasesExpired));
         for violation in self.committed.model.coordination.take_broken() {
-            self.fail("the registry keeps its rules", || format!("{violation:?}"));
+            self.fail("registry invariants hold", || format!("{violation:?}"));
         }
         for count in self.committed.model.coordination.take_counts() {
-            scene.counters.add(count);
+            context.counters.add(count);
         }
         self.committed.model.end_entry();
         let chain = self.committed.entries.last().map_or(0, |entry| entry.chain);
@@ -318,7 +328,7 @@ impl Checker {
         });
     }
 
-    /// A node committed a batch of its state.
+    /// Checks the position and chain hash of a batch that a node applied.
     pub(crate) fn batch(&mut self, id: u64, applied: Applied) {
         let expected = self.committed.get(applied.index);
         let same = expected
@@ -329,7 +339,7 @@ impl Checker {
     }
 }
 
-/// The membership an entry brings; `None` if it changes nothing.
+/// The membership that an entry introduces, if any.
 fn members_of(committed: &Committed) -> Option<Members> {
     let CommittedKind::Membership {
         conf_state: Some(_),
@@ -351,11 +361,11 @@ fn members_of(committed: &Committed) -> Option<Members> {
     })
 }
 
-/// What the change is counted as.
+/// The counter to increment for a change, if any.
 fn counted(change: &Change, reply: &Reply) -> Option<Count> {
     match (change, reply) {
         (Change::Grant(_), _) => Some(Count::LeasesGranted),
-        (Change::Checkpoint { .. }, Reply::Decided(true)) => Some(Count::LeasesWrittenDown),
+        (Change::Checkpoint { .. }, Reply::Decided(true)) => Some(Count::LeasesCheckpointed),
         _ => None,
     }
 }

@@ -1,4 +1,4 @@
-//! The checkers: every rule that must hold after every step, and the first that did not.
+//! The invariant checkers, which run after every step and keep the first violation.
 
 mod coordination;
 mod kv;
@@ -11,25 +11,25 @@ use crate::counters::Counters;
 use crate::model::Coordination;
 use crate::ops::Op;
 use crate::queue::Micros;
-use crate::watches::Past;
+use crate::watches::StoreHistory;
 use std::fmt;
 use storage::MemoryDisk;
 
-use coordination::Beliefs;
-pub(crate) use coordination::Tried;
-pub(crate) use kv::{Served, learnt};
+pub(crate) use coordination::HealthCheckResult;
+use coordination::RegistryObservations;
+pub(crate) use kv::{ServedRead, observed_revision};
 use leases::Promises;
 use log::CommittedLog;
 use protocol::NodeRecord;
-use quorum::Reign;
+use quorum::LeaderTerm;
 use std::collections::BTreeMap;
 
-/// A rule that was broken.
+/// An invariant violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Which rule.
+    /// Name of the invariant.
     pub rule: &'static str,
-    /// By what.
+    /// What was observed.
     pub detail: String,
 }
 
@@ -39,28 +39,28 @@ impl fmt::Display for Violation {
     }
 }
 
-/// What the checkers remember.
+/// The state of all checkers.
 pub(crate) struct Checker {
     violation: Option<Violation>,
     disks: Vec<MemoryDisk>,
-    /// The disk that was replaced: what it held counted when it was committed.
+    /// The disk that was replaced. Its entries still count toward earlier commits.
     lost: Option<(usize, MemoryDisk)>,
     nodes: Vec<NodeRecord>,
-    /// Who led each term.
-    leaders: BTreeMap<u64, Reign>,
-    /// Whom each node voted for in each term.
+    /// The leader of each term.
+    leaders: BTreeMap<u64, LeaderTerm>,
+    /// Each node's vote in each term.
     votes: BTreeMap<(u64, u64), u64>,
-    /// Of each entry ever appended, by index and term: a digest, and the term of the entry before.
+    /// Every entry ever appended, by index and term: its digest and the term of the preceding entry.
     appended: BTreeMap<(u64, u64), (u64, u64)>,
     committed: CommittedLog,
     promises: Promises,
-    beliefs: Beliefs,
-    /// Newest entry a client knows of.
+    observations: RegistryObservations,
+    /// The highest log index that any client has observed.
     floor: u64,
 }
 
 impl Checker {
-    pub(crate) fn new(disks: Vec<MemoryDisk>, founders: usize) -> Self {
+    pub(crate) fn new(disks: Vec<MemoryDisk>, initial_voters: usize) -> Self {
         let nodes = disks.iter().map(|_| NodeRecord::default()).collect();
         Checker {
             violation: None,
@@ -70,22 +70,22 @@ impl Checker {
             leaders: BTreeMap::new(),
             votes: BTreeMap::new(),
             appended: BTreeMap::new(),
-            committed: CommittedLog::new((1..=founders as u64).collect()),
+            committed: CommittedLog::new((1..=initial_voters as u64).collect()),
             promises: Promises::default(),
-            beliefs: Beliefs::default(),
+            observations: RegistryObservations::default(),
             floor: 0,
         }
     }
 
-    /// A node lost its disk and has a new one. What it promised is forgotten; whoever admits it again
-    /// must answer for that.
+    /// Records that a node's disk was replaced by an empty one. Its votes and acknowledgements are lost, so readmitting
+    /// it is unsafe.
     pub(crate) fn wiped(&mut self, node: usize, disk: MemoryDisk) {
         let lost = std::mem::replace(&mut self.disks[node], disk);
         self.lost = Some((node, lost));
         self.nodes[node] = NodeRecord::default();
     }
 
-    /// A rule was broken; the first one counts.
+    /// Reports a violation. Only the first is kept.
     pub(crate) fn fail(&mut self, rule: &'static str, detail: impl FnOnce() -> String) {
         if self.violation.is_none() {
             self.violation = Some(Violation {
@@ -110,22 +110,22 @@ impl Checker {
         self.violation.as_ref()
     }
 
-    /// Newest entry any client knows of.
+    /// The highest log index that any client has observed.
     pub(crate) fn floor(&self) -> u64 {
         self.floor
     }
 
-    /// The newest revision.
+    /// The latest revision.
     pub(crate) fn revision(&self) -> i64 {
         self.committed.model.revision()
     }
 
-    /// What watchers are to be told.
-    pub(crate) fn past(&self) -> &Past {
+    /// The key history that watchers must observe.
+    pub(crate) fn past(&self) -> &StoreHistory {
         self.committed.model.past()
     }
 
-    /// Clusters and registries as the log makes them.
+    /// The placement and registry state according to the committed log.
     pub(crate) fn coordination(&self) -> &Coordination {
         &self.committed.model.coordination
     }
@@ -136,9 +136,9 @@ impl Checker {
     }
 }
 
-/// What a checker needs besides its own memory.
-pub(crate) struct Scene<'a> {
-    /// Who does something.
+/// Simulation state that a check needs besides the checker's own.
+pub(crate) struct CheckContext<'a> {
+    /// The acting node.
     pub(crate) node: usize,
     pub(crate) now: Micros,
     pub(crate) ops: &'a [Op],

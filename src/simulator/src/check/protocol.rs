@@ -1,42 +1,42 @@
-//! The rules of Raft itself: one leader a term, one vote a term, logs that match, nothing acknowledged
-//! that is not durable, nothing that goes backwards.
+//! Raft's safety invariants: one leader and one vote per term, log matching, durability before acknowledgement, and
+//! monotonic progress.
 
 use super::Checker;
-use super::quorum::{Asked, Quorum, Reign};
+use super::quorum::{LeaderTerm, Quorum, ReadIndexRequest};
 use crate::trace::digest;
 use consensus::Role;
 use consensus::core::{Core, Message, Position};
 use consensus::simulation::{self, Kind};
 use storage::{Family, LogStore, MemoryDisk, Record};
 
-/// Where the log store keeps its records, and the index it starts at.
+/// The log store's column families, and the key of its first index.
 const RECORDS: Family = Family("log");
 const META: Family = Family("meta");
 const FIRST_INDEX: &[u8] = b"first_index";
-/// Checksum in front of everything the log store keeps.
+/// Length of the checksum that prefixes each value in the log store.
 const CHECKSUM_BYTES: usize = 4;
 
-/// What is remembered of one node.
+/// What the checker tracks per node.
 #[derive(Default)]
 pub(super) struct NodeRecord {
-    /// Term of each entry of its log as its core sees it; the first has this index.
+    /// First index of its log, and the term of each entry from there, as its core sees them.
     first: u64,
     terms: Vec<u64>,
-    /// Highest term it promised something in.
+    /// The highest term in which it voted or acknowledged entries.
     term: u64,
-    /// The term that it acts in.
+    /// Its current term.
     current_term: u64,
     committed: u64,
     applied: u64,
-    /// The term that it led when last looked at.
+    /// The term it led when last observed.
     leads: Option<u64>,
-    /// What it went by when last looked at.
+    /// Its voter configuration when last observed.
     pub(super) quorum: Quorum,
-    /// The read request that its present turn began with.
-    pub(super) asked: Option<Asked>,
-    /// Revision and position of its registry when last looked through; `None` if it may be another one since.
-    pub(super) looked: Option<(u64, u64)>,
-    /// Entries that this node made and that nobody else can know of: a crash may take them back, and their term.
+    /// The read index request that started its current turn.
+    pub(super) read_request: Option<ReadIndexRequest>,
+    /// Registry revision and applied index at the last scan; `None` if the registry may have been replaced since.
+    pub(super) last_scan: Option<(u64, u64)>,
+    /// Entries created by this node that no other node can have seen. A crash may erase them along with their term.
     private: Vec<(u64, u64)>,
 }
 
@@ -48,7 +48,7 @@ impl NodeRecord {
 }
 
 impl Checker {
-    /// A node starts on what its disk held.
+    /// Records and checks the state that a node recovered from disk.
     pub(crate) fn started(&mut self, node: usize, core: &Core, log: &LogStore) {
         let first = log.first_index();
         let records = log.read(first..log.last_index() + 1, usize::MAX);
@@ -57,7 +57,7 @@ impl Checker {
         record.first = first;
         record.terms.clear();
         (record.committed, record.applied) = (0, 0);
-        (record.leads, record.looked, record.asked) = (None, None, None);
+        (record.leads, record.last_scan, record.read_request) = (None, None, None);
         record.current_term = core.term();
         record.quorum = Quorum::of(core);
         for entry in records.unwrap_or_default() {
@@ -65,13 +65,13 @@ impl Checker {
             record.terms.push(term);
         }
         for (index, term) in std::mem::take(&mut self.nodes[node].private) {
-            // A write that was not synced may have survived all the same.
+            // An unsynced write may have survived anyway.
             if self.nodes[node].term_at(index) != Some(term) {
                 self.appended.remove(&(index, term));
                 self.unproposed((index, term));
             }
         }
-        self.require(core.term() >= promised, "a term is not forgotten", || {
+        self.require(core.term() >= promised, "a term survives restart", || {
             format!(
                 "node {} started in term {} after {promised}",
                 core.node_id(),
@@ -80,12 +80,12 @@ impl Checker {
         });
     }
 
-    /// A node does what its core tells it to, in this term.
+    /// Records the term in which a node is executing its core's effects.
     pub(crate) fn acts(&mut self, node: usize, term: u64) {
         self.nodes[node].current_term = term;
     }
 
-    /// Entries enter the log of a node.
+    /// Checks entries appended to a node's log.
     pub(crate) fn appended(&mut self, node: usize, records: &[Record]) {
         for entry in records {
             let Ok(position) = simulation::position(entry) else {
@@ -108,7 +108,7 @@ impl Checker {
                 self.nodes[node].private.push(at);
             }
             let first = *self.appended.entry(at).or_insert(seen);
-            // The term before is unknown at the start of a truncated log.
+            // The preceding term is unknown at the start of a truncated log.
             let same = first.0 == seen.0 && (previous == 0 || first.1 == 0 || first.1 == previous);
             self.require(same, "logs match", || {
                 format!("two entries {index} of term {}", position.term)
@@ -116,25 +116,25 @@ impl Checker {
         }
     }
 
-    /// What a node has written so far is durable.
+    /// Records that a node's writes so far are durable.
     pub(crate) fn written(&mut self, node: usize) {
         self.nodes[node].private.clear();
     }
 
-    /// A snapshot is to take the place of the log of a node.
+    /// Records that a snapshot is about to replace a node's log.
     pub(crate) fn replaced(&mut self, node: usize, position: Position) {
         let record = &mut self.nodes[node];
         record.first = position.index + 1;
         record.terms.clear();
     }
 
-    /// A snapshot took the place of log and state of a node.
+    /// Checks a snapshot that replaced a node's log and state.
     pub(crate) fn installed(&mut self, node: usize, position: Position) {
-        self.nodes[node].looked = None;
+        self.nodes[node].last_scan = None;
         let term = self.committed.get(position.index).map(|entry| entry.term);
         self.require(
             term == Some(position.term),
-            "a snapshot holds what is committed",
+            "a snapshot is at a committed position",
             || {
                 let id = node + 1;
                 format!("node {id} installed {position:?}, committed is term {term:?}")
@@ -142,15 +142,15 @@ impl Checker {
         );
     }
 
-    /// The log of a node was truncated.
+    /// Records a truncation of a node's log.
     pub(crate) fn truncated(&mut self, node: usize, first: u64) {
         let record = &mut self.nodes[node];
-        let gone = usize::try_from(first.saturating_sub(record.first)).unwrap_or(0);
-        record.terms.drain(..gone.min(record.terms.len()));
+        let removed = usize::try_from(first.saturating_sub(record.first)).unwrap_or(0);
+        record.terms.drain(..removed.min(record.terms.len()));
         record.first = first;
     }
 
-    /// A message leaves a node.
+    /// Checks a message sent by a node.
     pub(crate) fn sent(&mut self, node: usize, message: &Message) {
         let glance = simulation::glance(message);
         let voted = match glance.kind {
@@ -161,7 +161,7 @@ impl Checker {
         if let Some(candidate) = voted {
             let vote = (message.from(), glance.term);
             let first = *self.votes.entry(vote).or_insert(candidate);
-            self.require(first == candidate, "one vote a term", || {
+            self.require(first == candidate, "one vote per term", || {
                 format!(
                     "node {} voted for {first} and {candidate} in term {}",
                     vote.0, vote.1
@@ -169,21 +169,23 @@ impl Checker {
             });
             self.nodes[node].term = self.nodes[node].term.max(glance.term);
         }
-        if let (Kind::ReadIndexResponse, Some(asked)) = (glance.kind, &mut self.nodes[node].asked) {
-            asked.is_answered |= message.to() == asked.by;
+        if let (Kind::ReadIndexResponse, Some(read_request)) =
+            (glance.kind, &mut self.nodes[node].read_request)
+        {
+            read_request.is_answered |= message.to() == read_request.by;
         }
         if glance.kind == Kind::Append {
             self.nodes[node].private.clear();
-            // Whoever leads has voted in that term, if only for itself.
+            // A leader has voted in its term, at least for itself.
             self.nodes[node].term = self.nodes[node].term.max(glance.term);
         }
         if glance.kind == Kind::AppendResponse && !glance.reject {
-            // An answer to a leader it has left since may speak of entries that were replaced meanwhile: it
-            // held them when it accepted them, and has not voted without them.
+            // A response to a former leader may refer to entries that were since replaced. The node held them when it
+            // accepted them, and did not vote without them.
             let is_late = glance.term < self.nodes[node].current_term;
             let entry_term = self.nodes[node].term_at(glance.index);
             let holds = is_late || self.is_durable(node, glance.index, entry_term);
-            self.require(holds, "what is acknowledged is durable", || {
+            self.require(holds, "acknowledged entries are durable", || {
                 format!(
                     "node {} acknowledges entry {} in term {}",
                     message.from(),
@@ -195,8 +197,7 @@ impl Checker {
         }
     }
 
-    /// Whether a crash of the node would keep entry `index` (of `term`, if that is known), or has
-    /// kept the state that contains it.
+    /// Whether entry `index` (of `term`, if known), or a state that includes it, would survive a crash of the node.
     pub(super) fn is_durable(&self, node: usize, index: u64, term: Option<u64>) -> bool {
         if index == 0 {
             return true;
@@ -210,7 +211,7 @@ impl Checker {
             .any(|disk| holds(disk, index, term))
     }
 
-    /// Looks at a node after each of its steps.
+    /// Checks a node after each of its steps.
     pub(crate) fn observe(&mut self, node: usize, core: &Core) {
         self.check_witnesses(node, core);
         let id = core.node_id();
@@ -232,7 +233,7 @@ impl Checker {
             record.quorum = Quorum::of(core);
         }
         let quorum = (newly_leads || has_changed).then(|| record.quorum.clone());
-        self.require(forward, "nothing goes backwards", || {
+        self.require(forward, "term and indexes are monotonic", || {
             format!("node {id}: term {term}, committed {committed}, applied {applied}")
         });
         let ordered = (first <= applied + 1 || core.is_installing())
@@ -245,11 +246,11 @@ impl Checker {
             )
         });
         if let (Some(term), Some(quorum)) = (leads, quorum) {
-            let first = || Reign::new(id, quorum.clone());
-            let reign = self.leaders.entry(term).or_insert_with(first);
-            let leader = reign.leader;
-            reign.goes_by(quorum, committed);
-            self.require(leader == id, "one leader a term", || {
+            let first = || LeaderTerm::new(id, quorum.clone());
+            let leader_term = self.leaders.entry(term).or_insert_with(first);
+            let leader = leader_term.leader;
+            leader_term.set_quorum(quorum, committed);
+            self.require(leader == id, "one leader per term", || {
                 format!("nodes {leader} and {id} lead term {term}")
             });
         }

@@ -1,4 +1,4 @@
-//! A recorded history as plain data, and its division into groups of keys that can be checked apart.
+//! A recorded history as plain data, and its partitioning into independently checkable groups of keys.
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,17 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 /// One operation of one client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
-    /// When the client sent it, on a clock that all clients share.
+    /// Invocation time, on a clock shared by all clients.
     pub invoked: u64,
-    /// When it had its answer; `None` if it never learnt the outcome.
+    /// Response time; `None` if the outcome is unknown.
     pub returned: Option<u64>,
-    /// What it asked.
+    /// The request.
     pub call: Call,
-    /// What it was told; `None` if it never learnt the outcome.
+    /// The response; `None` if the outcome is unknown.
     pub answer: Option<Answer>,
 }
 
-/// What a client asks.
+/// A client request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Call {
     /// Reads a key.
@@ -40,7 +40,7 @@ pub enum Call {
         /// The new value; `None` deletes.
         value: Option<String>,
     },
-    /// Reads several keys and then writes several, all at once.
+    /// Atomically reads several keys and then writes several.
     Batch {
         /// Keys to read.
         reads: Vec<String>,
@@ -49,14 +49,14 @@ pub enum Call {
     },
 }
 
-/// What a client is told.
+/// The response to a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// The write is done.
+    /// The write was applied.
     Done,
     /// The value read; `None`: there is no such key.
     Value(Option<String>),
-    /// Whether the swap found what it expected.
+    /// Whether the swap found the expected value.
     Swapped(bool),
     /// The values read.
     Values(Vec<Option<String>>),
@@ -81,39 +81,39 @@ impl Call {
     }
 }
 
-/// A value of a key: 0 for none, otherwise the number of a text.
+/// An interned value; 0 means the key does not exist.
 pub(super) type ValueId = u32;
 
-/// What an operation does to, and says of, the numbered keys of its partition.
+/// An operation's effect and observations, with keys as indexes into its partition.
 #[derive(Clone, Debug)]
 pub(super) enum Step {
     Read(usize, ValueId),
     Write(usize, ValueId),
-    /// Key, expected, new, and whether it swapped if that is known.
+    /// Key, expected value, new value, and whether it swapped, if known.
     Swap(usize, ValueId, ValueId, Option<bool>),
-    /// Keys read with the values seen, if those are known; keys written.
+    /// Keys read with their values, if known, and keys written.
     Batch(Option<Vec<(usize, ValueId)>>, Vec<(usize, ValueId)>),
 }
 
 /// An operation of a partition.
 #[derive(Clone, Debug)]
-pub(super) struct Placed {
-    /// Its number in the history.
+pub(super) struct PartitionOp {
+    /// Its index in the history.
     pub(super) number: usize,
     pub(super) invoked: u64,
     pub(super) returned: Option<u64>,
     pub(super) step: Step,
 }
 
-/// Operations on keys that no other operation connects with other keys.
+/// The operations on a group of keys that no operation links to other keys.
 #[derive(Debug, Default)]
 pub(super) struct Partition {
     pub(super) keys: Vec<String>,
-    pub(super) operations: Vec<Placed>,
+    pub(super) operations: Vec<PartitionOp>,
 }
 
 impl Partition {
-    /// The partitions of a history, without what cannot matter.
+    /// Partitions a history, dropping operations that cannot affect the result.
     pub(super) fn split(history: &[Operation]) -> Vec<Partition> {
         let groups = groups(history);
         let mut partitions: BTreeMap<usize, Partition> = BTreeMap::new();
@@ -136,7 +136,7 @@ impl Partition {
             }
             let step = step(operation, &slots, &mut values, unknown);
             let partition = partitions.entry(groups[first]).or_default();
-            partition.operations.push(Placed {
+            partition.operations.push(PartitionOp {
                 number,
                 invoked: operation.invoked,
                 returned: operation.returned.filter(|_| !unknown),
@@ -148,13 +148,13 @@ impl Partition {
         partitions
     }
 
-    /// Forgets writes of unknown outcome whose values nobody saw: if they took effect, another write
-    /// replaced them before anyone looked. A swap that failed may have seen any value.
+    /// Drops writes with unknown outcome whose values were never observed: if they took effect, they were overwritten
+    /// before any read. Skipped if a swap failed, since it may have observed any value.
     fn prune(&mut self) {
         let mut seen: BTreeSet<ValueId> = BTreeSet::new();
         let mut blind = true;
-        for placed in &self.operations {
-            match &placed.step {
+        for op in &self.operations {
+            match &op.step {
                 Step::Read(_, value) => drop(seen.insert(*value)),
                 Step::Swap(_, expected, _, swapped) => {
                     seen.insert(*expected);
@@ -167,15 +167,15 @@ impl Partition {
                 Step::Write(..) => {}
             }
         }
-        self.operations.retain(|placed| {
-            placed.returned.is_some()
+        self.operations.retain(|op| {
+            op.returned.is_some()
                 || !blind
-                || match &placed.step {
+                || match &op.step {
                     Step::Write(_, value) | Step::Swap(_, _, value, _) => seen.contains(value),
                     Step::Read(..) | Step::Batch(..) => true,
                 }
         });
-        self.operations.sort_by_key(|placed| placed.invoked);
+        self.operations.sort_by_key(|op| op.invoked);
     }
 }
 
@@ -228,7 +228,7 @@ fn step(
     }
 }
 
-/// Numbers for texts.
+/// Interns values.
 #[derive(Default)]
 struct Values(BTreeMap<String, ValueId>);
 
@@ -240,7 +240,7 @@ impl Values {
     }
 }
 
-/// The group of each key: keys that one call names belong together.
+/// Assigns each key to a group. Keys used by the same call share a group.
 fn groups(history: &[Operation]) -> BTreeMap<&str, usize> {
     let mut numbers: BTreeMap<&str, usize> = BTreeMap::new();
     let mut parents: Vec<usize> = Vec::new();

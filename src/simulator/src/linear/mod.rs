@@ -1,10 +1,8 @@
-//! Is a recorded history linearizable? A black-box checker for histories of real processes: it knows calls
-//! and answers, and nothing of logs or revisions. The search of Wing and Gong with Lowe's memory, one key
-//! at a time where no call spans several.
+//! Black-box linearizability checker for histories of real processes. It sees only requests and responses, not logs or
+//! revisions. Uses the Wing and Gong search with Lowe's memoization, key by key where no call spans several.
 //!
-//! An operation that answered nothing may have taken effect at any time after it was invoked, or never.
-//! The search is bounded; a history that exhausts the bound is reported as [`Verdict::Unknown`], which
-//! whoever asks must treat as a failure.
+//! An operation without a response may have taken effect at any time after its invocation, or never. The search is
+//! bounded: exceeding the bound yields [`Verdict::Unknown`], which callers must treat as a failure.
 
 mod history;
 mod search;
@@ -14,20 +12,19 @@ pub use history::{Answer, Call, Operation};
 use history::Partition;
 use search::search;
 
-/// What a check found.
+/// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// There is an order of the operations that explains every answer.
+    /// Some order of the operations explains every response.
     Linearizable,
-    /// There is none.
+    /// No such order exists.
     Violation {
         /// The keys whose operations contradict each other.
         keys: Vec<String>,
-        /// Numbers, in the history, of operations that no order could place after the longest one
-        /// found.
+        /// History indexes of the operations that could not follow the longest valid order found.
         unplaced: Vec<usize>,
     },
-    /// The search was cut off.
+    /// The search exceeded its bound.
     Unknown,
 }
 

@@ -1,111 +1,115 @@
-//! The search: takes operations in an order that respects real time, goes back where the answers do not
-//! fit, and never tries the same set of operations with the same outcome twice.
+//! Backtracking search for an order that respects real time and explains the responses. It never revisits the same set
+//! of operations with the same resulting state.
 
 use super::Verdict;
-use super::history::{Partition, Placed, Step, ValueId};
+use super::history::{Partition, PartitionOp, Step, ValueId};
 use std::collections::HashSet;
 
 /// End of the list of events.
 const END: usize = usize::MAX;
 
-/// An invocation or an answer, in a list from which operations are taken out and put back.
+/// An invocation or response in a doubly linked list that supports removal and reinsertion.
 #[derive(Clone, Copy)]
 struct Event {
     operation: usize,
-    is_answer: bool,
+    is_response: bool,
     before: usize,
     after: usize,
 }
 
-/// The events that are left, in the order of time. Event 0 is the head.
+/// The remaining events in time order. Event 0 is the head.
 struct Events {
     list: Vec<Event>,
-    /// Invocation and answer of each operation.
-    places: Vec<(usize, Option<usize>)>,
+    /// List positions of each operation's invocation and response.
+    positions: Vec<(usize, Option<usize>)>,
 }
 
 impl Events {
-    fn new(operations: &[Placed]) -> Self {
-        let mut moments = Vec::new();
-        for (number, placed) in operations.iter().enumerate() {
-            moments.push((placed.invoked, false, number));
-            if let Some(returned) = placed.returned {
-                moments.push((returned, true, number));
+    fn new(operations: &[PartitionOp]) -> Self {
+        let mut revisions_by_index = Vec::new();
+        for (number, op) in operations.iter().enumerate() {
+            revisions_by_index.push((op.invoked, false, number));
+            if let Some(returned) = op.returned {
+                revisions_by_index.push((returned, true, number));
             }
         }
-        // Of equal times invocations come first: such operations overlap.
-        moments.sort_unstable();
+        // At equal times invocations sort first, so such operations overlap.
+        revisions_by_index.sort_unstable();
         let mut list = vec![Event {
             operation: 0,
-            is_answer: true,
+            is_response: true,
             before: END,
-            after: if moments.is_empty() { END } else { 1 },
+            after: if revisions_by_index.is_empty() {
+                END
+            } else {
+                1
+            },
         }];
-        let mut places = vec![(END, None); operations.len()];
-        for (at, (_, is_answer, operation)) in moments.iter().copied().enumerate() {
-            let place = at + 1;
+        let mut positions = vec![(END, None); operations.len()];
+        for (at, (_, is_response, operation)) in revisions_by_index.iter().copied().enumerate() {
+            let position = at + 1;
             list.push(Event {
                 operation,
-                is_answer,
+                is_response,
                 before: at,
-                after: if place == moments.len() {
+                after: if position == revisions_by_index.len() {
                     END
                 } else {
-                    place + 1
+                    position + 1
                 },
             });
-            if is_answer {
-                places[operation].1 = Some(place);
+            if is_response {
+                positions[operation].1 = Some(position);
             } else {
-                places[operation].0 = place;
+                positions[operation].0 = position;
             }
         }
-        Events { list, places }
+        Events { list, positions }
     }
 
-    fn unlink(&mut self, place: usize) {
-        let Event { before, after, .. } = self.list[place];
+    fn unlink(&mut self, position: usize) {
+        let Event { before, after, .. } = self.list[position];
         self.list[before].after = after;
         if after != END {
             self.list[after].before = before;
         }
     }
 
-    fn relink(&mut self, place: usize) {
-        let Event { before, after, .. } = self.list[place];
-        self.list[before].after = place;
+    fn relink(&mut self, position: usize) {
+        let Event { before, after, .. } = self.list[position];
+        self.list[before].after = position;
         if after != END {
-            self.list[after].before = place;
+            self.list[after].before = position;
         }
     }
 
     fn take(&mut self, operation: usize) {
-        let (invocation, answer) = self.places[operation];
+        let (invocation, response) = self.positions[operation];
         self.unlink(invocation);
-        if let Some(answer) = answer {
-            self.unlink(answer);
+        if let Some(response) = response {
+            self.unlink(response);
         }
     }
 
     fn put_back(&mut self, operation: usize) {
-        let (invocation, answer) = self.places[operation];
-        if let Some(answer) = answer {
-            self.relink(answer);
+        let (invocation, response) = self.positions[operation];
+        if let Some(response) = response {
+            self.relink(response);
         }
         self.relink(invocation);
     }
 }
 
-/// The operations taken so far. Almost all of them are a prefix, so a short name tells the whole set.
-struct Taken {
+/// The set of operations linearized so far. It is almost entirely a prefix, which allows a compact key.
+struct Linearized {
     bits: Vec<u64>,
     /// All words before this one are full.
     full: usize,
 }
 
-impl Taken {
+impl Linearized {
     fn new(operations: usize) -> Self {
-        Taken {
+        Linearized {
             bits: vec![0; operations.div_ceil(64) + 1],
             full: 0,
         }
@@ -123,68 +127,65 @@ impl Taken {
         self.full = self.full.min(operation / 64);
     }
 
-    /// A name of this set together with a state; equal names mean equal sets and states.
-    fn name(&self, state: &[ValueId]) -> Box<[u64]> {
+    /// A memoization key for this set and `state`. Equal keys imply equal sets and states.
+    fn memo_key(&self, state: &[ValueId]) -> Box<[u64]> {
         let rest = &self.bits[self.full..];
         let used = rest
             .iter()
             .rposition(|word| *word != 0)
             .map_or(0, |at| at + 1);
-        let mut name = Vec::with_capacity(1 + state.len() + used);
-        name.push(self.full as u64);
-        name.extend(state.iter().map(|value| u64::from(*value)));
-        name.extend_from_slice(&rest[..used]);
-        name.into()
+        let mut memo_key = Vec::with_capacity(1 + state.len() + used);
+        memo_key.push(self.full as u64);
+        memo_key.extend(state.iter().map(|value| u64::from(*value)));
+        memo_key.extend_from_slice(&rest[..used]);
+        memo_key.into()
     }
 }
 
-/// Searches an order for the operations of one partition.
+/// Searches for a valid order of one partition's operations.
 pub(super) fn search(partition: &Partition, steps_max: u64) -> Verdict {
     let operations = &partition.operations;
-    let mut left = operations
-        .iter()
-        .filter(|placed| placed.returned.is_some())
-        .count();
+    let mut remaining = operations.iter().filter(|op| op.returned.is_some()).count();
     let mut events = Events::new(operations);
-    let mut taken = Taken::new(operations.len());
+    let mut taken = Linearized::new(operations.len());
     let mut state: Vec<ValueId> = vec![0; partition.keys.len()];
     let mut order: Vec<(usize, Vec<ValueId>)> = Vec::new();
     let mut tried: HashSet<Box<[u64]>> = HashSet::new();
-    let (mut fewest_left, mut unplaced) = (left + 1, Vec::new());
-    let mut place = events.list[0].after;
+    let (mut fewest_remaining, mut unplaced) = (remaining + 1, Vec::new());
+    let mut position = events.list[0].after;
     for _ in 0..steps_max {
-        if left == 0 {
+        if remaining == 0 {
             return Verdict::Linearizable;
         }
-        let event = events.list[place];
-        if event.is_answer {
-            if left < fewest_left {
-                fewest_left = left;
+        let event = events.list[position];
+        if event.is_response {
+            if remaining < fewest_remaining {
+                fewest_remaining = remaining;
                 unplaced = candidates(&events, operations);
             }
-            // This operation has answered and could not be placed: something before was wrong.
+            // This operation returned without being linearized, so an earlier choice was wrong: backtrack.
             let Some((operation, before)) = order.pop() else {
                 let keys = partition.keys.clone();
                 return Verdict::Violation { keys, unplaced };
             };
             state = before;
             taken.clear(operation);
-            left += usize::from(operations[operation].returned.is_some());
+            remaining += usize::from(operations[operation].returned.is_some());
             events.put_back(operation);
-            place = events.list[events.places[operation].0].after;
+            position = events.list[events.positions[operation].0].after;
             continue;
         }
-        let placed = &operations[event.operation];
-        place = event.after;
-        let Some(next) = apply(&placed.step, &state) else {
+        let op = &operations[event.operation];
+        position = event.after;
+        let Some(next) = apply(&op.step, &state) else {
             continue;
         };
         taken.set(event.operation);
-        if tried.insert(taken.name(&next)) {
+        if tried.insert(taken.memo_key(&next)) {
             order.push((event.operation, std::mem::replace(&mut state, next)));
-            left -= usize::from(placed.returned.is_some());
+            remaining -= usize::from(op.returned.is_some());
             events.take(event.operation);
-            place = events.list[0].after;
+            position = events.list[0].after;
         } else {
             taken.clear(event.operation);
         }
@@ -192,18 +193,18 @@ pub(super) fn search(partition: &Partition, steps_max: u64) -> Verdict {
     Verdict::Unknown
 }
 
-/// Numbers of the operations that could come next and do not fit.
-fn candidates(events: &Events, operations: &[Placed]) -> Vec<usize> {
+/// History indexes of the operations that could come next but do not fit.
+fn candidates(events: &Events, operations: &[PartitionOp]) -> Vec<usize> {
     let mut numbers = Vec::new();
-    let mut place = events.list[0].after;
-    while place != END && !events.list[place].is_answer {
-        numbers.push(operations[events.list[place].operation].number);
-        place = events.list[place].after;
+    let mut position = events.list[0].after;
+    while position != END && !events.list[position].is_response {
+        numbers.push(operations[events.list[position].operation].number);
+        position = events.list[position].after;
     }
     numbers
 }
 
-/// The state after a step; `None` if its answer does not fit the state before.
+/// The state after a step; `None` if its response contradicts `state`.
 fn apply(step: &Step, state: &[ValueId]) -> Option<Vec<ValueId>> {
     let with = |writes: &[(usize, ValueId)]| {
         let mut next = state.to_vec();

@@ -1,6 +1,6 @@
-//! Coordination as the checker understands it: the pure models of the product on a replica of its own, which applies
-//! every entry once, never crashes and installs no snapshot. What the models themselves do is held against their rules
-//! after every step, and against what clients believe (see `check::coordination`).
+//! Reference model for coordination: the production placement and registry state machines on a private replica that
+//! applies every entry once, never crashes and installs no snapshots. After every step it is checked against the
+//! registry's invariants and against what clients observed (see `check::coordination`).
 
 use super::Model;
 use crate::counters::Count;
@@ -13,7 +13,7 @@ use scheduler::entity::Liveness;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Clusters, their registries, and all that ever changed in the latter.
+/// Placement state, registry state and the registry's full event history.
 #[derive(Debug, Default)]
 pub(crate) struct Coordination {
     clusters: scheduler::State,
@@ -21,20 +21,20 @@ pub(crate) struct Coordination {
     rules: Previous,
     events: Vec<Event>,
     broken: Vec<Violation>,
-    /// Entry that ended an owner.
+    /// Index of the entry that ended each owner.
     ends: BTreeMap<Owner, u64>,
-    /// Entries that ended somebody.
+    /// Indexes of all entries that ended an owner.
     endings: BTreeSet<u64>,
     counted: usize,
 }
 
 impl Coordination {
-    /// The registry after the newest entry.
+    /// The registry after the latest entry.
     pub(crate) fn registry(&self) -> &registry::State {
         &self.registry
     }
 
-    /// Rules of the registry that were broken since the last call.
+    /// Takes the registry violations found since the last call.
     pub(crate) fn take_broken(&mut self) -> Vec<Violation> {
         std::mem::take(&mut self.broken)
     }
@@ -44,20 +44,20 @@ impl Coordination {
         self.ends.get(&owner).is_some_and(|end| *end <= index)
     }
 
-    /// Whether anybody ended behind one entry, up to another.
+    /// Whether any owner ended in the entries `(after, upto]`.
     pub(crate) fn had_endings(&self, after: u64, upto: u64) -> bool {
         let first = self.endings.range(after + 1..).next();
         first.is_some_and(|first| *first <= upto)
     }
 
-    /// What changed behind one revision, up to another.
+    /// The changes in the revisions `(after, upto]`.
     pub(crate) fn changes(&self, after: u64, upto: u64) -> &[Event] {
         let first = self.events.partition_point(|event| event.revision <= after);
         let end = self.events.partition_point(|event| event.revision <= upto);
         &self.events[first..end.max(first)]
     }
 
-    /// Everything that there was at a revision.
+    /// All entries at a revision.
     pub(crate) fn state_at(&self, revision: u64) -> BTreeMap<&Place, &Arc<Entry>> {
         let mut entries = BTreeMap::new();
         for event in self.changes(0, revision) {
@@ -69,7 +69,7 @@ impl Coordination {
         entries
     }
 
-    /// What is worth counting of the changes since the last call.
+    /// Takes the counter increments for the changes since the last call.
     pub(crate) fn take_counts(&mut self) -> Vec<Count> {
         let news = self.events[self.counted..].iter();
         let counts = news.filter_map(counted).collect();
@@ -82,7 +82,7 @@ impl Coordination {
         self.endings.insert(index);
     }
 
-    fn took(&mut self, events: &[Event], lease_lives: impl Fn(i64) -> bool) {
+    fn record_events(&mut self, events: &[Event], lease_lives: impl Fn(i64) -> bool) {
         if events.is_empty() {
             return;
         }
@@ -96,15 +96,15 @@ fn counted(event: &Event) -> Option<Count> {
     match (event.before.as_deref(), event.after.as_deref()) {
         (Some(Entry::Claim(before)), Some(Entry::Claim(after))) => {
             let has_passed = !before.holder.is(&after.holder);
-            has_passed.then_some(Count::ClaimsPassedOn)
+            has_passed.then_some(Count::ClaimsTransferred)
         }
-        (None, Some(Entry::Claim(_))) => Some(Count::ClaimsTaken),
-        (Some(Entry::Instance(_)), None) => Some(Count::InstancesGone),
+        (None, Some(Entry::Claim(_))) => Some(Count::ClaimsAcquired),
+        (Some(Entry::Instance(_)), None) => Some(Count::InstancesRemoved),
         (Some(Entry::Instance(before)), Some(Entry::Instance(after))) => {
             (before.health != after.health).then_some(Count::HealthChanges)
         }
         (Some(Entry::Service(before)), Some(Entry::Service(after))) => {
-            (before.gathered < after.gathered).then_some(Count::Gatherings)
+            (before.gathered < after.gathered).then_some(Count::BarriersReached)
         }
         (Some(Entry::Broadcast(_)), Some(Entry::Broadcast(after))) => {
             after.closed.then_some(Count::BroadcastsClosed)
@@ -119,10 +119,10 @@ fn counted(event: &Event) -> Option<Count> {
 
 impl Model {
     fn index(&self) -> u64 {
-        self.moments.len() as u64
+        self.revisions_by_index.len() as u64
     }
 
-    /// What a command of coordination answers.
+    /// Applies a registry command.
     pub(super) fn coordinate(&mut self, command: &registry::Command) -> Answered {
         let (index, time) = (self.index(), self.time_ms);
         let leases = &self.leases;
@@ -134,15 +134,15 @@ impl Model {
         };
         let own = &mut self.coordination;
         let outcome = own.registry.apply(&turn, command.clone());
-        own.took(&outcome.events, lease_lives);
+        own.record_events(&outcome.events, lease_lives);
         Answered {
             reply: outcome.reply,
             revision: own.registry.revision(),
         }
     }
 
-    /// What a command of cluster control answers. The registry learns of brokers in the same turn.
-    pub(super) fn place(&mut self, command: &scheduler::Command) -> Placed {
+    /// Applies a placement command. The registry sees broker changes in the same step.
+    pub(super) fn apply_placement(&mut self, command: &scheduler::Command) -> Placed {
         let (index, time) = (self.index(), self.time_ms);
         let leases = &self.leases;
         let lease_lives = |lease| leases.lives(lease);
@@ -174,7 +174,7 @@ impl Model {
             let events = own
                 .registry
                 .see_node(&turn, key.cluster, key.node, presence);
-            own.took(&events, lease_lives);
+            own.record_events(&events, lease_lives);
         }
         Placed {
             reply: outcome.reply,
@@ -182,8 +182,8 @@ impl Model {
         }
     }
 
-    /// Leases have ended, and with them what belonged to them.
-    pub(super) fn disown(&mut self, ended: &[i64]) {
+    /// Removes everything owned by the ended leases.
+    pub(super) fn end_lease_owners(&mut self, ended: &[i64]) {
         let (index, time) = (self.index(), self.time_ms);
         let leases = &self.leases;
         let own = &mut self.coordination;
@@ -196,15 +196,15 @@ impl Model {
             lease_lives: &|_| false,
         };
         let events = own.registry.end_leases(&turn, ended);
-        own.took(&events, |lease| leases.lives(lease));
+        own.record_events(&events, |lease| leases.lives(lease));
     }
 }
 
-/// The one cluster of a simulation: the first that is made.
+/// The simulation's only cluster, which is the first one created.
 pub(crate) const CLUSTER: ClusterId = ClusterId(1);
 
-/// Where something is in it.
-pub(crate) fn place(key: Key) -> Place {
+/// The registry key of `key` in that cluster.
+pub(crate) fn cluster_key(key: Key) -> Place {
     Place {
         cluster: CLUSTER,
         key,

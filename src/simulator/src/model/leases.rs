@@ -1,5 +1,4 @@
-//! The leases as the checker understands them: which there are, what was written down of them, and that the keys of
-//! one go with it.
+//! Reference model for leases: their existence, their checkpoints, and the deletion of their keys when they end.
 
 use super::{Model, header};
 use bytes::Bytes;
@@ -13,8 +12,8 @@ use std::collections::BTreeMap;
 /// All leases, by id.
 #[derive(Debug, Default)]
 pub(crate) struct Leases {
-    held: BTreeMap<i64, Lease>,
-    /// Ended because their time was over, since somebody last asked.
+    leases_by_id: BTreeMap<i64, Lease>,
+    /// Leases that expired since the last `take_expired`.
     expired: Vec<i64>,
 }
 
@@ -23,48 +22,48 @@ pub(crate) struct Leases {
 struct Lease {
     /// Index of the entry that granted it.
     granted: u64,
-    /// What was written down last; 0 for the whole time.
+    /// Remaining time at the last checkpoint; 0 means the full TTL.
     remaining_ms: u64,
 }
 
 impl Leases {
-    /// Whether keys can be attached to it; 0 stands for none.
+    /// Whether a put may name this lease; 0 means no lease.
     pub(super) fn has(&self, id: i64) -> bool {
-        id == 0 || self.held.contains_key(&id)
+        id == 0 || self.leases_by_id.contains_key(&id)
     }
 
-    /// Whether something can belong to it.
+    /// Whether the lease exists.
     pub(super) fn lives(&self, id: i64) -> bool {
-        self.held.contains_key(&id)
+        self.leases_by_id.contains_key(&id)
     }
 
-    /// Whether there is none.
+    /// Whether there are no leases.
     pub(crate) fn is_empty(&self) -> bool {
-        self.held.is_empty()
+        self.leases_by_id.is_empty()
     }
 
-    /// Those that ended because their time was over, since the last call.
+    /// Takes the leases that expired since the last call.
     pub(crate) fn take_expired(&mut self) -> Vec<i64> {
         std::mem::take(&mut self.expired)
     }
 
-    /// How much was left of a lease when that was written down; `None` if it has its whole time.
-    pub(crate) fn written_down(&self, id: i64) -> Option<u64> {
-        let remaining_ms = self.held.get(&id)?.remaining_ms;
+    /// The checkpointed remaining time; `None` if the lease has its full TTL.
+    pub(crate) fn checkpoint_of(&self, id: i64) -> Option<u64> {
+        let remaining_ms = self.leases_by_id.get(&id)?.remaining_ms;
         (remaining_ms > 0).then_some(remaining_ms)
     }
 
     fn is(&self, lease: LeaseRef) -> bool {
-        self.held
+        self.leases_by_id
             .get(&lease.id)
             .is_some_and(|found| found.granted == lease.granted)
     }
 
-    /// Always true: what the command answers when it counts.
-    pub(super) fn write_down(&mut self, checkpoints: &[Checkpoint]) -> bool {
+    /// Applies checkpoints. Always returns true, the reply to a command from the current term.
+    pub(super) fn apply_checkpoints(&mut self, checkpoints: &[Checkpoint]) -> bool {
         for checkpoint in checkpoints {
             if self.is(checkpoint.lease)
-                && let Some(lease) = self.held.get_mut(&checkpoint.lease.id)
+                && let Some(lease) = self.leases_by_id.get_mut(&checkpoint.lease.id)
             {
                 lease.remaining_ms = checkpoint.remaining_ms;
             }
@@ -74,7 +73,7 @@ impl Leases {
 }
 
 impl Model {
-    /// The clients choose ids that nobody had, and lengths that are allowed.
+    /// Clients use only fresh ids and valid TTLs, so this never fails.
     pub(super) fn grant(
         &mut self,
         request: LeaseGrantRequest,
@@ -84,7 +83,7 @@ impl Model {
             granted: position.index,
             remaining_ms: 0,
         };
-        self.leases.held.insert(request.id, lease);
+        self.leases.leases_by_id.insert(request.id, lease);
         Ok(LeaseGrantResponse {
             header: header(self.now.revision),
             id: request.id,
@@ -94,17 +93,17 @@ impl Model {
     }
 
     pub(super) fn revoke(&mut self, id: i64) -> Result<LeaseRevokeResponse, Refusal> {
-        if !self.leases.held.contains_key(&id) {
+        if !self.leases.leases_by_id.contains_key(&id) {
             return Err(Refusal::LeaseNotFound);
         }
         self.end(id);
-        self.disown(&[id]);
+        self.end_lease_owners(&[id]);
         Ok(LeaseRevokeResponse {
             header: header(self.now.revision),
         })
     }
 
-    /// Always true: what the command answers when it counts.
+    /// Applies expiries. Always returns true, the reply to a command from the current term.
     pub(super) fn expire(&mut self, leases: &[LeaseRef]) -> bool {
         let mut ended = Vec::new();
         for lease in leases {
@@ -114,19 +113,19 @@ impl Model {
                 ended.push(lease.id);
             }
         }
-        self.disown(&ended);
+        self.end_lease_owners(&ended);
         true
     }
 
-    /// A lease ends, and its keys go in one revision.
+    /// Removes a lease and deletes its keys in one revision.
     fn end(&mut self, id: i64) {
-        self.leases.held.remove(&id);
+        self.leases.leases_by_id.remove(&id);
         let all = (Bytes::new(), Bytes::from_static(b"\0"));
-        let mut doomed: Vec<KeyValue> = self.living(&all.0, &all.1, self.now.revision);
-        doomed.retain(|kv| kv.lease == id);
-        if !doomed.is_empty() {
+        let mut matched: Vec<KeyValue> = self.live_keys(&all.0, &all.1, self.now.revision);
+        matched.retain(|kv| kv.lease == id);
+        if !matched.is_empty() {
             self.now.revision += 1;
-            self.forget(&doomed, self.now.revision);
+            self.delete_keys(&matched, self.now.revision);
         }
     }
 }

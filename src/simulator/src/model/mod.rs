@@ -1,14 +1,14 @@
-//! The key-value store as the checker understands it, written from its description and sharing no code
-//! with it: every version of every key, and what the store looked like after each log entry. Covers the
-//! requests the simulated clients make.
+//! Reference model of the key-value store, written from its specification and sharing no code with it. Keeps every
+//! version of every key, and the store's revisions after each log entry. Supports only the requests that the simulated
+//! clients make.
 
 mod coordination;
 mod leases;
 
-use crate::watches::{self, Past, Version};
+use crate::watches::{self, StoreHistory, Version};
 use bytes::Bytes;
 use consensus::core::Position;
-pub(crate) use coordination::{CLUSTER, Coordination, place};
+pub(crate) use coordination::{CLUSTER, Coordination, cluster_key};
 use leases::Leases;
 use placement_center::kv::Refusal;
 use placement_center::lease::{Checkpoint, LeaseRef};
@@ -20,29 +20,29 @@ use protocol::etcdserverpb::*;
 use protocol::mvccpb::KeyValue;
 use std::collections::BTreeMap;
 
-/// Revision and compaction of the store after one log entry.
+/// The store's latest and compacted revisions after one log entry.
 #[derive(Clone, Copy, Debug)]
-struct Moment {
+struct StoreRevisions {
     revision: i64,
     compacted: i64,
 }
 
-/// Every version of every key; a deletion is a version without value.
+/// Every version of every key. A deletion is a version without a value.
 #[derive(Debug)]
 pub(crate) struct Model {
     versions: BTreeMap<Bytes, Vec<(i64, Option<KeyValue>)>>,
-    /// After entry 0 (none), 1, 2, ...
-    moments: Vec<Moment>,
-    now: Moment,
-    /// What watchers are to be told.
-    past: Past,
+    /// Indexed by log index; element 0 is the initial state.
+    revisions_by_index: Vec<StoreRevisions>,
+    now: StoreRevisions,
+    /// The key history that watchers must observe.
+    past: StoreHistory,
     pub(crate) leases: Leases,
     pub(crate) coordination: Coordination,
-    /// What is stamped on the entry that is replayed.
+    /// Timestamp of the entry being replayed.
     time_ms: u64,
 }
 
-/// A command of the log that changes the store.
+/// A log command that changes the store.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Change {
     Put(PutRequest),
@@ -51,12 +51,12 @@ pub(crate) enum Change {
     Compact(CompactionRequest),
     Grant(LeaseGrantRequest),
     Revoke(LeaseRevokeRequest),
-    /// What the leader of `term` decides: these leases are over.
+    /// Lease expiries decided by the leader of `term`.
     Expire {
         term: u64,
         leases: Vec<LeaseRef>,
     },
-    /// What the leader of `term` writes down of leases.
+    /// Lease checkpoints taken by the leader of `term`.
     Checkpoint {
         term: u64,
         checkpoints: Vec<Checkpoint>,
@@ -74,42 +74,42 @@ fn header(revision: i64) -> Option<ResponseHeader> {
 
 impl Model {
     pub(crate) fn new() -> Self {
-        let now = Moment {
+        let now = StoreRevisions {
             revision: 1,
             compacted: -1,
         };
         Model {
             versions: BTreeMap::new(),
-            moments: vec![now],
+            revisions_by_index: vec![now],
             now,
-            past: Past::default(),
+            past: StoreHistory::default(),
             leases: Leases::default(),
             coordination: Coordination::default(),
             time_ms: 0,
         }
     }
 
-    /// Everything that happened to keys.
-    pub(crate) fn past(&self) -> &Past {
+    /// The history of all key changes.
+    pub(crate) fn past(&self) -> &StoreHistory {
         &self.past
     }
 
-    /// The newest revision.
+    /// The latest revision.
     pub(crate) fn revision(&self) -> i64 {
         self.now.revision
     }
 
-    /// The next log entry begins.
+    /// Starts the next log entry.
     pub(crate) fn begin_entry(&mut self, time_ms: u64) {
         self.time_ms = time_ms;
     }
 
-    /// The next log entry is over.
+    /// Ends the current log entry.
     pub(crate) fn end_entry(&mut self) {
-        self.moments.push(self.now);
+        self.revisions_by_index.push(self.now);
     }
 
-    /// What a change answers that stands in the entry at `position`.
+    /// Applies a change from the entry at `position` and returns its reply.
     pub(crate) fn apply(&mut self, change: &Change, position: Position) -> Reply {
         match change {
             Change::Put(request) if !self.leases.has(request.lease) => {
@@ -132,28 +132,28 @@ impl Model {
             }
             Change::Checkpoint { term, checkpoints } => {
                 let counts = *term == position.term;
-                Reply::Decided(counts && self.leases.write_down(checkpoints))
+                Reply::Decided(counts && self.leases.apply_checkpoints(checkpoints))
             }
             Change::Registry(command) => Reply::Answered(self.coordinate(command)),
-            Change::Placement(command) => Reply::Placed(self.place(command)),
+            Change::Placement(command) => Reply::Placed(self.apply_placement(command)),
         }
     }
 
-    /// What a range answers in the store as it was after entry `index`.
+    /// Serves a range from the state after entry `index`.
     pub(crate) fn range_after(
         &self,
         index: u64,
         request: &RangeRequest,
     ) -> Result<RangeResponse, Refusal> {
-        let at = usize::try_from(index).map_or(self.moments.len(), |at| at);
-        let moment = *self
-            .moments
+        let at = usize::try_from(index).map_or(self.revisions_by_index.len(), |at| at);
+        let revisions = *self
+            .revisions_by_index
             .get(at)
             .expect("a read sees entries that were committed");
-        self.range(moment, request)
+        self.range(revisions, request)
     }
 
-    fn living(&self, key: &Bytes, range_end: &Bytes, at: i64) -> Vec<KeyValue> {
+    fn live_keys(&self, key: &Bytes, range_end: &Bytes, at: i64) -> Vec<KeyValue> {
         let named = |candidate: &Bytes| match range_end.as_ref() {
             b"" => candidate == key,
             b"\0" => candidate >= key,
@@ -167,14 +167,18 @@ impl Model {
         newest.collect()
     }
 
-    fn range(&self, moment: Moment, request: &RangeRequest) -> Result<RangeResponse, Refusal> {
+    fn range(
+        &self,
+        revisions: StoreRevisions,
+        request: &RangeRequest,
+    ) -> Result<RangeResponse, Refusal> {
         let at = match request.revision {
-            ..=0 => moment.revision,
-            wanted if wanted > moment.revision => return Err(Refusal::FutureRevision),
-            wanted if wanted < moment.compacted => return Err(Refusal::Compacted),
+            ..=0 => revisions.revision,
+            wanted if wanted > revisions.revision => return Err(Refusal::FutureRevision),
+            wanted if wanted < revisions.compacted => return Err(Refusal::Compacted),
             wanted => wanted,
         };
-        let mut kvs = self.living(&request.key, &request.range_end, at);
+        let mut kvs = self.live_keys(&request.key, &request.range_end, at);
         let count = kvs.len();
         let limit = usize::try_from(request.limit)
             .ok()
@@ -182,17 +186,17 @@ impl Model {
         let more = limit.is_some_and(|limit| count > limit);
         kvs.truncate(limit.unwrap_or(count));
         Ok(RangeResponse {
-            header: header(moment.revision),
+            header: header(revisions.revision),
             kvs,
             more,
             count: count as i64,
         })
     }
 
-    /// Writes at the present revision.
+    /// Writes at the current revision.
     fn put(&mut self, request: &PutRequest) -> PutResponse {
         let revision = self.now.revision;
-        let old = self.living(&request.key, &Bytes::new(), revision).pop();
+        let old = self.live_keys(&request.key, &Bytes::new(), revision).pop();
         let kv = KeyValue {
             key: request.key.clone(),
             create_revision: old.as_ref().map_or(revision, |old| old.create_revision),
@@ -201,7 +205,7 @@ impl Model {
             value: request.value.clone(),
             lease: request.lease,
         };
-        self.tell(revision, (Some(&kv), old.as_ref()));
+        self.record_change(revision, (Some(&kv), old.as_ref()));
         let versions = self.versions.entry(request.key.clone()).or_default();
         versions.push((revision, Some(kv)));
         PutResponse {
@@ -210,30 +214,34 @@ impl Model {
         }
     }
 
-    /// Deletes at revision `next`, which comes about only if there is something to delete.
+    /// Deletes at revision `next`, which is created only if some key matches.
     fn delete(&mut self, request: &DeleteRangeRequest, next: i64) -> DeleteRangeResponse {
-        let doomed = self.living(&request.key, &request.range_end, self.now.revision);
-        if !doomed.is_empty() {
+        let matched = self.live_keys(&request.key, &request.range_end, self.now.revision);
+        if !matched.is_empty() {
             self.now.revision = next;
         }
-        self.forget(&doomed, next);
+        self.delete_keys(&matched, next);
         DeleteRangeResponse {
             header: header(self.now.revision),
-            deleted: doomed.len() as i64,
-            prev_kvs: if request.prev_kv { doomed } else { Vec::new() },
+            deleted: matched.len() as i64,
+            prev_kvs: if request.prev_kv { matched } else { Vec::new() },
         }
     }
 
-    fn forget(&mut self, doomed: &[KeyValue], revision: i64) {
-        for kv in doomed {
-            self.tell(revision, (None, Some(kv)));
+    fn delete_keys(&mut self, matched: &[KeyValue], revision: i64) {
+        for kv in matched {
+            self.record_change(revision, (None, Some(kv)));
             let versions = self.versions.entry(kv.key.clone()).or_default();
             versions.push((revision, None));
         }
     }
 
-    /// Notes a change for those who watch: what the key is now, and what it was.
-    fn tell(&mut self, revision: i64, (now, before): (Option<&KeyValue>, Option<&KeyValue>)) {
+    /// Appends a key's new and previous state to the watch history.
+    fn record_change(
+        &mut self,
+        revision: i64,
+        (now, before): (Option<&KeyValue>, Option<&KeyValue>),
+    ) {
         let key = now.or(before).map(|kv| kv.key.to_vec());
         self.past.changes.push(watches::Change {
             revision,
@@ -257,7 +265,7 @@ impl Model {
         })
     }
 
-    /// The clients write each key at most once in a transaction and read no old revision in it.
+    /// Clients write each key at most once per transaction and never read old revisions in one.
     fn txn(&mut self, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
         let succeeded = request.compare.iter().all(|compare| self.holds(compare));
         let operations = if succeeded {
@@ -297,7 +305,7 @@ impl Model {
     /// The clients compare single keys for equality.
     fn holds(&self, compare: &Compare) -> bool {
         let found = self
-            .living(&compare.key, &compare.range_end, self.now.revision)
+            .live_keys(&compare.key, &compare.range_end, self.now.revision)
             .pop();
         match &compare.target_union {
             Some(TargetUnion::ModRevision(revision)) => {
@@ -310,7 +318,7 @@ impl Model {
     }
 }
 
-/// Whether two replies say the same.
+/// Whether two replies are equal.
 pub(crate) fn same(a: &Reply, b: &Reply) -> bool {
     match (a, b) {
         (Reply::Put(a), Reply::Put(b)) => a == b,
@@ -326,7 +334,7 @@ pub(crate) fn same(a: &Reply, b: &Reply) -> bool {
     }
 }
 
-/// Revision in the header of a reply; `None` for a refusal.
+/// The revision in a reply's header; `None` for a rejection.
 pub(crate) fn revision(reply: &Reply) -> Option<i64> {
     let header = match reply {
         Reply::Put(reply) => reply.as_ref().ok()?.header.as_ref(),

@@ -1,9 +1,9 @@
-//! The apply thread's part: committed entries through the state machine into the state, a batch at a time.
+//! Simulates the apply thread: applies committed entries to the state machine in batches.
 
 use super::run::{Item, Unreported};
 use super::{CrashPoint, Halt, Running};
 use crate::mutant::Mutant;
-use crate::world::{Around, Event};
+use crate::world::{Env, Event};
 use consensus::core::{Committed, CommittedKind};
 use consensus::payload::Decoder;
 use consensus::simulation::chain_hash;
@@ -11,29 +11,29 @@ use consensus::{ApplyContext, StateMachine};
 use placement_center::machine::{Machine, Reply};
 use storage::{Applied, ApplyBatch};
 
-/// Entries of one batch.
+/// Maximum entries per batch.
 const BATCH_ENTRIES_MAX: u64 = 16;
-/// Batches after which housekeeping gets a step, in a thousand.
+/// Per mille of batches that are followed by a housekeeping step.
 const HOUSEKEEP_PER_MILLE: u64 = 50;
 
 impl Running {
     /// Wakes the apply thread if there is something to apply.
-    pub(super) fn begin_apply(&mut self, around: &mut Around) {
+    pub(super) fn begin_apply(&mut self, env: &mut Env) {
         if !self.apply_due && !self.items.is_empty() {
             self.apply_due = true;
-            let took = 1 + self.dice.around(around.options.apply_mean);
-            around.after(took, Event::Apply(self.run));
+            let took = 1 + self.rng.exponential(env.options.apply_mean);
+            env.after(took, Event::Apply(self.run));
         }
     }
 
     /// Applies one batch.
-    pub(crate) fn apply(&mut self, around: &mut Around) -> Result<(), Halt> {
+    pub(crate) fn apply(&mut self, env: &mut Env) -> Result<(), Halt> {
         self.apply_due = false;
         if self.items.is_empty() {
-            // A snapshot took the place of what was queued.
+            // A snapshot replaced the queued entries.
             return Ok(());
         }
-        let entries = self.dice.between(1, BATCH_ENTRIES_MAX);
+        let entries = self.rng.between(1, BATCH_ENTRIES_MAX);
         let entries = usize::try_from(entries).unwrap_or(1).min(self.items.len());
         let batch: Vec<Item> = self.items.drain(..entries).collect();
         let changes: Vec<Committed> = batch
@@ -41,23 +41,23 @@ impl Running {
             .filter(|item| matches!(item.committed.kind, CommittedKind::Membership { .. }))
             .map(|item| item.committed.clone())
             .collect();
-        self.apply_batch(around, batch)?;
+        self.apply_batch(env, batch)?;
         for change in &changes {
-            self.strike_at_change(around, change)?;
+            self.crash_at_change(env, change)?;
         }
         if self.crash_at == Some(CrashPoint::BetweenBatches) {
-            return Err(Halt::Struck(CrashPoint::BetweenBatches));
+            return Err(Halt::Crash(CrashPoint::BetweenBatches));
         }
-        if self.dice.chance(HOUSEKEEP_PER_MILLE) {
+        if self.rng.chance(HOUSEKEEP_PER_MILLE) {
             self.housekeep()?;
         }
-        around.after(1 + self.dice.below(200), Event::Reported(self.run));
-        self.begin_apply(around);
+        env.after(1 + self.rng.below(200), Event::Reported(self.run));
+        self.begin_apply(env);
         Ok(())
     }
 
-    fn apply_batch(&mut self, around: &mut Around, items: Vec<Item>) -> Result<(), Halt> {
-        let splits = around.is_planted(Mutant::AppliedAheadOfData);
+    fn apply_batch(&mut self, env: &mut Env, items: Vec<Item>) -> Result<(), Halt> {
+        let splits = env.has_mutant(Mutant::AppliedAheadOfData);
         let mut batch = self.writer.begin();
         let mut applied = self.applied;
         if splits {
@@ -71,15 +71,13 @@ impl Running {
         for mut item in items {
             applied = next(applied, &item);
             let position = item.committed.position;
-            if around.is_planted(Mutant::MembershipNotStored)
+            if env.has_mutant(Mutant::MembershipNotStored)
                 && let CommittedKind::Membership { conf_state, .. } = &mut item.committed.kind
             {
                 *conf_state = None;
             }
             let replies = apply_entry(&mut self.machine, &mut batch, &item)?;
-            around
-                .check
-                .applied(self.core.node_id(), position, &replies);
+            env.check.applied(self.core.node_id(), position, &replies);
             let replies = item.ops.into_iter().zip(replies).collect();
             self.unreported.push_back(Unreported { position, replies });
         }
@@ -90,14 +88,14 @@ impl Running {
         }
         self.applied = applied;
         self.machine.committed(applied);
-        self.wake_watches(around);
-        around.check.batch(self.core.node_id(), applied);
+        self.wake_watches(env);
+        env.check.batch(self.core.node_id(), applied);
         let registry = &self.published.coordination;
-        around.check.coordinated(self.run.node, applied, registry);
+        env.check.coordinated(self.run.node, applied, registry);
         Ok(())
     }
 
-    /// One step of housekeeping; whether more is left.
+    /// Runs one housekeeping step and returns whether it did any work.
     pub(crate) fn housekeep(&mut self) -> Result<bool, Halt> {
         if self.applied.index == 0 {
             return Ok(false);
@@ -106,24 +104,24 @@ impl Running {
         let more = self
             .machine
             .housekeep(&mut batch)
-            .map_err(|error| Halt::Broken(format!("{error:?}")))?;
+            .map_err(|error| Halt::Fatal(format!("{error:?}")))?;
         batch.commit_housekeeping()?;
         self.machine.committed(self.applied);
         Ok(more)
     }
 
-    /// The driver learns what was applied.
-    pub(crate) fn reported(&mut self, around: &mut Around) -> Result<(), Halt> {
+    /// Reports the applied entries to the driver.
+    pub(crate) fn reported(&mut self, env: &mut Env) -> Result<(), Halt> {
         let Some(last) = self.unreported.back() else {
             return Ok(());
         };
         let index = last.position.index;
         self.core.applied(index);
         for unreported in std::mem::take(&mut self.unreported) {
-            self.reply(around, unreported);
+            self.reply(env, unreported);
         }
-        self.answer_readers(around, index);
-        self.finish_turn(around)
+        self.serve_readers(env, index);
+        self.finish_turn(env)
     }
 }
 
@@ -143,7 +141,7 @@ fn apply_entry(
     item: &Item,
 ) -> Result<Vec<Reply>, Halt> {
     let committed = &item.committed;
-    let broken = |error: &dyn std::error::Error| Halt::Broken(error.to_string());
+    let broken = |error: &dyn std::error::Error| Halt::Fatal(error.to_string());
     let mut context = ApplyContext {
         index: committed.position.index,
         term: committed.position.term,

@@ -1,6 +1,5 @@
-//! One simulated node: its disk, which outlives crashes, and the run that is up. A run does what the
-//! driver and its threads do in the product, at virtual times, one step at a time; every step may be
-//! the one during which the power fails.
+//! One simulated node: its disk, which survives crashes, and its current run. A run performs the steps of the
+//! production driver and its threads one at a time, in virtual time. Power may fail during any step.
 
 mod applier;
 mod leases;
@@ -14,38 +13,38 @@ mod watches;
 mod writer;
 
 pub(crate) use run::Running;
-pub(crate) use snapshots::{Received, Ship};
-pub(crate) use watches::Ask;
+pub(crate) use snapshots::{Received, SnapshotTransfer};
+pub(crate) use watches::WatchCommand;
 
 use crate::queue::Micros;
-use crate::rng::Dice;
+use crate::rng::Rng;
 use storage::{Fault, MemoryDisk};
 
-/// Length of a tick when the node's clock is right.
+/// Length of a tick without clock drift.
 pub(crate) const TICK: Micros = 100_000;
-/// Ticks of the shortest election timeout.
+/// The minimum election timeout, in ticks.
 pub(crate) const ELECTION_TICKS: usize = 10;
 
 /// Why a run ends.
 #[derive(Debug)]
 pub(crate) enum Halt {
-    /// A crash that was planned for this point.
-    Struck(CrashPoint),
+    /// An injected crash at this point.
+    Crash(CrashPoint),
     /// The storage failed.
     Storage(storage::Error),
     /// The node refuses to start.
     Refused(String),
-    /// The state machine cannot go on.
-    Broken(String),
+    /// The state machine failed.
+    Fatal(String),
 }
 
 impl std::fmt::Display for Halt {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Halt::Struck(point) => write!(f, "struck {point:?}"),
+            Halt::Crash(point) => write!(f, "crashed at {point:?}"),
             Halt::Storage(error) => write!(f, "{error} ({error:?})"),
             Halt::Refused(reason) => write!(f, "refuses to start: {reason}"),
-            Halt::Broken(reason) => write!(f, "cannot go on: {reason}"),
+            Halt::Fatal(reason) => write!(f, "fatal error: {reason}"),
         }
     }
 }
@@ -56,7 +55,7 @@ impl From<storage::Error> for Halt {
     }
 }
 
-/// Where a crash strikes.
+/// Where a crash is injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CrashPoint {
     AfterSend,
@@ -73,26 +72,26 @@ pub(crate) struct Node {
     pub(crate) disk: MemoryDisk,
     pub(crate) running: Option<Box<Running>>,
     pub(crate) boot: u64,
-    /// Events wait until then.
+    /// The node is paused, and its events are deferred, until this time.
     pub(crate) paused_until: Micros,
-    /// Operation of the disk at which a fault was planned.
+    /// The disk operation at which a fault is scheduled.
     pub(crate) fails_at: Option<(u64, Fault)>,
     pub(crate) tick: Micros,
-    /// Whether anything had to wait since it was paused.
+    /// Whether the current pause has deferred any event.
     pub(crate) has_paused: bool,
-    /// It left and does not come back.
+    /// The node was removed and never restarts.
     pub(crate) gone: bool,
-    /// Nobody starts it for a while.
+    /// The node is temporarily kept from restarting.
     pub(crate) stays_down: bool,
-    /// How far the wall clock is off.
+    /// Wall clock offset.
     pub(crate) wall_ms: i64,
-    pub(crate) dice: Dice,
-    /// Of what changes nothing for others.
-    pub(crate) aside: Dice,
+    pub(crate) rng: Rng,
+    /// Randomness for watches, which must not affect the rest of the run.
+    pub(crate) watch_rng: Rng,
 }
 
 impl Node {
-    pub(crate) fn new(at: usize, tick: Micros, (dice, aside): (Dice, Dice)) -> Self {
+    pub(crate) fn new(at: usize, tick: Micros, (rng, watch_rng): (Rng, Rng)) -> Self {
         Node {
             at,
             id: at as u64 + 1,
@@ -106,12 +105,12 @@ impl Node {
             gone: false,
             stays_down: false,
             wall_ms: 0,
-            dice,
-            aside,
+            rng,
+            watch_rng,
         }
     }
 
-    /// The planned fault of the disk, if it has come to pass.
+    /// The scheduled disk fault, if it has occurred.
     pub(crate) fn disk_failed(&self) -> Option<Fault> {
         let (_, fault) = self
             .fails_at

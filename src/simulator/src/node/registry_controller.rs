@@ -1,88 +1,92 @@
-//! What the leader does for the registry, as the product's task does it: it ends what is due and looks at instances.
+//! Simulates the leader's registry controller: proposes due expiries and runs health checks.
 
 use super::Running;
-use crate::check::Tried;
+use crate::check::HealthCheckResult;
 use crate::model::Change;
 use crate::ops::OpId;
 use crate::queue::SECOND;
 use crate::trace::digest;
-use crate::world::Around;
+use crate::world::Env;
 use consensus::Role;
 use placement_center::coordination::{Look, Trials};
 use registry::entity::{Entry, Instance};
 use registry::{Command, State};
 use std::time::Duration;
 
-/// Milliseconds that pass for the checks of instances in one of the simulation.
+/// Health check time runs this many times faster than simulated time.
 const CHECK_SPEED: u64 = 20;
-/// Checks that run at once.
+/// Maximum concurrent health checks.
 const RUNNING_MAX: usize = 3;
-/// How long an instance stays as well as it is.
-const MOOD: u64 = SECOND;
+/// How long an instance keeps its health before it is drawn again.
+const HEALTH_PERIOD: u64 = SECOND;
 
-/// What is under way for the registry.
+/// State of the registry controller.
 #[derive(Default)]
-pub(super) struct Upkeep {
-    /// Counts the times that this run has begun.
-    reign: u64,
+pub(super) struct RegistryController {
+    /// Incremented whenever the controller is reset.
+    generation: u64,
     trials: Trials,
     running: Vec<Look>,
-    /// Its commands that are not answered.
+    /// Its commands that are still in flight.
     pending: Vec<OpId>,
 }
 
 impl Running {
-    /// Looks after the registry.
-    pub(super) fn look_after(&mut self, around: &mut Around) {
-        if around.options.peers == 0 {
+    /// Runs one pass of the registry controller.
+    pub(super) fn run_registry_controller(&mut self, env: &mut Env) {
+        if env.options.peers == 0 {
             return;
         }
         if self.core.role() != Role::Leader {
-            let reign = self.upkeep.reign + 1;
-            self.upkeep = Upkeep {
-                reign,
-                ..Upkeep::default()
+            let generation = self.controller.generation + 1;
+            self.controller = RegistryController {
+                generation,
+                ..RegistryController::default()
             };
             return;
         }
-        if !self.upkeep.pending.is_empty() {
+        if !self.controller.pending.is_empty() {
             return;
         }
-        let now = Duration::from_micros((around.now - self.started) * CHECK_SPEED);
-        let time = self.clock(around);
+        let now = Duration::from_micros((env.now - self.started) * CHECK_SPEED);
+        let time = self.clock(env);
         let registry = std::sync::Arc::clone(&self.published.coordination);
         let commands = registry.read(|state| {
             let is_due = state.next_due().is_some_and(|due| due <= time);
             let mut commands: Vec<Command> =
                 is_due.then_some(Command::Expire).into_iter().collect();
-            for look in std::mem::take(&mut self.upkeep.running) {
-                commands.extend(self.looked(around, state, look));
+            for look in std::mem::take(&mut self.controller.running) {
+                commands.extend(self.finish_check(env, state, look));
             }
-            self.upkeep.running = self.upkeep.trials.due(state, now, RUNNING_MAX);
+            self.controller.running = self.controller.trials.due(state, now, RUNNING_MAX);
             commands
         });
         for command in commands {
-            let op = self.propose_later(around, Change::Registry(command));
-            self.upkeep.pending.push(op);
+            let op = self.propose_later(env, Change::Registry(command));
+            self.controller.pending.push(op);
         }
     }
 
-    /// A check has ended.
-    fn looked(&mut self, around: &mut Around, state: &State, look: Look) -> Option<Command> {
+    /// Handles a finished health check.
+    fn finish_check(&mut self, env: &mut Env, state: &State, look: Look) -> Option<Command> {
         let known = instance(state, &look).cloned();
-        let is_good = around.healed || is_well(&look.address, around.now);
+        let is_good = env.healed || is_healthy_at(&look.address, env.now);
         let (place, check) = (look.place.clone(), look.check.clone());
         let finding = self
-            .upkeep
+            .controller
             .trials
             .ended(state, look, is_good, String::new());
         let found = match &finding {
             Some(Command::Examined(finding)) => Some(finding.is_healthy),
             _ => None,
         };
-        let reign = [self.run.node as u64, self.run.boot, self.upkeep.reign];
-        around.check.tried(&Tried {
-            reign,
+        let generation = [
+            self.run.node as u64,
+            self.run.boot,
+            self.controller.generation,
+        ];
+        env.check.health_checked(&HealthCheckResult {
+            generation,
             place: &place,
             check: &check,
             instance: &known?,
@@ -92,13 +96,13 @@ impl Running {
         finding
     }
 
-    /// This node learns that its own command was answered, or never will be.
-    pub(super) fn upkept(&mut self, op: OpId) {
-        self.upkeep.pending.retain(|pending| *pending != op);
+    /// Notes that one of this node's own commands finished or timed out.
+    pub(super) fn controller_op_done(&mut self, op: OpId) {
+        self.controller.pending.retain(|pending| *pending != op);
     }
 }
 
-/// The instance that a check looked at, if it is still there.
+/// The checked instance, if it still exists.
 fn instance<'a>(state: &'a State, look: &Look) -> Option<&'a Instance> {
     match &**state.get(&look.place)? {
         Entry::Instance(instance) if instance.epoch == look.epoch => Some(instance),
@@ -106,8 +110,8 @@ fn instance<'a>(state: &'a State, look: &Look) -> Option<&'a Instance> {
     }
 }
 
-/// Instances are well by chance, for a while each time.
-fn is_well(address: &str, now: u64) -> bool {
-    let mood = format!("{address} {}", now / MOOD);
-    !digest(mood.as_bytes()).is_multiple_of(3)
+/// Pseudo-random instance health that stays constant for a period.
+fn is_healthy_at(address: &str, now: u64) -> bool {
+    let key = format!("{address} {}", now / HEALTH_PERIOD);
+    !digest(key.as_bytes()).is_multiple_of(3)
 }

@@ -1,28 +1,27 @@
-//! One run of a node, from its start to its crash: the driver's part. It turns events into inputs of the
-//! core and performs the effects.
+//! Simulates the driver for one run of a node, from start to crash: feeds events to the core and executes its effects.
 
 use super::leases::Leases;
-use super::registry_controller::Upkeep;
+use super::registry_controller::RegistryController;
 use super::requests::Readers;
 use super::snapshots::Snapshots;
 use super::watches::Watches;
 use super::writer::{Job, Writing};
 use super::{CrashPoint, Halt};
 use crate::counters::Count;
-use crate::ops::{Answer, OpId};
+use crate::ops::{OpId, OpResult};
 use crate::queue::Micros;
-use crate::rng::Dice;
-use crate::world::{Around, Event, Run};
+use crate::rng::Rng;
+use crate::world::{Env, Event, Run};
 use consensus::core::{Committed, CommittedKind, Core, Effects, Message, Position, StepError};
 use consensus::simulation::{self, Directory, Kind};
 use placement_center::machine::{Machine, Published, Reply};
 use std::collections::VecDeque;
 use storage::{Applied, LogStore, StateStore, StateWriter, Stores};
 
-/// Rounds of effects that one input may cause; a handful does.
+/// Maximum rounds of effects per input. A handful is normal.
 const ROUNDS_MAX: u32 = 1_000;
 
-/// What a run starts with.
+/// The initial state of a run.
 pub(super) struct Parts {
     pub(super) run: Run,
     pub(super) core: Core,
@@ -34,29 +33,29 @@ pub(super) struct Parts {
     pub(super) tick: Micros,
     pub(super) wall_ms: i64,
     pub(super) started: Micros,
-    pub(super) dice: Dice,
+    pub(super) rng: Rng,
     pub(super) watches: Watches,
 }
 
-/// A committed entry and the requests that wait for it.
+/// A committed entry and the requests waiting for it.
 pub(super) struct Item {
     pub(super) committed: Committed,
     pub(super) ops: Vec<OpId>,
 }
 
-/// An entry that was proposed, and the requests in it.
+/// A proposed entry and its requests.
 pub(super) struct Waiting {
     pub(super) position: Position,
     pub(super) ops: Vec<OpId>,
 }
 
-/// Answers of one applied entry, not yet reported.
+/// The replies of an applied entry that have not been reported yet.
 pub(super) struct Unreported {
     pub(super) position: Position,
     pub(super) replies: Vec<(OpId, Reply)>,
 }
 
-/// A node that is up.
+/// A running node.
 pub(crate) struct Running {
     pub(crate) run: Run,
     pub(crate) core: Core,
@@ -68,10 +67,10 @@ pub(crate) struct Running {
     pub(super) directory: Directory,
     pub(super) tick: Micros,
     pub(crate) wall_ms: i64,
-    /// When it started; its monotonic clock begins there.
+    /// Start time, the origin of its monotonic clock.
     pub(super) started: Micros,
-    pub(super) dice: Dice,
-    /// A crash that waits for its point.
+    pub(super) rng: Rng,
+    /// An armed crash point.
     pub(crate) crash_at: Option<CrashPoint>,
     pub(super) jobs: VecDeque<Job>,
     pub(super) writing: Option<Writing>,
@@ -87,9 +86,9 @@ pub(crate) struct Running {
     pub(super) snapshots: Snapshots,
     pub(super) leases: Leases,
     pub(super) watches: Watches,
-    pub(super) upkeep: Upkeep,
+    pub(super) controller: RegistryController,
     pub(super) ticks: u64,
-    pub(super) keeper_busy: bool,
+    pub(super) maintenance_pending: bool,
     pub(super) flushed_index: u64,
     pub(super) flush_at: Micros,
     pub(super) unsynced_writes: u32,
@@ -110,7 +109,7 @@ impl Running {
             tick: parts.tick,
             wall_ms: parts.wall_ms,
             started: parts.started,
-            dice: parts.dice,
+            rng: parts.rng,
             crash_at: None,
             jobs: VecDeque::new(),
             writing: None,
@@ -125,9 +124,9 @@ impl Running {
             snapshots: Snapshots::default(),
             leases: Leases::default(),
             watches: parts.watches,
-            upkeep: Upkeep::default(),
+            controller: RegistryController::default(),
             ticks: 0,
-            keeper_busy: false,
+            maintenance_pending: false,
             flushed_index: 0,
             flush_at: 0,
             unsynced_writes: 0,
@@ -135,47 +134,51 @@ impl Running {
         }
     }
 
-    /// The first turn.
-    pub(super) fn begin(&mut self, around: &mut Around) -> Result<(), Halt> {
+    /// Runs the first turn.
+    pub(super) fn begin(&mut self, env: &mut Env) -> Result<(), Halt> {
         self.flushed_index = self.state.flushed_index()?;
-        let first = 1 + self.dice.below(self.tick);
-        around.after(first, Event::Tick(self.run));
-        self.finish_turn(around)
+        let first = 1 + self.rng.below(self.tick);
+        env.after(first, Event::Tick(self.run));
+        self.finish_turn(env)
     }
 
-    pub(crate) fn tick(&mut self, around: &mut Around) -> Result<(), Halt> {
+    pub(crate) fn tick(&mut self, env: &mut Env) -> Result<(), Halt> {
         self.ticks += 1;
-        around.after(self.tick, Event::Tick(self.run));
+        env.after(self.tick, Event::Tick(self.run));
         self.core.tick();
-        self.age_waiting(around);
-        self.tend_leases(around);
-        self.look_after(around);
-        self.wake_watches(around);
-        self.order_duty(around);
-        self.finish_turn(around)
+        self.age_waiting(env);
+        self.run_lease_tasks(env);
+        self.run_registry_controller(env);
+        self.wake_watches(env);
+        self.schedule_maintenance(env);
+        self.finish_turn(env)
     }
 
-    pub(crate) fn deliver(&mut self, around: &mut Around, bytes: &[u8]) -> Result<(), Halt> {
+    pub(crate) fn deliver(&mut self, env: &mut Env, bytes: &[u8]) -> Result<(), Halt> {
         let Ok(message) = Message::decode(bytes) else {
-            around
-                .check
-                .fail("a message survives the wire", || format!("{bytes:?}"));
+            env.check
+                .fail("messages can be decoded", || format!("{bytes:?}"));
             return Ok(());
         };
         let (kind, from) = (simulation::glance(&message).kind, message.from());
         if kind == Kind::ReadIndex {
-            around.check.asked_to_read(self.run.node, from);
+            env.check.read_index_requested(self.run.node, from);
         }
         match self.core.step(message) {
             Ok(()) => {}
-            Err(error) => self.judge(around, (kind, from), &error),
+            Err(error) => self.check_rejection(env, (kind, from), &error),
         }
-        self.finish_turn(around)
+        self.finish_turn(env)
     }
 
-    /// Members send nothing that a core has reason to refuse, unless it comes late or twice, or one of them is no
-    /// member any more.
-    pub(super) fn judge(&self, around: &mut Around, (kind, from): (Kind, u64), error: &StepError) {
+    /// Checks a message that the core rejected. That is valid only if the core is busy, the message is late or
+    /// duplicated, or the sender is no longer a member.
+    pub(super) fn check_rejection(
+        &self,
+        env: &mut Env,
+        (kind, from): (Kind, u64),
+        error: &StepError,
+    ) {
         let core = &self.core;
         let is_member = [core.voters(), core.outgoing(), core.learners()]
             .into_iter()
@@ -185,26 +188,26 @@ impl Running {
             (Kind::ReadIndex, StepError::Entries) | (Kind::TimeoutNow, StepError::Sender(_))
         );
         if *error == StepError::Busy {
-            // The leader sends again.
-            around.count(Count::Busy);
+            // The leader will resend.
+            env.count(Count::Busy);
         } else if is_member && !is_outdated {
-            around.check.fail("what a member sends is taken", || {
+            env.check.fail("messages from members are accepted", || {
                 let id = core.node_id();
-                format!("node {id} refuses {kind:?} of node {from}: {error}")
+                format!("node {id} rejects {kind:?} from node {from}: {error}")
             });
         }
     }
 
-    /// A message to another node did not arrive, and somebody noticed.
-    pub(crate) fn missed(&mut self, around: &mut Around, to: usize) -> Result<(), Halt> {
-        around.count(Count::LossesNoticed);
+    /// Reports a lost message to the core.
+    pub(crate) fn missed(&mut self, env: &mut Env, to: usize) -> Result<(), Halt> {
+        env.count(Count::LossesNoticed);
         self.core.unreachable(to as u64 + 1);
-        self.finish_turn(around)
+        self.finish_turn(env)
     }
 
-    /// Performs the effects until there are none.
-    pub(super) fn finish_turn(&mut self, around: &mut Around) -> Result<(), Halt> {
-        self.propose(around);
+    /// Executes the core's effects until there are none left.
+    pub(super) fn finish_turn(&mut self, env: &mut Env) -> Result<(), Halt> {
+        self.propose(env);
         for round in 0.. {
             let effects = self.core.take_effects();
             if effects.is_empty() {
@@ -212,82 +215,78 @@ impl Running {
             }
             if round == ROUNDS_MAX {
                 let text = || format!("node {}: {ROUNDS_MAX} rounds of effects", self.run.node + 1);
-                around.check.fail("a turn ends", text);
+                env.check.fail("a turn ends", text);
                 break;
             }
-            self.perform(around, effects)?;
+            self.perform(env, effects)?;
         }
-        self.begin_write(around)?;
-        self.begin_apply(around);
+        self.begin_write(env)?;
+        self.begin_apply(env);
         let leads = self.core.role() == consensus::Role::Leader;
         if leads && !self.led {
-            around.count(Count::Elections);
+            env.count(Count::Elections);
         }
         self.led = leads;
-        around.check.observe(self.run.node, &self.core);
+        env.check.observe(self.run.node, &self.core);
         Ok(())
     }
 
-    fn perform(&mut self, around: &mut Around, effects: Effects) -> Result<(), Halt> {
-        around.check.acts(self.run.node, self.core.term());
+    fn perform(&mut self, env: &mut Env, effects: Effects) -> Result<(), Halt> {
+        env.check.acts(self.run.node, self.core.term());
         for persist in effects.persist {
             self.writes.extend(persist.number);
             if let Some(mark) = &persist.snapshot {
-                around.check.replaced(self.run.node, mark.position);
+                env.check.replaced(self.run.node, mark.position);
             }
-            around.check.appended(self.run.node, &persist.records);
+            env.check.appended(self.run.node, &persist.records);
             self.jobs.push_back(Job::new(persist));
         }
         for committed in effects.apply {
-            around.committed(self.run.node, &self.core, &committed);
-            self.strike_at_change(around, &committed)?;
-            let ops = self.take_waiting(around, committed.position);
+            env.committed(self.run.node, &self.core, &committed);
+            self.crash_at_change(env, &committed)?;
+            let ops = self.take_waiting(env, committed.position);
             self.items.push_back(Item { committed, ops });
         }
         for message in &effects.send {
-            around.send(self.run.node, message);
-            self.strike_after(around, message)?;
+            env.send(self.run.node, message);
+            self.crash_after_send(env, message)?;
         }
-        self.perform_snapshots(around, effects.send_snapshots, effects.snapshots);
+        self.perform_snapshots(env, effects.send_snapshots, effects.snapshots);
         for (round, outcome) in effects.reads {
-            self.end_round(around, round, outcome);
+            self.end_round(env, round, outcome);
         }
         Ok(())
     }
 
-    /// Crashes behind a message, if that is planned.
-    fn strike_after(&mut self, around: &mut Around, message: &Message) -> Result<(), Halt> {
+    /// Injects a crash after sending a message, if one is due.
+    fn crash_after_send(&mut self, env: &mut Env, message: &Message) -> Result<(), Halt> {
         if self.crash_at == Some(CrashPoint::AfterSend) {
-            return Err(Halt::Struck(CrashPoint::AfterSend));
+            return Err(Halt::Crash(CrashPoint::AfterSend));
         }
         let glance = simulation::glance(message);
         let is_new_leaders = !self.led && glance.kind == Kind::Append;
         let votes = glance.kind == Kind::Vote
             || (glance.kind == Kind::VoteResponse && !glance.reject)
             || is_new_leaders;
-        let per_mille = around.options.crash_after_vote_per_mille;
-        if votes && !around.healed && self.dice.chance(per_mille) {
-            return Err(Halt::Struck(CrashPoint::AfterVote));
+        let per_mille = env.options.crash_after_vote_per_mille;
+        if votes && !env.healed && self.rng.chance(per_mille) {
+            return Err(Halt::Crash(CrashPoint::AfterVote));
         }
         Ok(())
     }
 
-    /// Crashes where a change of membership is handed out or applied, if that is planned.
-    pub(super) fn strike_at_change(
-        &mut self,
-        around: &Around,
-        committed: &Committed,
-    ) -> Result<(), Halt> {
+    /// May inject a crash when a membership change is committed or applied.
+    pub(super) fn crash_at_change(&mut self, env: &Env, committed: &Committed) -> Result<(), Halt> {
         let changes = matches!(committed.kind, CommittedKind::Membership { .. });
-        let per_mille = around.options.crash_at_change_per_mille;
-        if changes && !around.healed && self.dice.chance(per_mille) {
-            return Err(Halt::Struck(CrashPoint::AtChange));
+        let per_mille = env.options.crash_at_change_per_mille;
+        if changes && !env.healed && self.rng.chance(per_mille) {
+            return Err(Halt::Crash(CrashPoint::AtChange));
         }
         Ok(())
     }
 
-    /// Requests that end with this run; nobody knows what becomes of them.
-    pub(crate) fn abandon(&mut self, around: &mut Around) {
+    /// Fails all pending requests with an unknown outcome, because the run is ending.
+    pub(crate) fn abandon(&mut self, env: &mut Env) {
         let waiting = self.waiting.drain(..).flat_map(|waiting| waiting.ops);
         let items = self.items.drain(..).flat_map(|item| item.ops);
         let unreported = self
@@ -303,22 +302,22 @@ impl Running {
             .chain(self.leases.drain())
             .collect();
         for op in ops {
-            around.answer(op, Answer::Unknown, &mut self.dice);
+            env.respond(op, OpResult::Unknown, &mut self.rng);
         }
     }
 
-    /// The registry as this node tells it.
+    /// This node's registry.
     pub(crate) fn registry(&self) -> &placement_center::coordination::Published {
         &self.published.coordination
     }
 
-    /// The newest revision of its keys.
+    /// The latest revision of its key-value store.
     pub(crate) fn revision(&self) -> i64 {
         self.published.kv.revision()
     }
 
-    /// Nothing is on its way here.
-    pub(crate) fn is_at_rest(&self) -> bool {
+    /// Whether no work is in flight on this node.
+    pub(crate) fn is_quiescent(&self) -> bool {
         self.jobs.is_empty()
             && self.writing.is_none()
             && !self.core.is_installing()

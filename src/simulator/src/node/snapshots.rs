@@ -1,11 +1,10 @@
-//! Snapshots of one node, both ways: taking and sending them, receiving them chunk by chunk, and putting them
-//! in the place of log and state.
+//! A node's snapshot handling: taking and sending snapshots, receiving them in chunks, and installing them.
 
 use super::{CrashPoint, Halt, Running};
 use crate::counters::Count;
 use crate::mutant::Mutant;
-use crate::ops::Answer;
-use crate::world::{Around, Event, Run};
+use crate::ops::OpResult;
+use crate::world::{Env, Event, Run};
 use bytes::Bytes;
 use consensus::StateMachine;
 use consensus::core::{Message, Persist, Position};
@@ -13,35 +12,35 @@ use consensus::simulation::{BOUNDARY, HARD_STATE, Kind, STAMP};
 use std::collections::{BTreeMap, VecDeque};
 use storage::{Snapshot, SnapshotStage, StagedSnapshot};
 
-/// A snapshot on its way.
+/// A snapshot in transit.
 #[derive(Debug)]
-pub(crate) struct Ship {
+pub(crate) struct SnapshotTransfer {
     pub(crate) from: Run,
     pub(crate) to: usize,
-    /// Tells this attempt from others of the same sender.
+    /// Distinguishes attempts by the same sender.
     number: u64,
     message: Bytes,
     pub(crate) chunks: VecDeque<Bytes>,
 }
 
-/// What became of a chunk.
+/// The result of receiving a chunk.
 pub(crate) enum Received {
-    /// The next one may come.
+    /// More chunks are expected.
     More,
-    /// It was the last one, and the snapshot is taken or not needed.
+    /// That was the last chunk, and the snapshot was accepted or is not needed.
     Whole,
-    /// The snapshot is not taken.
+    /// The snapshot was rejected.
     Refused,
 }
 
 /// The snapshots of one run.
 #[derive(Default)]
 pub(super) struct Snapshots {
-    /// Taken, for each receiver.
+    /// Snapshots taken but not yet sent, by receiver.
     taken: BTreeMap<u64, Snapshot>,
     shipped: u64,
     receiving: Option<Receiving>,
-    /// Whole, and to be installed.
+    /// A fully received snapshot waiting to be installed.
     staged: Option<StagedSnapshot>,
 }
 
@@ -52,10 +51,10 @@ struct Receiving {
 }
 
 impl Running {
-    /// Sends snapshots that were taken, and orders those that are wanted.
+    /// Sends the snapshots that were taken and schedules the requested ones.
     pub(super) fn perform_snapshots(
         &mut self,
-        around: &mut Around,
+        env: &mut Env,
         messages: Vec<Message>,
         wanted: Vec<u64>,
     ) {
@@ -63,31 +62,31 @@ impl Running {
             let snapshot = self.snapshots.taken.remove(&message.to());
             let to = usize::try_from(message.to() - 1).ok();
             let (Some(snapshot), Some(to)) = (snapshot, to) else {
-                around
-                    .check
-                    .fail("what is sent was taken", || format!("{message:?}"));
+                env.check.fail("a snapshot is taken before it is sent", || {
+                    format!("{message:?}")
+                });
                 return;
             };
             self.snapshots.shipped += 1;
             let chunks: Result<VecDeque<Bytes>, storage::Error> = snapshot.chunks().collect();
-            let ship = Box::new(Ship {
+            let ship = Box::new(SnapshotTransfer {
                 from: self.run,
                 to,
                 number: self.snapshots.shipped,
                 message: message.encode(),
                 chunks: chunks.unwrap_or_default(),
             });
-            around.ship(ship);
+            env.ship(ship);
         }
         for to in wanted {
-            let took = 1 + self.dice.around(around.options.disk.sync_mean);
+            let took = 1 + self.rng.exponential(env.options.disk.sync_mean);
             let run = self.run;
-            around.after(took, Event::TakeSnapshot { run, to });
+            env.after(took, Event::TakeSnapshot { run, to });
         }
     }
 
-    /// The keeper takes a snapshot.
-    pub(crate) fn take_snapshot(&mut self, around: &mut Around, to: u64) -> Result<(), Halt> {
+    /// Takes a snapshot, as the maintenance thread does.
+    pub(crate) fn take_snapshot(&mut self, env: &mut Env, to: u64) -> Result<(), Halt> {
         self.snapshots
             .taken
             .retain(|to, _| self.core.has_offer(*to));
@@ -101,43 +100,43 @@ impl Running {
             }
             Err(_) => self.core.snapshot_not_taken(to),
         }
-        self.finish_turn(around)
+        self.finish_turn(env)
     }
 
-    /// The transport says how sending a snapshot ended.
+    /// Reports the outcome of a snapshot transfer to the core.
     pub(crate) fn snapshot_sent(
         &mut self,
-        around: &mut Around,
+        env: &mut Env,
         to: u64,
         delivered: bool,
     ) -> Result<(), Halt> {
         self.core.snapshot_sent(to, delivered);
-        self.finish_turn(around)
+        self.finish_turn(env)
     }
 
     pub(crate) fn is_receiving(&self) -> bool {
         self.snapshots.receiving.is_some()
     }
 
-    /// The sender of a snapshot is gone.
-    pub(crate) fn drop_stage(&mut self, ship: &Ship) {
+    /// Discards a partial snapshot whose sender has stopped.
+    pub(crate) fn drop_stage(&mut self, ship: &SnapshotTransfer) {
         self.snapshots
             .receiving
             .take_if(|old| (old.from, old.number) == (ship.from, ship.number));
     }
 
-    /// The next chunk arrives.
+    /// Receives the next chunk.
     pub(crate) fn receive(
         &mut self,
-        around: &mut Around,
-        ship: &mut Ship,
+        env: &mut Env,
+        ship: &mut SnapshotTransfer,
     ) -> Result<Received, Halt> {
         let Some(chunk) = ship.chunks.pop_front() else {
             return Ok(Received::Refused);
         };
         let is_new = |old: &Receiving| (old.from, old.number) != (ship.from, ship.number);
         if self.snapshots.receiving.as_ref().is_none_or(is_new) {
-            // Whoever sent another one before has given it up, or will find it refused.
+            // Any earlier transfer was abandoned or will now be rejected.
             self.snapshots.receiving = None;
             let Ok(stage) = self.state.stage() else {
                 return Ok(Received::Refused);
@@ -163,13 +162,13 @@ impl Running {
             Ok(staged) => staged,
             Err(error) => return refused(error),
         };
-        self.arrived(around, &ship.message, staged)
+        self.arrived(env, &ship.message, staged)
     }
 
-    /// A snapshot is here, whole.
+    /// Handles a fully received snapshot.
     fn arrived(
         &mut self,
-        around: &mut Around,
+        env: &mut Env,
         message: &[u8],
         staged: StagedSnapshot,
     ) -> Result<Received, Halt> {
@@ -184,88 +183,89 @@ impl Running {
         match &stepped {
             Ok(true) => self.snapshots.staged = Some(staged),
             Ok(false) => {}
-            Err(error) => self.judge(around, (Kind::Snapshot, from), error),
+            Err(error) => self.check_rejection(env, (Kind::Snapshot, from), error),
         }
-        self.finish_turn(around)?;
+        self.finish_turn(env)?;
         Ok(match stepped {
             Ok(_) => Received::Whole,
             Err(_) => Received::Refused,
         })
     }
 
-    /// Puts the staged state in the place of log and state.
-    pub(super) fn install(&mut self, around: &mut Around, persist: Persist) -> Result<(), Halt> {
-        self.strike_at_install(around)?;
+    /// Replaces the log and state with the staged snapshot.
+    pub(super) fn install(&mut self, env: &mut Env, persist: Persist) -> Result<(), Halt> {
+        self.crash_at_install(env)?;
         let (Some(mark), Some(staged)) = (persist.snapshot, self.snapshots.staged.take()) else {
-            around
-                .check
-                .fail("what is installed was staged", || format!("{:?}", self.run));
+            env.check
+                .fail("a snapshot is staged before it is installed", || {
+                    format!("{:?}", self.run)
+                });
             return Ok(());
         };
         let applied = staged.applied();
-        let early = around.is_planted(Mutant::InstallReportedEarly);
+        let early = env.has_mutant(Mutant::InstallReportedEarly);
         if early {
             self.core.installed();
-            self.finish_turn(around)?;
-            self.strike_at_install(around)?;
+            self.finish_turn(env)?;
+            self.crash_at_install(env)?;
         }
         let mut values = vec![(BOUNDARY, mark.boundary), (STAMP, mark.stamp)];
         values.extend(persist.hard_state.map(|state| (HARD_STATE, state)));
         self.machine.replacing();
         self.writer.install(staged, &self.log, &values)?;
-        around.count(Count::SnapshotsInstalled);
+        env.count(Count::SnapshotsInstalled);
         if self.is_watched() {
-            around.count(Count::WatchedInstalls);
+            env.count(Count::WatchedInstalls);
         }
-        around.check.installed(self.run.node, mark.position);
-        around.flushed[self.run.node] = applied.index;
+        env.check.installed(self.run.node, mark.position);
+        env.flushed[self.run.node] = applied.index;
         (self.applied, self.flushed_index) = (applied, applied.index);
-        around.check.batch(self.core.node_id(), applied);
-        if !around.is_planted(Mutant::MachineNotRestored) {
+        env.check.batch(self.core.node_id(), applied);
+        if !env.has_mutant(Mutant::MachineNotRestored) {
             let restored = self.machine.restored(&self.state);
-            restored.map_err(|error| Halt::Broken(error.to_string()))?;
+            restored.map_err(|error| Halt::Fatal(error.to_string()))?;
         }
-        self.wake_watches(around);
-        self.strike_at_install(around)?;
+        self.wake_watches(env);
+        self.crash_at_install(env)?;
         if let Some(ballot) = persist.ballot {
             self.directory.save_ballot(ballot)?;
         }
-        self.end_install(around, mark.position, persist.number);
+        self.end_install(env, mark.position, persist.number);
         if !early {
             self.core.installed();
         }
-        self.answer_readers(around, applied.index);
-        self.finish_turn(around)
+        self.serve_readers(env, applied.index);
+        self.finish_turn(env)
     }
 
-    /// What was on its way to the state machine is part of the snapshot, or lost.
-    fn end_install(&mut self, around: &mut Around, position: Position, number: Option<u64>) {
+    /// Resolves the requests whose entries the snapshot either includes or discards.
+    fn end_install(&mut self, env: &mut Env, position: Position, number: Option<u64>) {
         for unreported in std::mem::take(&mut self.unreported) {
-            self.reply(around, unreported);
+            self.reply(env, unreported);
         }
         let queued: Vec<_> = self.items.drain(..).flat_map(|item| item.ops).collect();
         for id in queued {
-            around.answer(id, Answer::Unknown, &mut self.dice);
+            env.respond(id, OpResult::Unknown, &mut self.rng);
         }
         let number = number.unwrap_or(0);
         while self.writes.front().is_some_and(|first| *first <= number) {
             self.writes.pop_front();
         }
-        for id in self.take_waiting(around, position) {
-            around.answer(id, Answer::Unknown, &mut self.dice);
+        for id in self.take_waiting(env, position) {
+            env.respond(id, OpResult::Unknown, &mut self.rng);
         }
     }
 
-    fn strike_at_install(&mut self, around: &Around) -> Result<(), Halt> {
-        let per_mille = around.options.crash_at_install_per_mille;
-        if !around.healed && self.dice.chance(per_mille) {
-            return Err(Halt::Struck(CrashPoint::AtInstall));
+    fn crash_at_install(&mut self, env: &Env) -> Result<(), Halt> {
+        let per_mille = env.options.crash_at_install_per_mille;
+        if !env.healed && self.rng.chance(per_mille) {
+            return Err(Halt::Crash(CrashPoint::AtInstall));
         }
         Ok(())
     }
 }
 
-/// It was the middle of one that was given up, or the disk takes no more: the state in use is as it was.
+/// Handles a staging error, such as a chunk of an abandoned transfer or a full disk. The live state is unaffected.
 fn refused(error: storage::Error) -> Result<Received, Halt> {
     match error.is_power_loss() {
         true => Err(error.into()),

@@ -1,13 +1,12 @@
-//! The watches of a node: the product's hub, given its turns on the virtual clock, and a stream for each watcher that
-//! is connected.
+//! A node's watches: the production hub driven by the virtual clock, with one stream per connected watcher.
 
 use super::{Halt, Running};
 use crate::counters::Count;
 use crate::queue::{MILLI, Micros, SECOND};
-use crate::rng::Dice;
-use crate::world::{Around, Event};
+use crate::rng::Rng;
+use crate::world::{Env, Event};
 use placement_center::machine::Published;
-use placement_center::watch::simulation::Stage;
+use placement_center::watch::simulation::SimulatedHub;
 use placement_center::watch::{Hub, Limits, Parts, Spec, Subscription, Tuning};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,45 +14,45 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use storage::StateStore;
 
-/// Mean time until the hub gets its turn.
+/// Mean delay before the hub's next turn.
 const TURN_MEAN: Micros = MILLI;
-/// Notices that a stream takes at once, at most.
+/// Maximum notices that a stream reads at once.
 const TAKEN_MAX: u64 = 4;
-/// Times that a stream has taken something and then takes nothing for a while, in a thousand.
-const REST_PER_MILLE: u64 = 20;
+/// Per mille of reads after which a stream stalls for a while.
+const STALL_PER_MILLE: u64 = 20;
 
-/// What a watcher asks of a member it is connected to, or wants to be.
+/// A request from a watcher to a member.
 #[derive(Clone, Debug)]
-pub(crate) enum Ask {
+pub(crate) enum WatchCommand {
     Create(Box<Spec>),
     Cancel(i64),
     Progress,
-    /// The connection ends.
+    /// Closes the connection.
     Leave,
 }
 
-/// The hub of one run, and who is connected to it.
+/// The hub of one run and its streams.
 pub(super) struct Watches {
     hub: Hub,
-    stage: Stage,
+    driver: SimulatedHub,
     streams: BTreeMap<usize, Stream>,
     turn_due: bool,
-    dice: Dice,
+    rng: Rng,
 }
 
 struct Stream {
     session: u64,
     subscription: Subscription,
-    /// When the notice before arrives: none overtakes another.
+    /// Arrival time of the previous notice, to preserve order.
     latest: Micros,
-    /// It takes nothing until then.
-    rests_until: Micros,
+    /// The stream reads nothing until this time.
+    stalled_until: Micros,
 }
 
 impl Watches {
-    pub(super) fn new(state: &StateStore, published: &Published, parts: (Tuning, Dice)) -> Watches {
-        let (tuning, dice) = parts;
-        let (hub, stage) = Stage::new(Parts {
+    pub(super) fn new(state: &StateStore, published: &Published, parts: (Tuning, Rng)) -> Watches {
+        let (tuning, rng) = parts;
+        let (hub, driver) = SimulatedHub::new(Parts {
             state: state.clone(),
             published: published.kv.clone(),
             recent: published.recent.clone(),
@@ -67,14 +66,14 @@ impl Watches {
         });
         Watches {
             hub,
-            stage,
+            driver,
             streams: BTreeMap::new(),
             turn_due: false,
-            dice,
+            rng,
         }
     }
 
-    /// Hands requests to the hub, which has room for many more than there are.
+    /// Sends the pending request. The hub's queue is far larger than needed here.
     fn send(subscription: &mut Subscription) {
         let mut task = Context::from_waker(Waker::noop());
         let sent = subscription.poll_ready(&mut task);
@@ -84,40 +83,40 @@ impl Watches {
         );
     }
 
-    /// Streams take what waits for them; returns whether there was something.
-    fn take(&mut self, around: &mut Around) -> bool {
+    /// Lets the streams read their notices. Returns whether any did.
+    fn take(&mut self, env: &mut Env) -> bool {
         let mut has_taken = false;
         for (watcher, stream) in &mut self.streams {
-            if around.now < stream.rests_until {
+            if env.now < stream.stalled_until {
                 continue;
             }
-            if !around.healed && self.dice.chance(REST_PER_MILLE) {
-                stream.rests_until = around.now + self.dice.around(SECOND);
+            if !env.healed && self.rng.chance(STALL_PER_MILLE) {
+                stream.stalled_until = env.now + self.rng.exponential(SECOND);
             }
-            for _ in 0..self.dice.between(1, TAKEN_MAX) {
+            for _ in 0..self.rng.between(1, TAKEN_MAX) {
                 let mut task = Context::from_waker(Waker::noop());
                 let Poll::Ready(Ok(notice)) = stream.subscription.poll_notice(&mut task) else {
                     break;
                 };
                 has_taken = true;
-                let delay = around.options.network.delay_min + self.dice.below(2 * MILLI);
-                stream.latest = stream.latest.max(around.now + delay);
-                let told = Event::Told {
+                let delay = env.options.network.delay_min + self.rng.below(2 * MILLI);
+                stream.latest = stream.latest.max(env.now + delay);
+                let told = Event::WatchNotice {
                     watcher: *watcher,
                     session: stream.session,
                     notice: Box::new(notice),
                 };
-                around.queue.push(stream.latest, told);
+                env.queue.push(stream.latest, told);
             }
         }
         has_taken
     }
 
-    /// Counts what the hub has done since `before`.
-    fn count(&self, before: [u64; 2], around: &mut Around) {
+    /// Adds the hub's activity since `before` to the counters.
+    fn count(&self, before: [u64; 2], env: &mut Env) {
         let counts = [Count::WatchReplays, Count::WatchersFellBehind];
         for (count, (before, now)) in counts.into_iter().zip(before.into_iter().zip(self.done())) {
-            (before..now).for_each(|_| around.count(count));
+            (before..now).for_each(|_| env.count(count));
         }
     }
 
@@ -128,12 +127,12 @@ impl Watches {
 }
 
 impl Running {
-    /// A watcher asks for something.
-    pub(crate) fn hear(
+    /// Handles a watcher's request.
+    pub(crate) fn handle_watch_request(
         &mut self,
-        around: &mut Around,
+        env: &mut Env,
         (watcher, session): (usize, u64),
-        ask: Ask,
+        command: WatchCommand,
     ) -> Result<(), Halt> {
         let watches = &mut self.watches;
         let known = watches.streams.get_mut(&watcher);
@@ -141,12 +140,12 @@ impl Running {
             .as_ref()
             .is_some_and(|stream| stream.session > session)
         {
-            // It comes late: the watcher has gone on with another connection.
+            // A late request from a connection that the watcher has since replaced.
             return Ok(());
         }
         let known = known.filter(|stream| stream.session == session);
-        match (ask, known) {
-            (Ask::Create(spec), _) => {
+        match (command, known) {
+            (WatchCommand::Create(spec), _) => {
                 let mut subscription = watches.hub.open(false);
                 Watches::send(&mut subscription);
                 subscription.create(None, Ok(*spec));
@@ -155,63 +154,63 @@ impl Running {
                     session,
                     subscription,
                     latest: 0,
-                    rests_until: 0,
+                    stalled_until: 0,
                 };
                 watches.streams.insert(watcher, stream);
             }
-            (Ask::Cancel(watch_id), Some(stream)) => {
+            (WatchCommand::Cancel(watch_id), Some(stream)) => {
                 stream.subscription.cancel(watch_id);
                 Watches::send(&mut stream.subscription);
             }
-            (Ask::Progress, Some(stream)) => {
+            (WatchCommand::Progress, Some(stream)) => {
                 stream.subscription.ask_progress();
                 Watches::send(&mut stream.subscription);
             }
-            (Ask::Leave, Some(_)) => drop(watches.streams.remove(&watcher)),
+            (WatchCommand::Leave, Some(_)) => drop(watches.streams.remove(&watcher)),
             (_, None) => return Ok(()),
         }
-        self.order_turn(around);
+        self.schedule_turn(env);
         Ok(())
     }
 
-    /// Whether anybody is connected to watch.
+    /// Whether any watcher is connected.
     pub(super) fn is_watched(&self) -> bool {
         !self.watches.streams.is_empty()
     }
 
-    /// Something changed that watchers may have to hear of.
-    pub(super) fn wake_watches(&mut self, around: &mut Around) {
+    /// Schedules a hub turn after a change, if any watcher is connected.
+    pub(super) fn wake_watches(&mut self, env: &mut Env) {
         if self.is_watched() {
-            self.order_turn(around);
+            self.schedule_turn(env);
         }
     }
 
-    fn order_turn(&mut self, around: &mut Around) {
+    fn schedule_turn(&mut self, env: &mut Env) {
         let watches = &mut self.watches;
         if !std::mem::replace(&mut watches.turn_due, true) {
-            let delay = 1 + watches.dice.around(TURN_MEAN);
-            around.after(delay, Event::Watch(self.run));
+            let delay = 1 + watches.rng.exponential(TURN_MEAN);
+            env.after(delay, Event::Watch(self.run));
         }
     }
 
-    /// The hub has its turn, and streams take what waits for them.
-    pub(crate) fn watch(&mut self, around: &mut Around) -> Result<(), Halt> {
-        let now = Duration::from_micros(around.now - self.started);
+    /// Runs a hub turn and lets the streams read.
+    pub(crate) fn watch(&mut self, env: &mut Env) -> Result<(), Halt> {
+        let now = Duration::from_micros(env.now - self.started);
         let watches = &mut self.watches;
         watches.turn_due = false;
         let done = watches.done();
-        let mut is_busy = watches.stage.turn(now);
-        // Reads of the past take a while, and so does what they find: the store goes on meanwhile.
-        if watches.dice.chance(500) {
-            watches.stage.read();
+        let mut is_busy = watches.driver.turn(now);
+        // Delay catch-up reads and their results at random, so that the store changes in between.
+        if watches.rng.chance(500) {
+            watches.driver.read();
         }
-        if watches.dice.chance(500) {
-            watches.stage.arrive();
+        if watches.rng.chance(500) {
+            watches.driver.arrive();
         }
-        is_busy |= watches.take(around) | watches.stage.is_reading();
-        watches.count(done, around);
+        is_busy |= watches.take(env) | watches.driver.is_reading();
+        watches.count(done, env);
         if is_busy {
-            self.order_turn(around);
+            self.schedule_turn(env);
         }
         Ok(())
     }

@@ -1,24 +1,24 @@
-//! The log writer's part: everything queued becomes one write, which takes time to become durable; the log
-//! first, then the ballot, then the report.
+//! Simulates the log writer: merges all queued jobs into one write, which takes time to become durable. The log is
+//! written first, then the ballot, and then completion is reported.
 
 use super::{Halt, Running};
 use crate::counters::Count;
 use crate::mutant::Mutant;
-use crate::world::{Around, Event};
+use crate::world::{Env, Event};
 use bytes::Bytes;
 use consensus::core::{Ballot, Persist};
 use consensus::simulation::{HARD_STATE, STAMP};
 use storage::LogWrite;
 
-/// Writes of the lazy mutant until it syncs.
+/// The `LazySync` mutant syncs once per this many writes.
 const LAZY_WRITES: u32 = 20;
 
-/// What the writer is asked to do.
+/// A job for the log writer.
 pub(super) enum Job {
     Persist(Persist),
-    /// A snapshot takes the place of log and state.
+    /// Replace the log and state with a snapshot.
     Install(Persist),
-    /// Forget the records below `first`.
+    /// Remove the records below `first`.
     Truncate {
         first: u64,
         boundary: Bytes,
@@ -38,14 +38,14 @@ impl Job {
 
 /// A write that is not durable yet.
 pub(super) struct Writing {
-    /// The snapshot it installs, if it does.
+    /// The snapshot to install, if any.
     install: Option<Persist>,
     number: Option<u64>,
     ballot: Option<Ballot>,
     must_sync: bool,
 }
 
-/// Several writes as one.
+/// Several writes merged into one.
 #[derive(Default)]
 struct Group {
     write: LogWrite,
@@ -78,8 +78,8 @@ impl Group {
 }
 
 impl Running {
-    /// Starts a write if there is something to write and none is under way.
-    pub(super) fn begin_write(&mut self, around: &mut Around) -> Result<(), Halt> {
+    /// Starts a write if jobs are queued and none is in progress.
+    pub(super) fn begin_write(&mut self, env: &mut Env) -> Result<(), Halt> {
         if self.writing.is_some() || self.jobs.is_empty() {
             return Ok(());
         }
@@ -88,7 +88,7 @@ impl Running {
             match job {
                 Job::Persist(persist) => group.add(persist),
                 Job::Install(persist) if group.is_empty() => {
-                    return self.begin_install(around, persist);
+                    return self.begin_install(env, persist);
                 }
                 Job::Install(persist) => {
                     self.jobs.push_front(Job::Install(persist));
@@ -99,7 +99,7 @@ impl Running {
                     boundary,
                     stamp,
                 } => {
-                    if !around.is_planted(Mutant::StampNotKept) {
+                    if !env.has_mutant(Mutant::StampNotKept) {
                         let write = LogWrite {
                             records: Vec::new(),
                             values: vec![(STAMP, stamp)],
@@ -107,7 +107,7 @@ impl Running {
                         self.log.write(&write, false)?;
                     }
                     self.log.truncate_prefix(first, &boundary)?;
-                    around.count(Count::Truncations);
+                    env.count(Count::Truncations);
                 }
             }
         }
@@ -120,94 +120,88 @@ impl Running {
             ballot: group.ballot,
             must_sync: group.must_sync,
         };
-        if around.is_planted(Mutant::VoteNotSynced) && group.write.records.is_empty() {
+        if env.has_mutant(Mutant::VoteNotSynced) && group.write.records.is_empty() {
             (writing.must_sync, writing.ballot) = (false, None);
         }
-        if around.is_planted(Mutant::LazySync) {
+        if env.has_mutant(Mutant::LazySync) {
             self.unsynced_writes += 1;
             writing.must_sync = self.unsynced_writes.is_multiple_of(LAZY_WRITES);
             writing.ballot = None;
         }
         let written = self.log.write(&group.write, false);
-        self.unless_ignored(around, written)?;
+        self.unless_ignored(env, written)?;
         self.writing = Some(writing);
-        let took = self.write_time(around);
-        around.after(took, Event::Written(self.run));
-        if around.is_planted(Mutant::AckBeforePersist)
+        let took = self.write_time(env);
+        env.after(took, Event::Written(self.run));
+        if env.has_mutant(Mutant::AckBeforePersist)
             && let Some(number) = group.number
         {
-            self.report_written(around, number);
-            return self.finish_turn(around);
+            self.report_written(env, number);
+            return self.finish_turn(env);
         }
         Ok(())
     }
 
-    fn begin_install(&mut self, around: &mut Around, persist: Persist) -> Result<(), Halt> {
+    fn begin_install(&mut self, env: &mut Env, persist: Persist) -> Result<(), Halt> {
         self.writing = Some(Writing {
             number: persist.number,
             ballot: persist.ballot,
             must_sync: false,
             install: Some(persist),
         });
-        let took = self.write_time(around);
-        around.after(took, Event::Written(self.run));
+        let took = self.write_time(env);
+        env.after(took, Event::Written(self.run));
         Ok(())
     }
 
-    fn write_time(&mut self, around: &mut Around) -> u64 {
-        let disk = &around.options.disk;
-        let mut took = 1 + self.dice.around(disk.sync_mean);
-        if !around.healed && self.dice.chance(disk.slow_per_mille) {
-            took += self.dice.around(disk.slow_mean);
-            around.count(Count::SlowWrites);
+    fn write_time(&mut self, env: &mut Env) -> u64 {
+        let disk = &env.options.disk;
+        let mut took = 1 + self.rng.exponential(disk.sync_mean);
+        if !env.healed && self.rng.chance(disk.slow_per_mille) {
+            took += self.rng.exponential(disk.slow_mean);
+            env.count(Count::SlowWrites);
         }
         took
     }
 
-    /// The write under way reaches the disk.
-    pub(crate) fn written(&mut self, around: &mut Around) -> Result<(), Halt> {
+    /// Completes the write in progress.
+    pub(crate) fn written(&mut self, env: &mut Env) -> Result<(), Halt> {
         let Some(writing) = self.writing.take() else {
             return Ok(());
         };
         if let Some(persist) = writing.install {
-            return self.install(around, persist);
+            return self.install(env, persist);
         }
         if writing.must_sync {
             let synced = self.log.write(&LogWrite::default(), true);
-            self.unless_ignored(around, synced)?;
-            around.check.written(self.run.node);
+            self.unless_ignored(env, synced)?;
+            env.check.written(self.run.node);
         }
         if let Some(ballot) = writing.ballot {
             let saved = self.directory.save_ballot(ballot);
-            self.unless_ignored(around, saved)?;
+            self.unless_ignored(env, saved)?;
         }
         if let Some(number) = writing.number
-            && !around.is_planted(Mutant::AckBeforePersist)
+            && !env.has_mutant(Mutant::AckBeforePersist)
         {
-            self.report_written(around, number);
+            self.report_written(env, number);
         }
-        self.finish_turn(around)
+        self.finish_turn(env)
     }
 
-    fn report_written(&mut self, around: &mut Around, number: u64) {
+    fn report_written(&mut self, env: &mut Env, number: u64) {
         while self.writes.front().is_some_and(|first| *first <= number) {
             self.writes.pop_front();
         }
         self.core.persisted(number);
-        if around.is_planted(Mutant::ReplyBeforeCommit) {
-            self.reply_early(around);
+        if env.has_mutant(Mutant::ReplyBeforeCommit) {
+            self.reply_early(env);
         }
     }
 
-    fn unless_ignored(
-        &self,
-        around: &Around,
-        result: Result<(), storage::Error>,
-    ) -> Result<(), Halt> {
+    fn unless_ignored(&self, env: &Env, result: Result<(), storage::Error>) -> Result<(), Halt> {
         match result {
-            Err(error)
-                if around.is_planted(Mutant::WriteErrorIgnored) && !error.is_power_loss() =>
-            {
+            Err(error) if env.has_mutant(Mutant::WriteErrorIgnored) && !error.is_power_loss() => {
                 Ok(())
             }
             other => Ok(other?),

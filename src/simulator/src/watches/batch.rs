@@ -1,11 +1,11 @@
-//! What the product tells a watcher, in the words of the checker.
+//! Converts production watch batches to the checker's types.
 
 use super::{Change, Version};
 use placement_center::watch::Batch;
 use protocol::mvccpb::KeyValue;
 
 impl Version {
-    /// A key as it was told.
+    /// Converts a received key-value.
     pub fn of(kv: &KeyValue) -> Version {
         Version {
             revision: kv.mod_revision,
@@ -19,7 +19,7 @@ impl Version {
 /// The events of a batch.
 ///
 /// # Panics
-/// When an event has no key: none is made so.
+/// When an event has no key-value, which never happens.
 pub fn changes(batch: &Batch) -> Vec<Change> {
     let changes = batch.events().map(|event| {
         let message = event.to_message(batch.spec().previous);

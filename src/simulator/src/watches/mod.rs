@@ -1,7 +1,7 @@
-//! Were watchers told what happened? A black-box checker: it knows what the store went through and what a
-//! watcher was told, and nothing of how the one became the other.
+//! Black-box checker for watches. It compares what a watcher received with the store's history, and knows nothing about
+//! the implementation.
 //!
-//! Nine rules, each of its own, so that a violation names what is broken.
+//! The nine rules are checked separately, so that a violation names the guarantee that failed.
 
 mod batch;
 mod rules;
@@ -11,7 +11,7 @@ pub use batch::changes;
 /// A key at one revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version {
-    /// Revision of the change that made it.
+    /// Revision of the change that wrote it.
     pub revision: i64,
     /// Revision that created this incarnation of the key.
     pub create_revision: i64,
@@ -28,69 +28,69 @@ pub struct Change {
     pub revision: i64,
     /// The key.
     pub key: Vec<u8>,
-    /// What it is from then on; `None` when it was deleted.
+    /// The new version; `None` for a delete.
     pub now: Option<Version>,
-    /// What it was; `None` when it did not exist.
+    /// The previous version; `None` if the key did not exist.
     pub before: Option<Version>,
 }
 
-/// What a watcher asked for.
+/// The options of a watch.
 #[derive(Clone, Debug, Default)]
-pub struct Wish {
+pub struct WatchOptions {
     /// First key.
     pub key: Vec<u8>,
-    /// As on the wire: nothing for a single key, a zero byte for no end.
+    /// As on the wire: empty for a single key, a zero byte for no upper bound.
     pub range_end: Vec<u8>,
-    /// First revision, never 0: one that begins now begins behind the revision it was told at its creation.
+    /// First revision, never 0. A watch from "now" starts after the revision reported at its creation.
     pub start: i64,
-    /// Without puts.
+    /// Omit puts.
     pub no_put: bool,
-    /// Without deletes.
+    /// Omit deletes.
     pub no_delete: bool,
-    /// With the version before.
+    /// Include previous versions.
     pub previous: bool,
 }
 
-/// Something that a watcher was told. The parts of a split answer count as one.
+/// One response received by a watcher. The fragments of a split response count as one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Told {
-    /// Changes; `before` is what was told of it.
+pub enum Delivery {
+    /// Events, with `before` as it was received.
     Events(Vec<Change>),
-    /// It has been told everything up to this revision.
+    /// Everything up to this revision has been delivered.
     Progress(i64),
-    /// It ended: what it had yet to be told is forgotten, up to this revision.
+    /// The watch ended because undelivered revisions below this one were compacted.
     Compacted(i64),
 }
 
-/// One watcher from its beginning to its end.
+/// The full history of one watcher.
 #[derive(Clone, Debug, Default)]
-pub struct Watched {
-    /// What it asked for.
-    pub wish: Wish,
-    /// What it was told, in order.
-    pub told: Vec<Told>,
+pub struct WatchHistory {
+    /// Its options.
+    pub options: WatchOptions,
+    /// The responses it received, in order.
+    pub received: Vec<Delivery>,
 }
 
-/// A rule that was broken.
+/// A violated rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
     /// The rule.
     pub rule: &'static str,
-    /// How.
+    /// How it was violated.
     pub how: String,
 }
 
-/// What happened, in order, and the highest revision that was compacted.
+/// The store's changes in order, and its compacted revision.
 #[derive(Clone, Debug, Default)]
-pub struct Past {
+pub struct StoreHistory {
     /// All changes.
     pub changes: Vec<Change>,
-    /// Versions from below this revision may be missing where they are only the version before a change.
+    /// Events up to this revision may lack their previous version.
     pub compacted: i64,
 }
 
-impl Wish {
-    /// Whether the watcher is to be told of a change.
+impl WatchOptions {
+    /// Whether the watcher should receive `change`.
     pub fn wants(&self, change: &Change) -> bool {
         let within = match &self.range_end[..] {
             [] => change.key == self.key,
@@ -105,8 +105,8 @@ impl Wish {
     }
 }
 
-/// Checks one watcher against what happened; every rule that it breaks, once.
-pub fn check(past: &Past, watched: &Watched) -> Vec<Broken> {
+/// Checks one watcher against the store's history. Returns each violated rule once.
+pub fn check(past: &StoreHistory, watched: &WatchHistory) -> Vec<Broken> {
     let broken = rules::ALL.iter().filter_map(|(rule, holds)| {
         let how = holds(past, watched).err()?;
         Some(Broken { rule, how })

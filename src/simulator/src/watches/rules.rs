@@ -1,9 +1,9 @@
-//! The rules. Each says `Err` with how it is broken.
+//! The watch rules. Each returns `Err` with a description of the violation.
 
-use super::{Change, Past, Told, Watched};
+use super::{Change, Delivery, StoreHistory, WatchHistory};
 use std::collections::BTreeSet;
 
-type Rule = fn(&Past, &Watched) -> Result<(), String>;
+type Rule = fn(&StoreHistory, &WatchHistory) -> Result<(), String>;
 
 /// All rules, by name.
 pub(super) const ALL: [(&str, Rule); 9] = [
@@ -18,27 +18,27 @@ pub(super) const ALL: [(&str, Rule); 9] = [
     ("created", created),
 ];
 
-fn events(watched: &Watched) -> impl Iterator<Item = &Change> {
-    watched.told.iter().flat_map(batch)
+fn events(watched: &WatchHistory) -> impl Iterator<Item = &Change> {
+    watched.received.iter().flat_map(batch)
 }
 
-fn batch(told: &Told) -> &[Change] {
-    match told {
-        Told::Events(events) => events,
+fn batch(received: &Delivery) -> &[Change] {
+    match received {
+        Delivery::Events(events) => events,
         _ => &[],
     }
 }
 
 /// The changes from a revision on.
-fn from(past: &Past, revision: i64) -> impl Iterator<Item = &Change> {
+fn from(past: &StoreHistory, revision: i64) -> impl Iterator<Item = &Change> {
     let first = past
         .changes
         .partition_point(|change| change.revision < revision);
     past.changes[first..].iter()
 }
 
-/// Where the change of an event stands among all changes.
-fn place(past: &Past, event: &Change) -> Option<usize> {
+/// The index of an event's change in the history.
+fn position_of(past: &StoreHistory, event: &Change) -> Option<usize> {
     let first = past
         .changes
         .partition_point(|change| change.revision < event.revision);
@@ -47,38 +47,41 @@ fn place(past: &Past, event: &Change) -> Option<usize> {
     Some(first + rest.position(|change| change.key == event.key)?)
 }
 
-/// Nothing is told that was not asked for.
-fn filter(_: &Past, watched: &Watched) -> Result<(), String> {
-    match events(watched).find(|event| !watched.wish.wants(event)) {
-        Some(event) => Err(format!("{event:?} was told to {:?}", watched.wish)),
+/// Only matching events are delivered.
+fn filter(_: &StoreHistory, watched: &WatchHistory) -> Result<(), String> {
+    match events(watched).find(|event| !watched.options.wants(event)) {
+        Some(event) => Err(format!("{event:?} was delivered to {:?}", watched.options)),
         None => Ok(()),
     }
 }
 
-/// Events come in the order of the changes, within a revision too.
-fn ordered(past: &Past, watched: &Watched) -> Result<(), String> {
-    let rank = |event: &Change| (event.revision, place(past, event));
-    let told: Vec<&Change> = events(watched).collect();
-    match told.windows(2).find(|pair| rank(pair[0]) > rank(pair[1])) {
-        Some(pair) => Err(format!("{:?} was told before {:?}", pair[0], pair[1])),
+/// Events arrive in history order, also within a revision.
+fn ordered(past: &StoreHistory, watched: &WatchHistory) -> Result<(), String> {
+    let rank = |event: &Change| (event.revision, position_of(past, event));
+    let received: Vec<&Change> = events(watched).collect();
+    match received
+        .windows(2)
+        .find(|pair| rank(pair[0]) > rank(pair[1]))
+    {
+        Some(pair) => Err(format!("{:?} was delivered before {:?}", pair[0], pair[1])),
         None => Ok(()),
     }
 }
 
-/// No change is told twice.
-fn unique(_: &Past, watched: &Watched) -> Result<(), String> {
+/// No change is delivered twice.
+fn unique(_: &StoreHistory, watched: &WatchHistory) -> Result<(), String> {
     let mut seen = BTreeSet::new();
     match events(watched).find(|event| !seen.insert((event.revision, &event.key))) {
-        Some(event) => Err(format!("{event:?} was told again")),
+        Some(event) => Err(format!("{event:?} was delivered again")),
         None => Ok(()),
     }
 }
 
-/// The events of a revision come together.
-fn atomic(_: &Past, watched: &Watched) -> Result<(), String> {
+/// The events of one revision arrive together.
+fn atomic(_: &StoreHistory, watched: &WatchHistory) -> Result<(), String> {
     let mut seen = BTreeSet::new();
-    for told in &watched.told {
-        let revisions: BTreeSet<i64> = batch(told).iter().map(|event| event.revision).collect();
+    for received in &watched.received {
+        let revisions: BTreeSet<i64> = batch(received).iter().map(|event| event.revision).collect();
         if let Some(revision) = revisions.iter().find(|revision| seen.contains(*revision)) {
             return Err(format!("revision {revision} came in parts"));
         }
@@ -87,69 +90,78 @@ fn atomic(_: &Past, watched: &Watched) -> Result<(), String> {
     Ok(())
 }
 
-/// The first event is the first that was asked for, so that a client can go on where another stopped.
-fn resumable(past: &Past, watched: &Watched) -> Result<(), String> {
+/// The first event is the first matching change, so that a client can resume where it stopped.
+fn resumable(past: &StoreHistory, watched: &WatchHistory) -> Result<(), String> {
     let Some(first) = events(watched).next() else {
         return Ok(());
     };
-    match from(past, watched.wish.start).find(|change| watched.wish.wants(change)) {
-        Some(due) if (due.revision, &due.key) == (first.revision, &first.key) => Ok(()),
-        due => Err(format!("{first:?} was told first, and not {due:?}")),
+    match from(past, watched.options.start).find(|change| watched.options.wants(change)) {
+        Some(expected) if (expected.revision, &expected.key) == (first.revision, &first.key) => {
+            Ok(())
+        }
+        expected => Err(format!(
+            "{first:?} was delivered first, and not {expected:?}"
+        )),
     }
 }
 
-/// Between two events nothing is left out, and what is told is what happened.
-fn reliable(past: &Past, watched: &Watched) -> Result<(), String> {
-    let mut told = events(watched).peekable();
-    let Some(first) = told.peek().map(|event| event.revision) else {
+/// No change is skipped between two events, and each event matches its change.
+fn reliable(past: &StoreHistory, watched: &WatchHistory) -> Result<(), String> {
+    let mut received = events(watched).peekable();
+    let Some(first) = received.peek().map(|event| event.revision) else {
         return Ok(());
     };
-    let mut due = from(past, first).filter(|change| watched.wish.wants(change));
-    for event in told {
-        match due.next() {
-            Some(due) if same(due, event) => {}
-            due => return Err(format!("{event:?} was told where {due:?} was due")),
+    let mut expected = from(past, first).filter(|change| watched.options.wants(change));
+    for event in received {
+        match expected.next() {
+            Some(expected) if same(expected, event) => {}
+            expected => {
+                return Err(format!(
+                    "{event:?} was delivered where {expected:?} was expected"
+                ));
+            }
         }
     }
     Ok(())
 }
 
-/// The change itself, apart from what was before.
+/// Compares two changes, ignoring the previous version.
 fn same(change: &Change, event: &Change) -> bool {
     (change.revision, &change.key, &change.now) == (event.revision, &event.key, &event.now)
 }
 
-/// A watcher that was told of progress up to a revision has been told everything up to it, and is told nothing
-/// of it afterwards. One that was told of a compaction had something to lose.
-fn bookmarkable(past: &Past, watched: &Watched) -> Result<(), String> {
+/// After progress up to a revision, everything up to it has been delivered and none of it follows. A watch ends by
+/// compaction only if undelivered revisions were compacted.
+fn bookmarkable(past: &StoreHistory, watched: &WatchHistory) -> Result<(), String> {
     let (mut newest, mut progress) = (0, 0);
-    for told in &watched.told {
-        match told {
-            Told::Events(events) => {
+    for received in &watched.received {
+        match received {
+            Delivery::Events(events) => {
                 if let Some(event) = events.iter().find(|event| event.revision <= progress) {
                     return Err(format!(
-                        "{event:?} was told after progress up to {progress}"
+                        "{event:?} was delivered after progress up to {progress}"
                     ));
                 }
                 newest = events.last().map_or(newest, |event| event.revision);
             }
-            Told::Progress(revision) => {
+            Delivery::Progress(revision) => {
                 let seen = newest.max(progress) + 1;
-                let mut due = from(past, seen).take_while(|change| change.revision <= *revision);
-                if let Some(change) = due.find(|change| watched.wish.wants(change)) {
+                let mut expected =
+                    from(past, seen).take_while(|change| change.revision <= *revision);
+                if let Some(change) = expected.find(|change| watched.options.wants(change)) {
                     return Err(format!(
-                        "progress up to {revision} was told before {change:?}"
+                        "progress up to {revision} was delivered before {change:?}"
                     ));
                 }
-                if *revision < watched.wish.start - 1 {
+                if *revision < watched.options.start - 1 {
                     return Err(format!(
-                        "progress up to {revision} was told before the start"
+                        "progress up to {revision} was delivered before the start"
                     ));
                 }
                 progress = progress.max(*revision);
             }
-            Told::Compacted(revision) => {
-                let next = watched.wish.start.max(newest + 1);
+            Delivery::Compacted(revision) => {
+                let next = watched.options.start.max(newest + 1);
                 if *revision <= next.max(progress) {
                     return Err(format!(
                         "it ended by a compaction at {revision}, but had seen all below {next}"
@@ -161,35 +173,39 @@ fn bookmarkable(past: &Past, watched: &Watched) -> Result<(), String> {
     Ok(())
 }
 
-/// The version before a change is told as it was, to those who asked, unless it is compacted.
-fn previous(past: &Past, watched: &Watched) -> Result<(), String> {
+/// The previous version is correct, and is included exactly when requested, unless it was compacted.
+fn previous(past: &StoreHistory, watched: &WatchHistory) -> Result<(), String> {
     for event in events(watched) {
-        let Some(place) = place(past, event) else {
+        let Some(index) = position_of(past, event) else {
             continue;
         };
-        let before = &past.changes[place].before;
-        let may_miss = !watched.wish.previous || event.revision <= past.compacted;
+        let before = &past.changes[index].before;
+        let may_miss = !watched.options.previous || event.revision <= past.compacted;
         let is_right = match &event.before {
-            Some(told) => watched.wish.previous && Some(told) == before.as_ref(),
+            Some(received) => watched.options.previous && Some(received) == before.as_ref(),
             None => before.is_none() || may_miss,
         };
         if !is_right {
-            return Err(format!("{event:?} was told, and before it was {before:?}"));
+            return Err(format!(
+                "{event:?} was delivered, but the previous version was {before:?}"
+            ));
         }
     }
     Ok(())
 }
 
-/// An event says of a key that it is new exactly when it did not exist before.
-fn created(past: &Past, watched: &Watched) -> Result<(), String> {
+/// An event marks a key as new exactly when it did not exist before.
+fn created(past: &StoreHistory, watched: &WatchHistory) -> Result<(), String> {
     for event in events(watched) {
-        let (Some(now), Some(place)) = (&event.now, place(past, event)) else {
+        let (Some(now), Some(index)) = (&event.now, position_of(past, event)) else {
             continue;
         };
-        let is_new = past.changes[place].before.is_none();
+        let is_new = past.changes[index].before.is_none();
         let says_new = now.create_revision == event.revision;
         if is_new != says_new || says_new != (now.version == 1) {
-            return Err(format!("{event:?} was told of a key that is new: {is_new}"));
+            return Err(format!(
+                "{event:?} was delivered but the key is new: {is_new}"
+            ));
         }
     }
     Ok(())

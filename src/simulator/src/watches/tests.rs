@@ -1,4 +1,4 @@
-//! Every rule is broken once on purpose, and only that rule notices, or those that must notice with it.
+//! Violates each rule on purpose and checks that exactly the expected rules report it.
 
 use super::*;
 
@@ -21,10 +21,10 @@ fn change(revision: i64, key: &str, now: Option<Version>, before: Option<Version
 }
 
 /// `a` is put twice, deleted, and put again; `b` changes along with it.
-fn past() -> Past {
+fn past() -> StoreHistory {
     let first = version(2, 2, 1);
     let second = version(3, 2, 2);
-    Past {
+    StoreHistory {
         changes: vec![
             change(2, "a", Some(first.clone()), None),
             change(3, "a", Some(second.clone()), Some(first)),
@@ -36,132 +36,162 @@ fn past() -> Past {
     }
 }
 
-fn wish() -> Wish {
-    Wish {
+fn options() -> WatchOptions {
+    WatchOptions {
         key: b"a".to_vec(),
         range_end: b"c".to_vec(),
         start: 2,
         previous: true,
-        ..Wish::default()
+        ..WatchOptions::default()
     }
 }
 
-/// What a watcher of everything is rightly told: a batch for each revision.
-fn told() -> Vec<Told> {
+/// The correct responses for a watcher of all keys: one batch per revision.
+fn correct_responses() -> Vec<Delivery> {
     let changes = past().changes;
     let batches = [2, 3, 4, 5].map(|revision| {
         let of = changes.iter().filter(|change| change.revision == revision);
-        Told::Events(of.cloned().collect())
+        Delivery::Events(of.cloned().collect())
     });
     batches.to_vec()
 }
 
-fn broken(wish: Wish, told: Vec<Told>) -> Vec<&'static str> {
-    let broken = check(&past(), &Watched { wish, told });
+fn broken(options: WatchOptions, received: Vec<Delivery>) -> Vec<&'static str> {
+    let broken = check(&past(), &WatchHistory { options, received });
     broken.into_iter().map(|broken| broken.rule).collect()
 }
 
-fn edited(edit: impl FnOnce(&mut Vec<Told>)) -> Vec<&'static str> {
-    let mut told = told();
-    edit(&mut told);
-    broken(wish(), told)
+fn edited(edit: impl FnOnce(&mut Vec<Delivery>)) -> Vec<&'static str> {
+    let mut received = correct_responses();
+    edit(&mut received);
+    broken(options(), received)
 }
 
-fn batch(told: &mut [Told], place: usize) -> &mut Vec<Change> {
-    match &mut told[place] {
-        Told::Events(events) => events,
+fn batch(received: &mut [Delivery], index: usize) -> &mut Vec<Change> {
+    match &mut received[index] {
+        Delivery::Events(events) => events,
         other => panic!("no events but {other:?}"),
     }
 }
 
 #[test]
-fn what_happened_may_be_told() {
+fn valid_histories_pass() {
     assert_eq!(edited(|_| {}), [""; 0]);
-    // All of the past in one batch, and only a part of it so far.
-    let together = told().into_iter().flat_map(|told| match told {
-        Told::Events(events) => events,
-        _ => Vec::new(),
-    });
+    // The whole history in one batch, and a prefix of it.
+    let together = correct_responses()
+        .into_iter()
+        .flat_map(|received| match received {
+            Delivery::Events(events) => events,
+            _ => Vec::new(),
+        });
     assert_eq!(
-        broken(wish(), vec![Told::Events(together.collect())]),
+        broken(options(), vec![Delivery::Events(together.collect())]),
         [""; 0]
     );
-    assert_eq!(edited(|told| told.truncate(2)), [""; 0]);
-    assert_eq!(edited(|told| told.insert(1, Told::Progress(2))), [""; 0]);
-    assert_eq!(edited(|told| told.push(Told::Progress(9))), [""; 0]);
-    let compacted = |told: &mut Vec<Told>| {
-        told.truncate(1);
-        told.push(Told::Compacted(4));
+    assert_eq!(edited(|received| received.truncate(2)), [""; 0]);
+    assert_eq!(
+        edited(|received| received.insert(1, Delivery::Progress(2))),
+        [""; 0]
+    );
+    assert_eq!(
+        edited(|received| received.push(Delivery::Progress(9))),
+        [""; 0]
+    );
+    let compacted = |received: &mut Vec<Delivery>| {
+        received.truncate(1);
+        received.push(Delivery::Compacted(4));
     };
     assert_eq!(edited(compacted), [""; 0]);
 }
 
 #[test]
-fn each_rule_notices() {
-    let filtered = Wish {
+fn each_rule_detects_its_violation() {
+    let filtered = WatchOptions {
         no_delete: true,
-        ..wish()
+        ..options()
     };
-    assert_eq!(broken(filtered, told()), ["filter", "reliable"]);
-    let elsewhere = Wish {
-        range_end: Vec::new(),
-        ..wish()
-    };
-    assert_eq!(broken(elsewhere, told()), ["filter", "reliable"]);
-    let later = Wish { start: 3, ..wish() };
-    assert_eq!(broken(later, told()), ["filter", "resumable", "reliable"]);
     assert_eq!(
-        edited(|told| batch(told, 1).reverse()),
+        broken(filtered, correct_responses()),
+        ["filter", "reliable"]
+    );
+    let elsewhere = WatchOptions {
+        range_end: Vec::new(),
+        ..options()
+    };
+    assert_eq!(
+        broken(elsewhere, correct_responses()),
+        ["filter", "reliable"]
+    );
+    let later = WatchOptions {
+        start: 3,
+        ..options()
+    };
+    assert_eq!(
+        broken(later, correct_responses()),
+        ["filter", "resumable", "reliable"]
+    );
+    assert_eq!(
+        edited(|received| batch(received, 1).reverse()),
         ["ordered", "reliable"]
     );
-    assert_eq!(edited(|told| told.swap(1, 2)), ["ordered", "reliable"]);
-    let again = |told: &mut Vec<Told>| told.insert(1, told[0].clone());
+    assert_eq!(
+        edited(|received| received.swap(1, 2)),
+        ["ordered", "reliable"]
+    );
+    let again = |received: &mut Vec<Delivery>| received.insert(1, received[0].clone());
     assert_eq!(edited(again), ["unique", "atomic", "reliable"]);
-    let parted = |told: &mut Vec<Told>| {
-        let last = batch(told, 1).pop().expect("two events");
-        told.insert(2, Told::Events(vec![last]));
+    let parted = |received: &mut Vec<Delivery>| {
+        let last = batch(received, 1).pop().expect("two events");
+        received.insert(2, Delivery::Events(vec![last]));
     };
     assert_eq!(edited(parted), ["atomic"]);
-    assert_eq!(edited(|told| drop(told.remove(0))), ["resumable"]);
-    assert_eq!(edited(|told| drop(told.remove(1))), ["reliable"]);
-    assert_eq!(edited(|told| drop(batch(told, 1).pop())), ["reliable"]);
-    let altered = |told: &mut Vec<Told>| {
-        batch(told, 1)[0].now.as_mut().expect("a put").value = b"other".to_vec();
+    assert_eq!(edited(|received| drop(received.remove(0))), ["resumable"]);
+    assert_eq!(edited(|received| drop(received.remove(1))), ["reliable"]);
+    assert_eq!(
+        edited(|received| drop(batch(received, 1).pop())),
+        ["reliable"]
+    );
+    let altered = |received: &mut Vec<Delivery>| {
+        batch(received, 1)[0].now.as_mut().expect("a put").value = b"other".to_vec();
     };
     assert_eq!(edited(altered), ["reliable"]);
 }
 
 #[test]
-fn bookmarks_and_endings_are_checked() {
-    let ahead = |told: &mut Vec<Told>| told.insert(1, Told::Progress(3));
+fn progress_and_compaction_are_checked() {
+    let ahead = |received: &mut Vec<Delivery>| received.insert(1, Delivery::Progress(3));
     assert_eq!(edited(ahead), ["bookmarkable"]);
-    let at_last = |told: &mut Vec<Told>| {
-        told.truncate(3);
-        told.push(Told::Progress(5));
+    let at_last = |received: &mut Vec<Delivery>| {
+        received.truncate(3);
+        received.push(Delivery::Progress(5));
     };
     assert_eq!(edited(at_last), ["bookmarkable"]);
-    let early = Wish { start: 9, ..wish() };
-    assert_eq!(broken(early, vec![Told::Progress(7)]), ["bookmarkable"]);
-    let needless = |told: &mut Vec<Told>| {
-        told.truncate(2);
-        told.push(Told::Compacted(4));
+    let early = WatchOptions {
+        start: 9,
+        ..options()
+    };
+    assert_eq!(broken(early, vec![Delivery::Progress(7)]), ["bookmarkable"]);
+    let needless = |received: &mut Vec<Delivery>| {
+        received.truncate(2);
+        received.push(Delivery::Compacted(4));
     };
     assert_eq!(edited(needless), ["bookmarkable"]);
 }
 
 #[test]
-fn versions_before_and_new_keys_are_checked() {
-    let missing = |told: &mut Vec<Told>| batch(told, 2)[0].before = None;
+fn previous_versions_and_creations_are_checked() {
+    let missing = |received: &mut Vec<Delivery>| batch(received, 2)[0].before = None;
     assert_eq!(edited(missing), ["previous"]);
-    let unasked = Wish {
+    let unasked = WatchOptions {
         previous: false,
-        ..wish()
+        ..options()
     };
-    assert_eq!(broken(unasked, told()), ["previous"]);
-    let wrong = |told: &mut Vec<Told>| batch(told, 2)[0].before = Some(version(2, 2, 1));
+    assert_eq!(broken(unasked, correct_responses()), ["previous"]);
+    let wrong =
+        |received: &mut Vec<Delivery>| batch(received, 2)[0].before = Some(version(2, 2, 1));
     assert_eq!(edited(wrong), ["previous"]);
-    let old = |told: &mut Vec<Told>| {
-        batch(told, 3)[0]
+    let old = |received: &mut Vec<Delivery>| {
+        batch(received, 3)[0]
             .now
             .as_mut()
             .expect("a put")
@@ -170,8 +200,8 @@ fn versions_before_and_new_keys_are_checked() {
     assert_eq!(edited(old), ["reliable", "created"]);
     let mut compacted = past();
     compacted.compacted = 4;
-    let mut told = told();
-    batch(&mut told, 2)[0].before = None;
-    let wish = wish();
-    assert_eq!(check(&compacted, &Watched { wish, told }), []);
+    let mut received = correct_responses();
+    batch(&mut received, 2)[0].before = None;
+    let options = options();
+    assert_eq!(check(&compacted, &WatchHistory { options, received }), []);
 }

@@ -1,29 +1,28 @@
-//! What surrounds the nodes: the clock, the network, the clients' requests, the checkers. Nodes act on it
-//! and never on each other.
+//! The nodes' environment: clock, network, client requests and checkers. Nodes interact only through it.
 
-use crate::check::{Checker, Scene};
+use crate::check::{CheckContext, Checker};
 use crate::counters::{Count, Counters};
 use crate::mutant::Mutant;
 use crate::network::Network;
-use crate::node::{Ask, Ship};
-use crate::ops::{Answer, Asker, Op, OpId};
+use crate::node::{SnapshotTransfer, WatchCommand};
+use crate::ops::{Op, OpId, OpResult, Requester};
 use crate::options::{Fault, Options};
 use crate::queue::{Micros, Queue};
-use crate::rng::Dice;
+use crate::rng::Rng;
 use crate::trace::{Trace, digest};
 use crate::workload::Request;
 use bytes::Bytes;
 use consensus::core::{Committed, Core, Message};
 use placement_center::watch::Notice;
 
-/// One run of one node; events of an earlier run mean nothing to the next.
+/// One run of one node. Events of an earlier run are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Run {
     pub(crate) node: usize,
     pub(crate) boot: u64,
 }
 
-/// Something that happens at a time.
+/// A scheduled event.
 #[derive(Debug)]
 pub(crate) enum Event {
     Tick(Run),
@@ -33,23 +32,23 @@ pub(crate) enum Event {
         to: usize,
         bytes: Bytes,
     },
-    /// The write under way is done.
+    /// The write in progress completes.
     Written(Run),
-    /// The apply thread gets to its queue.
+    /// The apply thread runs.
     Apply(Run),
-    /// What was applied is reported to the driver.
+    /// Applied entries are reported to the driver.
     Reported(Run),
-    /// The keeper gets to its duty.
-    Keep(Run),
-    /// The keeper takes a snapshot for a member.
+    /// The maintenance thread runs.
+    Maintain(Run),
+    /// The maintenance thread takes a snapshot for a member.
     TakeSnapshot {
         run: Run,
         to: u64,
     },
     /// The next chunk of a snapshot arrives.
-    Ship(Box<Ship>),
-    /// The sender of a snapshot learns how that ended.
-    Shipped {
+    SnapshotTransfer(Box<SnapshotTransfer>),
+    /// The sender of a snapshot learns the outcome.
+    SnapshotSent {
         run: Run,
         to: u64,
         delivered: bool,
@@ -62,73 +61,73 @@ pub(crate) enum Event {
         op: OpId,
         node: usize,
     },
-    /// An answer reaches its client.
+    /// A result reaches its client.
     Return {
         op: OpId,
-        answer: Box<Answer>,
+        result: Box<OpResult>,
     },
-    /// A client gives up.
+    /// A request times out.
     Expire {
         op: OpId,
     },
-    /// Somebody repairs the cluster after a disk was replaced.
+    /// The next step of repairing the cluster after a disk was replaced.
     Repair,
     /// A client makes its next request.
-    Ask {
+    ClientRequest {
         client: usize,
     },
-    /// The owner of a lease does.
-    Own {
+    /// A lease owner makes its next request.
+    OwnerRequest {
         owner: usize,
     },
-    /// A watcher looks after its connection.
-    Attend {
+    /// A watcher polls its connection.
+    PollWatcher {
         watcher: usize,
     },
     /// A process that coordinates with others makes its next request.
-    Coordinate {
+    PeerRequest {
         peer: usize,
     },
-    /// Somebody who follows the registry looks for news.
-    Follow {
+    /// A monitor polls the registry.
+    PollMonitor {
         monitor: usize,
     },
-    /// A node hears what a watcher asks for.
-    Hear {
+    /// A watcher's request reaches a node.
+    WatchRequest {
         run: Run,
-        /// The watcher, and its connection.
+        /// The watcher and its connection number.
         from: (usize, u64),
-        ask: Ask,
+        command: WatchCommand,
     },
-    /// The watches of a node have their turn.
+    /// A node's watch hub runs a turn.
     Watch(Run),
-    /// A watcher is told something.
-    Told {
+    /// A notice reaches a watcher.
+    WatchNotice {
         watcher: usize,
         session: u64,
         notice: Box<Notice>,
     },
-    Strike {
+    InjectFault {
         fault: Fault,
         mean: Micros,
     },
-    /// A partition ends, if it is still this one.
-    Mend {
+    /// A partition ends, unless a later one replaced it.
+    EndPartition {
         partition: u64,
     },
-    /// A node learns that a message of its did not arrive.
+    /// A node learns that one of its messages was lost.
     Missed {
         from: usize,
         to: usize,
     },
-    /// The faults are over.
+    /// The fault phase ends.
     Heal,
-    /// Looks whether everything has come to rest.
+    /// Checks whether the cluster has converged.
     Settle,
 }
 
-/// Everything but the nodes.
-pub(crate) struct Around {
+/// Everything except the nodes.
+pub(crate) struct Env {
     pub(crate) now: Micros,
     pub(crate) queue: Queue<Event>,
     pub(crate) network: Network,
@@ -138,34 +137,34 @@ pub(crate) struct Around {
     pub(crate) counters: Counters,
     pub(crate) trace: Trace,
     pub(crate) mutant: Option<Mutant>,
-    /// The faults are over.
+    /// The fault phase has ended.
     pub(crate) healed: bool,
-    /// The node whose disk was replaced; the others refuse it.
+    /// The node whose disk was replaced. The others reject it.
     pub(crate) wiped: Option<usize>,
-    /// Applied index each node keeps whatever happens.
+    /// Each node's flushed applied index, which survives any crash.
     pub(crate) flushed: Vec<u64>,
 }
 
-impl Around {
+impl Env {
     pub(crate) fn after(&mut self, delay: Micros, event: Event) {
         self.queue.push(self.now + delay, event);
     }
 
-    pub(crate) fn is_planted(&self, mutant: Mutant) -> bool {
+    pub(crate) fn has_mutant(&self, mutant: Mutant) -> bool {
         self.mutant == Some(mutant)
     }
 
-    /// Whether two nodes do not talk, because the disk of one was replaced.
+    /// Whether traffic between two nodes is rejected because one of them was wiped.
     pub(crate) fn refuses(&mut self, from: usize, to: usize) -> bool {
-        let admits = self.is_planted(Mutant::WipedAdmitted);
+        let admits = self.has_mutant(Mutant::WipedAdmitted);
         let refused = (self.wiped == Some(from) || self.wiped == Some(to)) && !admits;
         if refused {
-            self.count(Count::WipedRefused);
+            self.count(Count::WipedRejected);
         }
         refused
     }
 
-    /// A message leaves node number `from`.
+    /// Sends a message from node `from`.
     pub(crate) fn send(&mut self, from: usize, message: &Message) {
         self.check.sent(from, message);
         let Some(to) = usize::try_from(message.to() - 1)
@@ -179,9 +178,9 @@ impl Around {
         }
         let bytes = message.encode();
         let arrivals = self.network.send((from, to), self.now, &mut self.counters);
-        let name = digest(&bytes);
+        let hash = digest(&bytes);
         self.trace
-            .event(self.now, "send", &[from as u64, to as u64, name]);
+            .event(self.now, "send", &[from as u64, to as u64, hash]);
         if self.trace.keeps_text() {
             self.trace.remark(self.now, format_args!("{message:?}"));
         }
@@ -194,7 +193,7 @@ impl Around {
         }
     }
 
-    /// A message does not arrive. Whoever sent it may notice.
+    /// Handles a lost message, which the sender may notice.
     pub(crate) fn lost(&mut self, from: usize, to: usize) {
         if self.network.is_noticed() {
             let delay = self.options.network.delay_min;
@@ -202,19 +201,19 @@ impl Around {
         }
     }
 
-    /// A node hands out a committed entry.
+    /// Passes a node's committed entry to the checker.
     pub(crate) fn committed(&mut self, node: usize, core: &Core, committed: &Committed) {
-        let mut scene = Scene {
+        let mut context = CheckContext {
             node,
             now: self.now,
             ops: &self.ops,
             counters: &mut self.counters,
         };
-        self.check.committed(core, committed, &mut scene);
+        self.check.committed(core, committed, &mut context);
     }
 
-    /// The next chunk of a snapshot leaves its sender, or the whole attempt fails.
-    pub(crate) fn ship(&mut self, ship: Box<Ship>) {
+    /// Sends the next chunk of a snapshot. Losing a chunk fails the whole transfer.
+    pub(crate) fn ship(&mut self, ship: Box<SnapshotTransfer>) {
         let (from, to) = (ship.from.node, ship.to);
         let refused = self.wiped == Some(from) || self.wiped == Some(to);
         let arrival = if refused {
@@ -224,22 +223,22 @@ impl Around {
             arrival
         };
         match arrival {
-            Some(at) => self.queue.push(at, Event::Ship(ship)),
+            Some(at) => self.queue.push(at, Event::SnapshotTransfer(ship)),
             None => self.shipped(&ship, false),
         }
     }
 
-    /// How sending a snapshot ended, on its way back to the sender.
-    pub(crate) fn shipped(&mut self, ship: &Ship, delivered: bool) {
+    /// Schedules reporting the outcome of a transfer to its sender.
+    pub(crate) fn shipped(&mut self, ship: &SnapshotTransfer, delivered: bool) {
         self.count(if delivered {
             Count::SnapshotsSent
         } else {
             Count::SnapshotsFailed
         });
-        if self.is_planted(Mutant::SnapshotNotReported) {
+        if self.has_mutant(Mutant::SnapshotNotReported) {
             return;
         }
-        let event = Event::Shipped {
+        let event = Event::SnapshotSent {
             run: ship.from,
             to: ship.to as u64 + 1,
             delivered,
@@ -247,10 +246,10 @@ impl Around {
         self.after(self.options.network.delay_min, event);
     }
 
-    /// Somebody makes a request, and has seen the store up to the revision `seen`.
-    pub(crate) fn ask(&mut self, asker: Asker, request: Request, seen: i64) -> OpId {
+    /// Registers a request from a session that has seen revision `seen`.
+    pub(crate) fn invoke(&mut self, requester: Requester, request: Request, seen: i64) -> OpId {
         self.ops.push(Op {
-            asker,
+            requester,
             request,
             floor: self.check.floor(),
             seen,
@@ -262,14 +261,14 @@ impl Around {
         self.ops.len() - 1
     }
 
-    /// An answer starts on its way to the client.
-    pub(crate) fn answer(&mut self, op: OpId, answer: Answer, dice: &mut Dice) {
-        if matches!(answer, Answer::NotApplied) {
+    /// Schedules delivery of a result to its client.
+    pub(crate) fn respond(&mut self, op: OpId, result: OpResult, rng: &mut Rng) {
+        if matches!(result, OpResult::NotApplied) {
             self.ops[op].refused = true;
         }
-        let delay = self.options.network.delay_min + dice.below(2_000);
-        let answer = Box::new(answer);
-        self.after(delay, Event::Return { op, answer });
+        let delay = self.options.network.delay_min + rng.below(2_000);
+        let result = Box::new(result);
+        self.after(delay, Event::Return { op, result });
     }
 
     pub(crate) fn count(&mut self, count: Count) {

@@ -1,5 +1,5 @@
-//! Who is a member: nodes join, are promoted, demoted, replaced and removed; leadership moves; a disk is
-//! replaced by an empty one. All of it through whoever leads, and refused where the core says so.
+//! Membership faults: adding, promoting, demoting, replacing and removing nodes, leadership transfers and disk wipes.
+//! Changes go through the current leader, whose core may reject them.
 
 use super::{Event, World};
 use crate::counters::Count;
@@ -21,19 +21,19 @@ impl World {
         leaders.max().map(|(_, at)| at)
     }
 
-    /// Proposes one change, drawn by lot.
+    /// Proposes a random membership change.
     pub(super) fn change_members(&mut self) {
-        self.let_go();
-        let members = self.around.check.members().clone();
+        self.stop_removed_nodes();
+        let members = self.env.check.members().clone();
         let spare = self
             .nodes
             .iter()
             .map(|node| node.id)
-            .find(|id| *id > self.around.options.voters as u64 && !self.has_been_member(*id));
-        let voter = *self.dice.pick(&members.voters);
+            .find(|id| *id > self.env.options.voters as u64 && !self.has_been_member(*id));
+        let voter = *self.rng.pick(&members.voters);
         let learner = members.learners.first().copied();
-        let lot = self.dice.below(10);
-        let changes = match (lot, spare, learner) {
+        let draw = self.rng.below(10);
+        let changes = match (draw, spare, learner) {
             (0..=3, Some(spare), _) => vec![MemberChange::AddLearner(spare)],
             (4..=6, _, Some(learner)) => vec![MemberChange::AddVoter(learner)],
             (7, _, Some(learner)) => {
@@ -46,41 +46,41 @@ impl World {
         self.propose_change(&changes);
     }
 
-    /// Whether a node is, or was, a member, and so never becomes one again.
+    /// Whether a node is or was a member, in which case it can never be added again.
     fn has_been_member(&self, id: u64) -> bool {
-        self.around.check.was_member(id)
+        self.env.check.was_member(id)
     }
 
-    /// Nodes that were removed are switched off, some of them at least, once every voter left has the
-    /// removal on its disk: a voter that forgets it would wait for the vote of a node that is gone.
-    fn let_go(&mut self) {
-        if !self.know_members() {
+    /// Shuts down some removed nodes, once every remaining voter has the removal on disk. A voter that lost it would
+    /// wait for the vote of a node that is gone.
+    fn stop_removed_nodes(&mut self) {
+        if !self.membership_is_flushed() {
             return;
         }
         for at in 0..self.nodes.len() {
             let id = self.nodes[at].id;
-            let removed = self.has_been_member(id) && !self.around.check.members().contains(id);
-            if removed && !self.nodes[at].gone && self.dice.chance(500) {
+            let removed = self.has_been_member(id) && !self.env.check.members().contains(id);
+            if removed && !self.nodes[at].gone && self.rng.chance(500) {
                 self.nodes[at].gone = true;
-                self.fall(at);
+                self.stop_node(at);
             }
         }
     }
 
-    /// Whether all voters know who they are, and do not forget it.
-    pub(super) fn know_members(&self) -> bool {
-        let (members, flushed) = (self.around.check.members(), &self.around.flushed);
+    /// Whether every voter has flushed the latest membership.
+    pub(super) fn membership_is_flushed(&self) -> bool {
+        let (members, flushed) = (self.env.check.members(), &self.env.flushed);
         members.voters.iter().all(|id| {
             let node = usize::try_from(*id - 1).ok();
             node.is_some_and(|node| flushed[node] >= members.since())
         })
     }
 
-    /// Asks the leader for a change; starts the nodes that it adds.
+    /// Proposes a change on the leader and starts the nodes that it adds.
     fn propose_change(&mut self, changes: &[MemberChange]) {
         let Some(at) = self.leader() else { return };
-        let around = &mut self.around;
-        if around.now < self.nodes[at].paused_until {
+        let env = &mut self.env;
+        if env.now < self.nodes[at].paused_until {
             return;
         }
         let Some(running) = &mut self.nodes[at].running else {
@@ -94,15 +94,15 @@ impl World {
             }
             Err(_) => return,
         }
-        let result = running.change_members(around, changes);
-        let now = around.now;
-        around.trace.event(now, "change", &[at as u64]);
+        let result = running.change_members(env, changes);
+        let now = env.now;
+        env.trace.event(now, "change", &[at as u64]);
         for change in changes {
             if let MemberChange::AddLearner(id) = change
                 && let Ok(node) = usize::try_from(*id - 1)
             {
-                let soon = self.dice.below(SECOND);
-                self.around.after(soon, Event::Start { node });
+                let soon = self.rng.below(SECOND);
+                self.env.after(soon, Event::Start { node });
             }
         }
         if let Err(halt) = result {
@@ -110,54 +110,54 @@ impl World {
         }
     }
 
-    /// Asks the leader to hand over.
+    /// Asks the leader to transfer leadership.
     pub(super) fn transfer(&mut self) {
         let Some(at) = self.leader() else { return };
-        let around = &mut self.around;
+        let env = &mut self.env;
         let Some(running) = &mut self.nodes[at].running else {
             return;
         };
-        let result = running.transfer(around);
+        let result = running.transfer(env);
         if let Err(halt) = result {
             self.halted(at, halt);
         }
     }
 
-    /// Replaces the disk of a voter by an empty one, once in a run, while the others can do without.
+    /// Replaces a voter's disk with an empty one, at most once per run and only if the others keep a quorum.
     pub(super) fn wipe(&mut self, at: usize) {
-        let members = self.around.check.members();
+        let members = self.env.check.members();
         let can_do_without = members.outgoing.is_empty()
             && members.voters.len() >= 3
             && members.voters.contains(&self.nodes[at].id);
-        if self.around.wiped.is_some() || !can_do_without {
+        if self.env.wiped.is_some() || !can_do_without {
             return;
         }
-        self.around.count(Count::Wiped);
+        self.env.count(Count::Wiped);
         let disk = MemoryDisk::new();
         if self.nodes[at].running.is_some() {
-            self.fall(at);
+            self.stop_node(at);
         }
         self.nodes[at].disk = disk.clone();
-        self.around.check.wiped(at, disk);
-        self.around.wiped = Some(at);
-        self.around.flushed[at] = 0;
-        self.around.after(REPAIR_EVERY, Event::Repair);
+        self.env.check.wiped(at, disk);
+        self.env.wiped = Some(at);
+        self.env.flushed[at] = 0;
+        self.env.after(REPAIR_EVERY, Event::Repair);
     }
 
-    /// Removes the member whose disk was replaced, and brings a spare in for it.
+    /// Removes the wiped member and brings in a spare to replace it.
     pub(super) fn repair(&mut self) {
         if let Some(change) = self.next_repair() {
             self.propose_change(&[change]);
-            self.around.after(REPAIR_EVERY, Event::Repair);
+            self.env.after(REPAIR_EVERY, Event::Repair);
         }
     }
 
-    /// The next step of it, if something is left to be done.
+    /// The next repair step, if any remains.
     pub(super) fn next_repair(&self) -> Option<MemberChange> {
-        let members = self.around.check.members();
-        let id = self.nodes[self.around.wiped?].id;
-        let spare = self.around.options.voters as u64 + 1;
-        let has_spare = self.around.options.spares > 0;
+        let members = self.env.check.members();
+        let id = self.nodes[self.env.wiped?].id;
+        let spare = self.env.options.voters as u64 + 1;
+        let has_spare = self.env.options.spares > 0;
         if members.contains(id) {
             Some(MemberChange::Remove(id))
         } else if has_spare && !self.has_been_member(spare) {

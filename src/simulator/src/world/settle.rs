@@ -1,22 +1,22 @@
-//! The second phase: no more faults. First a few voters stay down or cut off, and the others must serve without them.
-//! Then these come back, and every node has to come to the same state. Both in bounded time.
+//! The second phase, without faults. First a minority of voters stays down or partitioned, and the rest must serve
+//! without them. Then they return, and all nodes must converge to the same state. Both have a deadline.
 
 use super::{Event, SETTLE_EVERY, World};
 use crate::counters::Count;
 use crate::node::Node;
-use crate::ops::Answer;
+use crate::ops::OpResult;
 use crate::queue::{MILLI, Micros, SECOND};
 use placement_center::machine;
 use storage::{Order, Read};
 
 /// Virtual time in which the requests of [`Probes`] must succeed.
 const SERVE_WITHIN: Micros = 15 * SECOND;
-/// Virtual time the whole cluster has to come to rest after that.
+/// Virtual time within which the whole cluster must then converge.
 const SETTLE_WITHIN: Micros = 90 * SECOND;
-/// Steps of housekeeping that certainly suffice.
+/// Upper bound on housekeeping steps.
 const HOUSEKEEPING_MAX: u32 = 100_000;
 
-/// Requests, made after the faults, that have yet to succeed.
+/// Requests made after the fault phase that still have to succeed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Probes {
     pub(super) writes: u32,
@@ -33,24 +33,24 @@ impl Probes {
         (self.writes, self.reads) == (0, 0)
     }
 
-    /// A client has its answer.
-    pub(super) fn answered(&mut self, answer: &Answer) {
-        let left = match answer {
-            Answer::Written { .. } => &mut self.writes,
-            Answer::Read {
+    /// Counts a successful result.
+    pub(super) fn answered(&mut self, result: &OpResult) {
+        let remaining = match result {
+            OpResult::Written { .. } => &mut self.writes,
+            OpResult::Read {
                 response: Ok(_), ..
             } => &mut self.reads,
             _ => return,
         };
-        *left = left.saturating_sub(1);
+        *remaining = remaining.saturating_sub(1);
     }
 }
 
 impl World {
     pub(super) fn heal(&mut self) {
-        self.around.healed = true;
-        self.around.network.heal();
-        // What ends an earlier partition does not end the one that follows.
+        self.env.healed = true;
+        self.env.network.heal();
+        // Keeps a pending end of an earlier partition from ending the next one.
         self.partition += 1;
         for node in &mut self.nodes {
             node.disk.heal();
@@ -59,112 +59,112 @@ impl World {
                 running.crash_at = None;
             }
         }
-        self.keep_away();
+        self.keep_minority_offline();
         self.start_all();
-        self.around.after(SETTLE_EVERY, Event::Settle);
+        self.env.after(SETTLE_EVERY, Event::Settle);
     }
 
-    /// Keeps a minority of the voters down, or cuts it off.
-    fn keep_away(&mut self) {
-        let members = self.around.check.members();
+    /// Keeps a minority of the voters down or partitioned.
+    fn keep_minority_offline(&mut self) {
+        let members = self.env.check.members();
         let mut voters = members.voters.clone();
-        // A voter that knows of an earlier membership alone needs a majority of that one.
+        // A voter that knows only an earlier membership needs a majority of that one.
         let is_settled = members.outgoing.is_empty()
-            && self.know_members()
-            && !self.around.check.may_change_members()
+            && self.membership_is_flushed()
+            && !self.env.check.may_change_members()
             && self.next_repair().is_none();
         let away_max = match is_settled {
             true => (voters.len() as u64).saturating_sub(1) / 2,
             false => 0,
         };
-        for _ in 0..self.dice.between(away_max.min(1), away_max) {
-            let lot = self.dice.below(voters.len() as u64);
-            let id = voters.swap_remove(usize::try_from(lot).unwrap_or(0));
-            self.away.push(place(id));
-            self.around.count(Count::KeptAway);
+        for _ in 0..self.rng.between(away_max.min(1), away_max) {
+            let draw = self.rng.below(voters.len() as u64);
+            let id = voters.swap_remove(usize::try_from(draw).unwrap_or(0));
+            self.offline.push(node_index(id));
+            self.env.count(Count::VotersKeptOffline);
         }
-        if self.dice.chance(500) {
-            self.around.network.cut_off(&self.away);
+        if self.rng.chance(500) {
+            self.env.network.cut_off(&self.offline);
         } else {
-            for at in self.away.clone() {
+            for at in self.offline.clone() {
                 self.nodes[at].stays_down = true;
-                self.fall(at);
+                self.stop_node(at);
             }
         }
     }
 
-    /// The voters that have to serve meanwhile.
+    /// The voters that must serve in the meantime.
     pub(super) fn serving(&self) -> Vec<usize> {
-        let voters = self.around.check.members().voters.iter();
-        let is_away = |at: &usize| self.away.contains(at) || self.around.wiped == Some(*at);
+        let voters = self.env.check.members().voters.iter();
+        let is_offline = |at: &usize| self.offline.contains(at) || self.env.wiped == Some(*at);
         voters
-            .map(|id| place(*id))
-            .filter(|at| !is_away(at))
+            .map(|id| node_index(*id))
+            .filter(|at| !is_offline(at))
             .collect()
     }
 
-    /// Whoever is down needs not wait for what was planned for it in the midst of faults.
+    /// Restarts the stopped nodes soon, instead of at the time drawn during the fault phase.
     fn start_all(&mut self) {
         for node in 0..self.nodes.len() {
             if self.nodes[node].running.is_none() && self.nodes[node].boot > 0 {
-                let soon = self.dice.below(200 * MILLI);
-                self.around.after(soon, Event::Start { node });
+                let soon = self.rng.below(200 * MILLI);
+                self.env.after(soon, Event::Start { node });
             }
         }
     }
 
-    /// Everybody is back.
-    fn reunite(&mut self) {
-        self.united_at = Some(self.around.now);
-        self.around.network.mend();
+    /// Brings the offline voters back.
+    fn restore_minority(&mut self) {
+        self.restored_at = Some(self.env.now);
+        self.env.network.end_partition();
         for node in &mut self.nodes {
             node.stays_down = false;
         }
         self.start_all();
     }
 
-    /// Looks whether everything has come to rest.
+    /// Checks whether the cluster has converged.
     pub(super) fn settle(&mut self) {
-        let now = self.around.now;
-        match self.united_at {
-            None if self.probes.are_over() => self.reunite(),
+        let now = self.env.now;
+        match self.restored_at {
+            None if self.probes.are_over() => self.restore_minority(),
             None if now > self.duration + SERVE_WITHIN => {
                 return self.fail_to_settle("a majority serves alone");
             }
-            Some(_) if self.is_at_rest() => {
+            Some(_) if self.is_quiescent() => {
                 self.settled = true;
-                (0..self.watchers.len()).for_each(|watcher| self.end_story(watcher));
+                (0..self.watchers.len()).for_each(|watcher| self.finish_watch(watcher));
                 return self.compare_states();
             }
-            Some(united_at) if now > united_at + SETTLE_WITHIN => {
+            Some(restored_at) if now > restored_at + SETTLE_WITHIN => {
                 return self.fail_to_settle("a healed cluster converges");
             }
             _ => {}
         }
-        self.around.after(SETTLE_EVERY, Event::Settle);
+        self.env.after(SETTLE_EVERY, Event::Settle);
     }
 
     fn fail_to_settle(&mut self, rule: &'static str) {
-        let (probes, away) = (self.probes, &self.away);
+        let (probes, offline) = (self.probes, &self.offline);
         let nodes: Vec<String> = self.nodes.iter().map(describe).collect();
-        let revision = self.around.check.revision();
+        let revision = self.env.check.revision();
         let watchers = self.watchers.iter();
         let watchers: Vec<_> = watchers
             .filter(|watcher| !watcher.has_seen(revision))
             .collect();
-        self.around.check.fail(rule, || {
-            format!("{probes:?} are left; {away:?} were away; {nodes:?}; at revision {revision}; {watchers:?}")
+        self.env.check.fail(rule, || {
+            format!("{probes:?} are left; {offline:?} were offline; {nodes:?}; at revision {revision}; {watchers:?}")
         });
     }
 
-    fn is_at_rest(&self) -> bool {
-        let last = self.around.check.committed_index();
-        let members = self.around.check.members();
+    fn is_quiescent(&self) -> bool {
+        let last = self.env.check.committed_index();
+        let members = self.env.check.members();
         let mut nodes = self.nodes.iter();
-        let revision = self.around.check.revision();
+        let revision = self.env.check.revision();
         let mut watchers = self.watchers.iter();
-        let registry = self.around.check.coordination().registry().revision();
-        self.around.check.has_no_lease()
+        let registry = self.env.check.coordination().registry().revision();
+        self.env.check.has_no_lease()
             && watchers.all(|watcher| watcher.has_seen(revision))
             && self
                 .monitors
@@ -174,17 +174,17 @@ impl World {
             && nodes.all(|node| {
                 !members.contains(node.id)
                     || node.running.as_ref().is_some_and(|running| {
-                        running.is_at_rest()
+                        running.is_quiescent()
                             && running.core.applied_index() == last
                             && running.core.last_index() == last
                     })
             })
     }
 
-    /// All nodes hold the same bytes.
+    /// Checks that all nodes hold the same bytes.
     fn compare_states(&mut self) {
         let mut states = Vec::new();
-        let members = self.around.check.members().clone();
+        let members = self.env.check.members().clone();
         let nodes = self.nodes.iter_mut();
         for node in nodes.filter(|node| members.contains(node.id)) {
             if let Some(running) = &mut node.running {
@@ -193,7 +193,7 @@ impl World {
                         Ok(true) => {}
                         Ok(false) => break,
                         Err(halt) => {
-                            self.around
+                            self.env
                                 .check
                                 .fail("housekeeping works", || halt.to_string());
                             return;
@@ -202,14 +202,12 @@ impl World {
                 }
             }
             if let Some(running) = &node.running {
-                self.around
-                    .check
-                    .compare_registry(node.id, running.registry());
+                self.env.check.compare_registry(node.id, running.registry());
             }
             states.push(contents(node));
         }
         let equal = states.windows(2).all(|pair| pair[0] == pair[1]);
-        self.around
+        self.env
             .check
             .require(equal, "all nodes hold the same bytes", || {
                 let first = states.first();
@@ -219,12 +217,12 @@ impl World {
     }
 }
 
-/// Where a member is among the nodes.
-fn place(id: u64) -> usize {
+/// The node index of a member id.
+fn node_index(id: u64) -> usize {
     usize::try_from(id - 1).expect("there are a few nodes")
 }
 
-/// Family, key and value of everything a node holds.
+/// Every row of a node as column family, key and value.
 fn contents(node: &Node) -> Vec<(&'static str, Vec<u8>, Vec<u8>)> {
     let mut all = Vec::new();
     let Some(running) = &node.running else {

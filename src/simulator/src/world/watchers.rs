@@ -1,27 +1,27 @@
-//! Clients that watch, and those that hold leases: when they act, whom they ask, and what they make of the answers.
+//! Scheduling and response handling for watchers and lease owners.
 
 use super::{Event, World};
 use crate::counters::Count;
 use crate::model::Change;
-use crate::node::Ask;
-use crate::ops::{Answer, Asker, OpId};
+use crate::node::WatchCommand;
+use crate::ops::{OpId, OpResult, Requester};
 use crate::queue::{MILLI, SECOND};
 use crate::trace::digest;
-use crate::watcher::Heard;
+use crate::watcher::NoticeKind;
 use crate::watches::Broken;
 use crate::workload::Request;
 use placement_center::watch::{Cause, Notice};
 
-/// Mean time between two looks of a watcher at its connection.
-const LOOK_MEAN: u64 = 300 * MILLI;
-/// Time after which an owner gives up on a request.
-const EXPIRE: u64 = 5 * SECOND;
+/// Mean time between two polls of a watcher.
+const POLL_MEAN: u64 = 300 * MILLI;
+/// Request timeout of an owner.
+const REQUEST_TIMEOUT: u64 = 5 * SECOND;
 
 impl World {
-    /// A watcher looks after its connection.
-    pub(super) fn attend(&mut self, at: usize) {
-        let look = 1 + self.watchers[at].dice.around(LOOK_MEAN);
-        self.around.after(look, Event::Attend { watcher: at });
+    /// Lets a watcher check its connection and possibly send a request.
+    pub(super) fn poll_watcher(&mut self, at: usize) {
+        let delay = 1 + self.watchers[at].rng.exponential(POLL_MEAN);
+        self.env.after(delay, Event::PollWatcher { watcher: at });
         let watcher = &mut self.watchers[at];
         let Some(run) = watcher.at else {
             return self.connect(at);
@@ -31,143 +31,145 @@ impl World {
             .running
             .as_ref()
             .is_some_and(|running| running.run == run);
-        // In the end each member has to tell it everything, however small the steps are in which it reads the past.
-        let is_served = self.united_at.is_some() && self.around.check.members().contains(node.id);
-        let leaves = !self.around.healed && watcher.dice.chance(50);
-        if !is_up || leaves || watcher.is_bored() && !is_served {
-            self.ask(at, Ask::Leave);
+        // In the end a member must deliver everything, however small its catch-up steps are, so the watcher stays.
+        let is_served = self.restored_at.is_some() && self.env.check.members().contains(node.id);
+        let leaves = !self.env.healed && watcher.rng.chance(50);
+        if !is_up || leaves || watcher.is_idle_too_long() && !is_served {
+            self.send_watch_request(at, WatchCommand::Leave);
             return self.leave(at);
         }
-        match (watcher.dice.below(100), watcher.watch_id) {
-            (0..=4, Some(watch_id)) if !self.around.healed => self.ask(at, Ask::Cancel(watch_id)),
-            (5..=39, Some(_)) => self.ask(at, Ask::Progress),
-            (_, Some(_)) if self.around.healed => self.ask(at, Ask::Progress),
+        match (watcher.rng.below(100), watcher.watch_id) {
+            (0..=4, Some(watch_id)) if !self.env.healed => {
+                self.send_watch_request(at, WatchCommand::Cancel(watch_id))
+            }
+            (5..=39, Some(_)) => self.send_watch_request(at, WatchCommand::Progress),
+            (_, Some(_)) if self.env.healed => self.send_watch_request(at, WatchCommand::Progress),
             _ => {}
         }
     }
 
-    /// Asks the member it is connected to.
-    fn ask(&mut self, at: usize, ask: Ask) {
+    /// Sends a request to the connected member.
+    fn send_watch_request(&mut self, at: usize, command: WatchCommand) {
         let watcher = &mut self.watchers[at];
         let Some(run) = watcher.at else { return };
         let session = watcher.session;
-        let delay = self.around.options.network.delay_min + watcher.dice.below(MILLI);
-        let hear = Event::Hear {
+        let delay = self.env.options.network.delay_min + watcher.rng.below(MILLI);
+        let handle_watch_request = Event::WatchRequest {
             run,
             from: (at, session),
-            ask,
+            command,
         };
-        self.around.after(delay, hear);
+        self.env.after(delay, handle_watch_request);
     }
 
-    /// Connects to any node that is up and goes on where it stopped.
+    /// Connects to a random running node and resumes the watch.
     fn connect(&mut self, at: usize) {
-        let revision = self.around.check.revision();
+        let revision = self.env.check.revision();
         let watcher = &mut self.watchers[at];
-        let node = watcher.dice.below(self.nodes.len() as u64);
+        let node = watcher.rng.below(self.nodes.len() as u64);
         let node = &self.nodes[usize::try_from(node).unwrap_or(0)];
         let Some(running) = node.running.as_ref() else {
             return;
         };
         if watcher.is_new() {
-            watcher.wish(revision);
+            watcher.draw_options(revision);
         }
         match watcher.connect(running.run) {
-            Ok(spec) => self.ask(at, Ask::Create(Box::new(spec))),
-            Err(refusal) => self
-                .around
+            Ok(spec) => self.send_watch_request(at, WatchCommand::Create(Box::new(spec))),
+            Err(rejection) => self
+                .env
                 .check
-                .fail("a good watch is taken", || refusal.to_string()),
+                .fail("a valid watch is accepted", || rejection.to_string()),
         }
     }
 
-    /// Forgets the connection, and checks what came of it.
+    /// Closes the connection and checks what was received on it.
     fn leave(&mut self, at: usize) {
-        let broken = self.watchers[at].disconnect(self.around.check.past());
-        self.complain(at, &broken);
+        let broken = self.watchers[at].disconnect(self.env.check.past());
+        self.report_violations(at, &broken);
     }
 
-    /// A watcher is told something.
-    pub(super) fn told(&mut self, at: usize, session: u64, notice: &Notice) {
+    /// Delivers a notice to a watcher.
+    pub(super) fn deliver_notice(&mut self, at: usize, session: u64, notice: &Notice) {
         let watcher = &mut self.watchers[at];
         if watcher.session != session {
             return;
         }
-        let goes_on = watcher.has_heard();
-        let heard = watcher.heed(notice);
-        let (now, name) = (self.around.now, digest(format!("{heard:?}").as_bytes()));
-        self.around.trace.event(now, "told", &[at as u64, name]);
-        match heard {
-            Err(broken) => self.complain(at, &[broken]),
-            Ok(Heard::Created) if goes_on => self.around.count(Count::WatchesResumed),
-            Ok(Heard::Created) => self.around.count(Count::WatchesBegun),
-            Ok(Heard::Events(count)) => {
-                (0..count).for_each(|_| self.around.count(Count::WatchEvents));
+        let is_resumed = watcher.has_received();
+        let kind = watcher.handle_notice(notice);
+        let (now, name) = (self.env.now, digest(format!("{kind:?}").as_bytes()));
+        self.env.trace.event(now, "told", &[at as u64, name]);
+        match kind {
+            Err(broken) => self.report_violations(at, &[broken]),
+            Ok(NoticeKind::Created) if is_resumed => self.env.count(Count::WatchesResumed),
+            Ok(NoticeKind::Created) => self.env.count(Count::WatchesStarted),
+            Ok(NoticeKind::Events(count)) => {
+                (0..count).for_each(|_| self.env.count(Count::WatchEvents));
             }
-            Ok(Heard::Progress) => self.around.count(Count::WatchProgress),
-            Ok(Heard::Compacted) => {
-                self.around.count(Count::WatchesCompacted);
-                self.end_story(at);
+            Ok(NoticeKind::Progress) => self.env.count(Count::WatchProgress),
+            Ok(NoticeKind::Compacted) => {
+                self.env.count(Count::WatchesCompacted);
+                self.finish_watch(at);
                 if let Notice::Canceled {
                     cause: Cause::Compacted { revision },
                     ..
                 } = notice
                 {
-                    self.watchers[at].begin_behind(*revision);
+                    self.watchers[at].restart_at(*revision);
                 }
             }
-            Ok(Heard::Canceled) => {
-                self.around.count(Count::WatchesCanceled);
-                self.end_story(at);
-                let revision = self.around.check.revision();
-                self.watchers[at].wish(revision);
+            Ok(NoticeKind::Canceled) => {
+                self.env.count(Count::WatchesCanceled);
+                self.finish_watch(at);
+                let revision = self.env.check.revision();
+                self.watchers[at].draw_options(revision);
             }
         }
     }
 
-    /// A watch is over: all that it was told is checked.
-    pub(super) fn end_story(&mut self, at: usize) {
+    /// Ends a watch and checks everything it received.
+    pub(super) fn finish_watch(&mut self, at: usize) {
         self.leave(at);
-        let broken = self.watchers[at].judge(self.around.check.past());
-        self.complain(at, &broken);
+        let broken = self.watchers[at].check_history(self.env.check.past());
+        self.report_violations(at, &broken);
     }
 
-    fn complain(&mut self, at: usize, broken: &[Broken]) {
+    fn report_violations(&mut self, at: usize, broken: &[Broken]) {
         let Some(first) = broken.first() else { return };
         let rules: Vec<&str> = broken.iter().map(|broken| broken.rule).collect();
         let watcher = &self.watchers[at];
-        self.around.check.fail(first.rule, || {
+        self.env.check.fail(first.rule, || {
             format!("broken {rules:?}; {}; {watcher:?}", first.how)
         });
     }
 
     /// An owner makes its next request.
     pub(super) fn own(&mut self, at: usize) {
-        if self.around.healed {
+        if self.env.healed {
             return;
         }
-        let unique = self.around.ops.len() as u64;
+        let unique = self.env.ops.len() as u64;
         let owner = &mut self.owners[at];
         let request = owner.request(unique);
         if let Request::Write(Change::Revoke(revoke)) = &request {
-            self.around.check.gives_up(revoke.id);
+            self.env.check.lease_revoked(revoke.id);
         }
-        let node = owner.dice().below(self.nodes.len() as u64);
+        let node = owner.rng().below(self.nodes.len() as u64);
         let node = usize::try_from(node).unwrap_or(0);
-        let op = self.around.ask(Asker::Owner(at), request, 0);
-        let delay = self.around.options.network.delay_min;
-        self.around.after(delay, Event::Arrive { op, node });
-        self.around.after(EXPIRE, Event::Expire { op });
+        let op = self.env.invoke(Requester::Owner(at), request, 0);
+        let delay = self.env.options.network.delay_min;
+        self.env.after(delay, Event::Arrive { op, node });
+        self.env.after(REQUEST_TIMEOUT, Event::Expire { op });
     }
 
-    /// An owner has its answer.
-    pub(super) fn owner_heard(&mut self, at: usize, id: OpId, answer: &Answer) {
-        let op = &self.around.ops[id];
-        let (owner, asked) = (&mut self.owners[at], op.invoked);
-        if let Some(promise) = owner.learn(&op.request, answer) {
-            self.around.check.promised(promise, asked);
+    /// Handles an owner's result.
+    pub(super) fn owner_result(&mut self, at: usize, id: OpId, result: &OpResult) {
+        let op = &self.env.ops[id];
+        let (owner, requested) = (&mut self.owners[at], op.invoked);
+        if let Some(promise) = owner.learn(&op.request, result) {
+            self.env.check.promised(promise, requested);
         }
         let pause = 1 + owner.pause();
-        self.around.after(pause, Event::Own { owner: at });
+        self.env.after(pause, Event::OwnerRequest { owner: at });
     }
 }

@@ -1,9 +1,9 @@
-//! A client of one stream: asks at random, and writes down what each of its watchers was told.
+//! A client with one stream that makes random requests and records what each of its watchers receives.
 
 use crate::store::KEYS;
 use placement_center::watch::{Batch, Cause, Hub, Keys, Notice, Refusal, Spec, Subscription};
-use simulator::Dice;
-use simulator::watches::{Change, Told, Watched, Wish, changes};
+use simulator::Rng;
+use simulator::watches::{Change, Delivery, WatchHistory, WatchOptions, changes};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::task::Poll;
@@ -11,18 +11,18 @@ use std::task::Poll;
 pub struct Client {
     hub: Hub,
     subscription: Subscription,
-    /// Wishes that are not answered yet, in order.
-    asked: VecDeque<Wish>,
-    /// Watchers by id; those that ended have moved away.
-    living: BTreeMap<i64, Watcher>,
+    /// Create requests awaiting a response, in order.
+    pending: VecDeque<WatchOptions>,
+    /// Active watchers by id. Finished ones move to `ended`.
+    active: BTreeMap<i64, Watcher>,
     ended: Vec<Watcher>,
-    /// Newest revision up to which all of the stream were told.
+    /// The latest progress revision reported for the whole stream.
     progress: i64,
 }
 
 #[derive(Debug)]
 pub struct Watcher {
-    pub watched: Watched,
+    pub watched: WatchHistory,
     pub ending: Option<Ending>,
     /// Revision of the last header.
     header: i64,
@@ -37,24 +37,30 @@ pub enum Ending {
 
 impl Watcher {
     pub fn events(&self) -> usize {
-        let told = self.watched.told.iter();
-        told.map(|told| match told {
-            Told::Events(events) => events.len(),
-            _ => 0,
-        })
-        .sum()
+        let received = self.watched.received.iter();
+        received
+            .map(|received| match received {
+                Delivery::Events(events) => events.len(),
+                _ => 0,
+            })
+            .sum()
     }
 
     pub fn progress(&self) -> usize {
-        let told = self.watched.told.iter();
-        told.filter(|told| matches!(told, Told::Progress(_)))
+        let received = self.watched.received.iter();
+        received
+            .filter(|received| matches!(received, Delivery::Progress(_)))
             .count()
     }
 
-    fn told(&mut self, header: i64, told: Told) {
-        assert!(header >= self.header, "{told:?} takes {} back", self.header);
+    fn record(&mut self, header: i64, received: Delivery) {
+        assert!(
+            header >= self.header,
+            "{received:?} has a header below {}",
+            self.header
+        );
         self.header = header;
-        self.watched.told.push(told);
+        self.watched.received.push(received);
     }
 }
 
@@ -63,65 +69,65 @@ impl Client {
         Client {
             subscription: hub.open(false),
             hub: hub.clone(),
-            asked: VecDeque::new(),
-            living: BTreeMap::new(),
+            pending: VecDeque::new(),
+            active: BTreeMap::new(),
             ended: Vec::new(),
             progress: 0,
         }
     }
 
     pub fn watchers(&self) -> impl Iterator<Item = &Watcher> {
-        self.living.values().chain(&self.ended)
+        self.active.values().chain(&self.ended)
     }
 
-    /// Where the watchers begin, those included that are yet to be created.
+    /// The start revisions of all watchers, including those not yet created.
     pub fn starts(&self) -> impl Iterator<Item = i64> {
-        let created = self.watchers().map(|watcher| watcher.watched.wish.start);
-        created.chain(self.asked.iter().map(|wish| wish.start))
+        let created = self.watchers().map(|watcher| watcher.watched.options.start);
+        created.chain(self.pending.iter().map(|options| options.start))
     }
 
-    /// Sends what is unsent.
+    /// Sends the pending request.
     async fn send(&mut self) {
         let sent = poll_fn(|task| self.subscription.poll_ready(task)).await;
-        sent.expect("the hub lives");
+        sent.expect("the hub is running");
     }
 
-    pub async fn create(&mut self, dice: &mut Dice, newest: i64) {
+    pub async fn create(&mut self, rng: &mut Rng, newest: i64) {
         self.send().await;
-        let wish = Wish {
-            key: dice.pick(&KEYS).to_vec(),
-            range_end: match dice.below(4) {
+        let options = WatchOptions {
+            key: rng.pick(&KEYS).to_vec(),
+            range_end: match rng.below(4) {
                 0 => Vec::new(),
                 1 => vec![0],
-                _ => dice.pick(&KEYS).to_vec(),
+                _ => rng.pick(&KEYS).to_vec(),
             },
-            start: match dice.below(10) {
+            start: match rng.below(10) {
                 0..4 => 0,
-                4..9 => dice.between(1, newest as u64) as i64,
-                _ => newest + dice.below(10) as i64,
+                4..9 => rng.between(1, newest as u64) as i64,
+                _ => newest + rng.below(10) as i64,
             },
-            no_put: dice.chance(100),
-            no_delete: dice.chance(100),
-            previous: dice.chance(500),
+            no_put: rng.chance(100),
+            no_delete: rng.chance(100),
+            previous: rng.chance(500),
         };
-        let keys = Keys::new(wish.key.clone().into(), wish.range_end.clone().into());
+        let keys = Keys::new(options.key.clone().into(), options.range_end.clone().into());
         let spec = keys.map(|keys| Spec {
-            no_put: wish.no_put,
-            no_delete: wish.no_delete,
-            previous: wish.previous,
-            progress: dice.chance(300),
-            ..Spec::new(keys, wish.start)
+            no_put: options.no_put,
+            no_delete: options.no_delete,
+            previous: options.previous,
+            progress: rng.chance(300),
+            ..Spec::new(keys, options.start)
         });
-        self.asked.push_back(wish);
+        self.pending.push_back(options);
         self.subscription.create(None, spec);
         self.send().await;
     }
 
-    pub async fn cancel(&mut self, dice: &mut Dice) {
+    pub async fn cancel(&mut self, rng: &mut Rng) {
         self.send().await;
-        let ids: Vec<i64> = self.living.keys().copied().collect();
+        let ids: Vec<i64> = self.active.keys().copied().collect();
         if !ids.is_empty() {
-            self.subscription.cancel(*dice.pick(&ids));
+            self.subscription.cancel(*rng.pick(&ids));
             self.send().await;
         }
     }
@@ -132,11 +138,11 @@ impl Client {
         self.send().await;
     }
 
-    /// Goes away without a word, and comes back as another.
+    /// Drops the stream without cancelling and opens a new one.
     pub fn leave(&mut self) {
         self.subscription = self.hub.open(false);
-        self.asked.clear();
-        for (_, watcher) in std::mem::take(&mut self.living) {
+        self.pending.clear();
+        for (_, watcher) in std::mem::take(&mut self.active) {
             self.end(watcher, Ending::Left);
         }
     }
@@ -148,51 +154,51 @@ impl Client {
         });
     }
 
-    /// Takes `count` notices if there are so many.
+    /// Reads up to `count` available notices.
     pub fn take(&mut self, count: u64) {
         for _ in 0..count {
             let mut task = std::task::Context::from_waker(std::task::Waker::noop());
             match self.subscription.poll_notice(&mut task) {
-                Poll::Ready(notice) => self.heed(notice.expect("the hub lives")),
+                Poll::Ready(notice) => self.handle_notice(notice.expect("the hub is running")),
                 Poll::Pending => return,
             }
         }
     }
 
-    /// Takes everything until the stream has been told of progress up to `revision`.
+    /// Reads until the stream reports progress up to `revision`.
     pub async fn finish(&mut self, revision: i64) {
         self.progress = 0;
         self.ask_progress().await;
         while self.progress < revision {
-            let notice = self.subscription.next().await.expect("the hub lives");
+            let notice = self.subscription.next().await.expect("the hub is running");
             let is_progress = matches!(notice, Notice::Progress { watch_id: None, .. });
-            self.heed(notice);
+            self.handle_notice(notice);
             if is_progress && self.progress < revision {
                 self.ask_progress().await;
             }
         }
     }
 
-    fn heed(&mut self, notice: Notice) {
+    fn handle_notice(&mut self, notice: Notice) {
         match notice {
             Notice::Created { watch_id, revision } => {
-                let mut wish = self.asked.pop_front().expect("answers follow requests");
-                if wish.start == 0 {
-                    wish.start = revision + 1;
+                let mut options = self.pending.pop_front().expect("responses follow requests");
+                if options.start == 0 {
+                    options.start = revision + 1;
                 }
                 let watcher = Watcher {
-                    watched: Watched {
-                        wish,
-                        told: Vec::new(),
+                    watched: WatchHistory {
+                        options,
+                        received: Vec::new(),
                     },
                     ending: None,
                     header: revision,
                 };
-                let other = self.living.insert(watch_id, watcher);
+                let other = self.active.insert(watch_id, watcher);
                 assert!(other.is_none(), "two watchers of one id");
             }
             Notice::Refused { refusal, .. } => {
-                self.asked.pop_front().expect("answers follow requests");
+                self.pending.pop_front().expect("responses follow requests");
                 let may_be = [
                     Refusal::EmptyRange,
                     Refusal::StreamFull(20),
@@ -202,27 +208,28 @@ impl Client {
             }
             Notice::Events(batch) => {
                 self.subscription.count_events(batch.events().count());
-                let told = Told::Events(events(&batch));
-                self.watcher(batch.watch_id).told(batch.revision, told);
+                let received = Delivery::Events(events(&batch));
+                self.watcher(batch.watch_id)
+                    .record(batch.revision, received);
             }
             Notice::Progress { watch_id, revision } => {
-                let told = Told::Progress(revision);
+                let received = Delivery::Progress(revision);
                 match watch_id {
-                    Some(id) => self.watcher(id).told(revision, told),
+                    Some(id) => self.watcher(id).record(revision, received),
                     None => {
                         self.progress = revision;
-                        for watcher in self.living.values_mut() {
-                            watcher.told(revision, told.clone());
+                        for watcher in self.active.values_mut() {
+                            watcher.record(revision, received.clone());
                         }
                     }
                 }
             }
             Notice::Canceled { watch_id, cause } => {
-                let mut watcher = self.living.remove(&watch_id).expect("it was created");
+                let mut watcher = self.active.remove(&watch_id).expect("it was created");
                 match cause {
                     Cause::Asked { .. } => self.end(watcher, Ending::Asked),
                     Cause::Compacted { revision } => {
-                        watcher.watched.told.push(Told::Compacted(revision));
+                        watcher.watched.received.push(Delivery::Compacted(revision));
                         self.end(watcher, Ending::Compacted);
                     }
                     Cause::Unreadable => panic!("the disk is good"),
@@ -232,7 +239,7 @@ impl Client {
     }
 
     fn watcher(&mut self, id: i64) -> &mut Watcher {
-        self.living.get_mut(&id).expect("a watcher that lives")
+        self.active.get_mut(&id).expect("an active watcher")
     }
 }
 

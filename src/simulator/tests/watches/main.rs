@@ -1,12 +1,12 @@
-//! Random watchers over a random store, checked against what happened. The hub, the memory of recent changes, the
-//! store and its compaction are the product's; their bounds are set so low that small runs go everywhere.
+//! Random watchers over a randomly changing store, checked against its history. The hub, the recent-revision buffer,
+//! the store and compaction are production code, with limits set low so that small runs reach every path.
 
 mod client;
 mod store;
 
 use client::{Client, Ending};
 use placement_center::watch::{Hub, Limits, Parts, Recent, Tuning};
-use simulator::Dice;
+use simulator::Rng;
 use simulator::watches::check;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,31 +14,31 @@ use store::Store;
 use tokio::task::{JoinSet, yield_now};
 use tokio_util::sync::CancellationToken;
 
-/// Runs, and steps of each.
+/// Number of runs, and steps per run.
 const SEEDS: u64 = 300;
 const STEPS: u64 = 250;
-/// Streams of a run.
+/// Streams per run.
 const CLIENTS: usize = 5;
-/// Bound of every wait: far beyond what anything takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// A generous timeout.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn tuning(dice: &mut Dice) -> Tuning {
+fn tuning(rng: &mut Rng) -> Tuning {
     Tuning {
-        recent_revisions_max: dice.between(1, 30) as usize,
-        recent_bytes_max: dice.between(500, 20_000) as usize,
-        outbox_batches_max: dice.between(1, 10) as usize,
-        outbox_bytes_max: dice.between(300, 10_000) as usize,
-        group_max: dice.between(1, 5) as usize,
-        step_revisions_max: dice.between(1, 20) as usize,
-        step_bytes_max: dice.between(300, 10_000) as usize,
-        step_rows_max: dice.between(1, 40) as usize,
-        inline_revisions_max: dice.between(1, 10) as usize,
+        recent_revisions_max: rng.between(1, 30) as usize,
+        recent_bytes_max: rng.between(500, 20_000) as usize,
+        outbox_batches_max: rng.between(1, 10) as usize,
+        outbox_bytes_max: rng.between(300, 10_000) as usize,
+        group_max: rng.between(1, 5) as usize,
+        step_revisions_max: rng.between(1, 20) as usize,
+        step_bytes_max: rng.between(300, 10_000) as usize,
+        step_rows_max: rng.between(1, 40) as usize,
+        inline_revisions_max: rng.between(1, 10) as usize,
     }
 }
 
-/// What the runs went through together, so that a test that reaches nothing is noticed.
+/// Coverage over all runs, to detect a test that exercises nothing.
 #[derive(Debug, Default)]
-struct Reached {
+struct Coverage {
     events: usize,
     fell_behind: u64,
     replays: u64,
@@ -47,29 +47,29 @@ struct Reached {
 }
 
 #[test]
-fn watchers_are_told_what_happened() {
-    let mut reached = Reached::default();
+fn watchers_receive_the_store_history() {
+    let mut coverage = Coverage::default();
     for seed in 0..SEEDS {
-        // A thread for the hub and one for the test, so that they really meet.
+        // One thread for the hub and one for the test, so that they really race.
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_time()
             .build()
             .expect("a runtime");
-        let run = run(seed, &mut reached);
-        let ended = runtime.block_on(async { tokio::time::timeout(PATIENCE, run).await });
+        let run = run(seed, &mut coverage);
+        let ended = runtime.block_on(async { tokio::time::timeout(TIMEOUT, run).await });
         ended.unwrap_or_else(|_| panic!("seed {seed} does not end"));
     }
-    println!("{reached:?}");
-    assert!(reached.events > 10_000, "{reached:?}");
+    println!("{coverage:?}");
+    assert!(coverage.events > 10_000, "{coverage:?}");
     // How often a watcher falls behind also depends on how busy the machine is.
-    assert!(reached.fell_behind > 0 && reached.replays > 100);
-    assert!(reached.compacted > 20 && reached.progress > 100);
+    assert!(coverage.fell_behind > 0 && coverage.replays > 100);
+    assert!(coverage.compacted > 20 && coverage.progress > 100);
 }
 
-async fn run(seed: u64, reached: &mut Reached) {
-    let mut dice = Dice::new(seed);
-    let tuning = tuning(&mut dice);
+async fn run(seed: u64, coverage: &mut Coverage) {
+    let mut rng = Rng::new(seed);
+    let tuning = tuning(&mut rng);
     let recent = Arc::new(Recent::new(&tuning));
     let mut store = Store::new(Arc::clone(&recent));
     let (hub, runner) = Hub::new(Parts {
@@ -89,20 +89,20 @@ async fn run(seed: u64, reached: &mut Reached) {
     tasks.spawn(runner.run(stop.clone()));
     let mut clients: Vec<Client> = (0..CLIENTS).map(|_| Client::new(&hub)).collect();
     for _ in 0..STEPS {
-        step(&mut dice, &mut store, &mut clients).await;
+        step(&mut rng, &mut store, &mut clients).await;
     }
-    settle(&mut dice, &mut store, &mut clients).await;
+    settle(&mut rng, &mut store, &mut clients).await;
     let figures = hub.figures();
     let load = std::sync::atomic::AtomicU64::load;
     let relaxed = std::sync::atomic::Ordering::Relaxed;
-    reached.fell_behind += load(&figures.fell_behind, relaxed);
-    reached.replays += load(&figures.replays, relaxed);
+    coverage.fell_behind += load(&figures.fell_behind, relaxed);
+    coverage.replays += load(&figures.replays, relaxed);
     for watcher in clients.iter().flat_map(Client::watchers) {
         let broken = check(&store.past, &watcher.watched);
         assert_eq!(broken, [], "seed {seed}: {watcher:?}");
-        reached.events += watcher.events();
-        reached.progress += watcher.progress();
-        reached.compacted += usize::from(watcher.ending == Some(Ending::Compacted));
+        coverage.events += watcher.events();
+        coverage.progress += watcher.progress();
+        coverage.compacted += usize::from(watcher.ending == Some(Ending::Compacted));
     }
     drop(clients);
     stop.cancel();
@@ -114,36 +114,36 @@ async fn run(seed: u64, reached: &mut Reached) {
     assert_eq!(load(&figures.pending, relaxed), 0, "seed {seed}");
 }
 
-async fn step(dice: &mut Dice, store: &mut Store, clients: &mut [Client]) {
-    let which = dice.below(CLIENTS as u64) as usize;
-    match dice.below(100) {
-        0..40 => store.write(dice),
-        40..42 => store.compact(dice),
+async fn step(rng: &mut Rng, store: &mut Store, clients: &mut [Client]) {
+    let which = rng.below(CLIENTS as u64) as usize;
+    match rng.below(100) {
+        0..40 => store.write(rng),
+        40..42 => store.compact(rng),
         42..46 => store.sweep(),
-        // As after a snapshot of another member: memory knows nothing of what happened.
-        46..47 => store.write_and_forget(dice),
-        47..57 => clients[which].create(dice, store.revision()).await,
-        57..60 => clients[which].cancel(dice).await,
+        // Like a snapshot install: the changes bypass the buffer.
+        46..47 => store.write_unbuffered(rng),
+        47..57 => clients[which].create(rng, store.revision()).await,
+        57..60 => clients[which].cancel(rng).await,
         60..64 => clients[which].ask_progress().await,
         64..65 => clients[which].leave(),
-        // Two clients in five read seldom.
-        65..90 if which > 1 || dice.chance(100) => {
-            let count = dice.below(12);
+        // Two of the five clients read rarely.
+        65..90 if which > 1 || rng.chance(100) => {
+            let count = rng.below(12);
             clients[which].take(count);
         }
         _ => {
-            for _ in 0..dice.below(20) {
+            for _ in 0..rng.below(20) {
                 yield_now().await;
             }
         }
     }
 }
 
-/// Brings everything to an end: writes past every start, then has every client told that it has seen all.
-async fn settle(dice: &mut Dice, store: &mut Store, clients: &mut [Client]) {
+/// Writes past every start revision, then waits until each client has seen everything.
+async fn settle(rng: &mut Rng, store: &mut Store, clients: &mut [Client]) {
     let furthest = clients.iter().flat_map(Client::starts).max();
     while store.revision() <= furthest.unwrap_or(0) {
-        store.write(dice);
+        store.write(rng);
     }
     for client in clients {
         client.finish(store.revision()).await;

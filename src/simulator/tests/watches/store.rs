@@ -1,29 +1,29 @@
-//! The product's store, driven as the apply thread drives it, and a plain account of what happened to it.
+//! The production store, driven as the apply thread does, with an independent record of its changes.
 
 use bytes::Bytes;
 use placement_center::watch::Recent;
 use placement_center::{kv, lease, machine};
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::*;
-use simulator::Dice;
-use simulator::watches::{Change, Past, Version};
+use simulator::Rng;
+use simulator::watches::{Change, StoreHistory, Version};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::{Applied, Stores};
 
-/// The keys of a run: few, so that changes meet; of odd shapes, so that ranges do.
+/// Few keys, so that changes collide, with unusual shapes to test range bounds.
 pub const KEYS: [&[u8]; 10] = [
     b"\0", b"a", b"a\0", b"a\0\xff", b"aa", b"b", b"b/1", b"b/2", b"c", b"\xff",
 ];
-/// Writes of a batch at most.
+/// Maximum writes per batch.
 const BATCH_MAX: u64 = 4;
-/// Bytes of a value at most.
+/// Maximum value size.
 const VALUE_BYTES_MAX: u64 = 200;
 
 pub struct Store {
     pub stores: Stores,
     pub published: Arc<kv::Published>,
-    pub past: Past,
+    pub past: StoreHistory,
     store: kv::Store,
     leases: lease::Store,
     recent: Arc<Recent>,
@@ -39,7 +39,7 @@ impl Store {
         Store {
             published: Arc::new(store.published()),
             stores,
-            past: Past::default(),
+            past: StoreHistory::default(),
             store,
             leases,
             recent,
@@ -53,22 +53,22 @@ impl Store {
     }
 
     /// Applies a batch of random requests.
-    pub fn write(&mut self, dice: &mut Dice) {
-        self.apply(dice);
+    pub fn write(&mut self, rng: &mut Rng) {
+        self.apply(rng);
         let changes = self.store.take_changes();
         self.recent.committed(self.revision(), changes);
     }
 
-    /// The same, but nobody is told what changed.
-    pub fn write_and_forget(&mut self, dice: &mut Dice) {
-        self.apply(dice);
+    /// Like `write`, but the changes bypass the buffer.
+    pub fn write_unbuffered(&mut self, rng: &mut Rng) {
+        self.apply(rng);
         self.store.take_changes();
         self.recent.replaced(self.revision());
     }
 
-    fn apply(&mut self, dice: &mut Dice) {
-        let requests: Vec<TxnRequest> = (0..dice.between(1, BATCH_MAX))
-            .map(|_| transaction(dice))
+    fn apply(&mut self, rng: &mut Rng) {
+        let requests: Vec<TxnRequest> = (0..rng.between(1, BATCH_MAX))
+            .map(|_| transaction(rng))
             .collect();
         let mut revision = self.revision();
         let mut batch = self.stores.writer.begin();
@@ -78,7 +78,7 @@ impl Store {
             let reply = reply.expect("a good disk");
             let header = reply.expect("a good transaction").header;
             let reached = header.expect("a header").revision;
-            account(request, reached, (&mut self.living, &mut self.past));
+            record_changes(request, reached, (&mut self.living, &mut self.past));
             assert!(reached <= revision + 1);
             revision = reached;
         }
@@ -93,16 +93,16 @@ impl Store {
         assert_eq!(self.revision(), revision);
     }
 
-    /// Compacts somewhere behind the last compaction.
-    pub fn compact(&mut self, dice: &mut Dice) {
-        // Mostly far back, as operators do, so that there is a past to watch.
+    /// Compacts at a random revision after the previous compaction.
+    pub fn compact(&mut self, rng: &mut Rng) {
+        // Usually far back, as operators do, so that history remains to watch.
         let readable = self.revision() - self.past.compacted;
-        let furthest = if dice.chance(200) {
+        let furthest = if rng.chance(200) {
             readable
         } else {
             readable / 4
         };
-        let revision = self.past.compacted + dice.between(1, furthest.max(1) as u64) as i64;
+        let revision = self.past.compacted + rng.between(1, furthest.max(1) as u64) as i64;
         let request = CompactionRequest {
             revision,
             physical: false,
@@ -123,7 +123,7 @@ impl Store {
         self.recent.committed(self.revision(), Vec::new());
     }
 
-    /// A step of housekeeping.
+    /// Runs one housekeeping step.
     pub fn sweep(&mut self) {
         if self.index == 0 {
             return;
@@ -143,33 +143,33 @@ fn op(request: Request) -> RequestOp {
 }
 
 /// Some puts and deletes of different keys, or a delete of a range.
-fn transaction(dice: &mut Dice) -> TxnRequest {
+fn transaction(rng: &mut Rng) -> TxnRequest {
     let mut keys: Vec<&[u8]> = KEYS.to_vec();
     let mut operations = Vec::new();
-    if dice.chance(80) {
+    if rng.chance(80) {
         let request = DeleteRangeRequest {
-            key: Bytes::copy_from_slice(dice.pick::<&[u8]>(&KEYS)),
+            key: Bytes::copy_from_slice(rng.pick::<&[u8]>(&KEYS)),
             range_end: Bytes::from_static(b"\0"),
             prev_kv: false,
         };
         operations.push(op(Request::RequestDeleteRange(request)));
         keys.clear();
     }
-    let count = if dice.chance(600) {
+    let count = if rng.chance(600) {
         1
     } else {
-        dice.between(1, 4)
+        rng.between(1, 4)
     };
     for _ in 0..count {
         if keys.is_empty() {
             break;
         }
-        let key = keys.swap_remove(dice.below(keys.len() as u64) as usize);
+        let key = keys.swap_remove(rng.below(keys.len() as u64) as usize);
         let key = Bytes::copy_from_slice(key);
-        operations.push(op(match dice.chance(700) {
+        operations.push(op(match rng.chance(700) {
             true => Request::RequestPut(PutRequest {
                 key,
-                value: vec![b'v'; dice.below(VALUE_BYTES_MAX) as usize].into(),
+                value: vec![b'v'; rng.below(VALUE_BYTES_MAX) as usize].into(),
                 ..PutRequest::default()
             }),
             false => Request::RequestDeleteRange(DeleteRangeRequest {
@@ -184,11 +184,11 @@ fn transaction(dice: &mut Dice) -> TxnRequest {
     }
 }
 
-/// Writes down what a transaction changed, in plain terms.
-fn account(
+/// Records a transaction's changes in the history.
+fn record_changes(
     request: &TxnRequest,
     revision: i64,
-    (living, past): (&mut BTreeMap<Vec<u8>, Version>, &mut Past),
+    (living, past): (&mut BTreeMap<Vec<u8>, Version>, &mut StoreHistory),
 ) {
     for operation in &request.success {
         match operation.request.as_ref().expect("our own request") {
@@ -214,9 +214,9 @@ fn account(
                 let is_range = !delete.range_end.is_empty();
                 let within = living.range(start.clone()..);
                 let within = within.map(|(key, _)| key.clone());
-                let doomed: Vec<Vec<u8>> =
+                let matched: Vec<Vec<u8>> =
                     within.take_while(|key| is_range || *key == start).collect();
-                for key in doomed {
+                for key in matched {
                     let before = living.remove(&key);
                     past.changes.push(Change {
                         revision,
