@@ -4,8 +4,7 @@
 //! * [`simulate`] runs one seed with fault injection and reports the first invariant violation.
 //! * [`Mutant`] injects a bug into the driver, to verify that the checkers detect it.
 //! * Clients read, write, hold leases and watch through any member they reach.
-//! * Other processes acquire names and locks, join groups and services, use counters and barriers, or watch the
-//! registry.
+//! * Other processes acquire names and locks, join services, use counters and barriers, or watch the registry.
 //! * [`Counters`] report which faults took effect.
 //!
 //! [`linear`] and [`watches`] check client histories, from a simulation or from real processes.

@@ -1,9 +1,10 @@
 //! Watches: ordered delivery of key changes from any uncompacted revision.
 //!
-//! The apply thread appends each batch's events to [`Recent`], a bounded buffer. It never waits for a watcher and does
-//! no watch work while there are none. A single task, the [`run`] loop of the [`Hub`], owns all watchers, matches
-//! events to them and fills each stream's bounded outbox. A watcher whose outbox is full falls behind, and catches up
-//! from memory or the store once its stream drains. A slow stream therefore costs bounded memory and delays no other.
+//! The apply thread appends each batch's events to the bounded [`Recent`]. It never waits for a watcher
+//! and does no watch work while there are none. A single task, the [`run`] loop of the [`Hub`], owns all watchers,
+//! matches events to them and fills each stream's bounded outbox. A watcher whose outbox is full falls behind, and
+//! catches up from memory or the store once its stream drains. A slow stream therefore costs bounded memory and delays
+//! no other.
 //!
 //! The wire protocol is in `service`.
 

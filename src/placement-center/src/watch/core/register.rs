@@ -21,8 +21,8 @@ pub(in crate::watch) struct CreateRequest {
 }
 
 impl Core {
-    /// Creates a watcher and responds. The caller has just passed the latest revision to [`Core::observe_latest`]. The watcher
-    /// receives all later revisions, and earlier ones only if it asked for them.
+    /// Creates a watcher and responds. The caller has just passed the latest revision to [`Core::observe_latest`]. The
+    /// watcher receives all later revisions, and earlier ones only if it asked for them.
     pub(in crate::watch) fn create(&mut self, stream: StreamId, request: CreateRequest) {
         let revision = self.newest;
         let Some(open) = self.streams.get(&stream) else {
