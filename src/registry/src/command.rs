@@ -1,146 +1,146 @@
-//! What can be asked of a registry: facts that somebody observed and intents of processes and administrators.
+//! Registry commands: observed facts, and requests from processes and administrators.
 
 use crate::entity::*;
 use crate::state::State;
 use scheduler::entity::{is_unsaid, late};
 use serde::{Deserialize, Serialize};
 
-/// A change that is asked for. Each may be refused (see [`Refusal`](crate::Refusal)), and a refused one changes
-/// nothing; so does one that asks for what already is.
+/// A requested change. A rejected command (see [`Refusal`](crate::Refusal)) changes nothing, nor does one whose effect
+/// is already in place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Takes a claim, waits for it, or stops waiting.
+    /// Acquires a claim, joins its queue, or leaves the queue.
     Acquire(Bid),
-    /// Gives a claim back, or stops waiting for it.
+    /// Releases a claim, or leaves its queue.
     Release {
-        /// Where.
+        /// The cluster.
         cluster: ClusterId,
-        /// What it is for.
+        /// The kind of claim.
         purpose: Purpose,
-        /// What it is called.
+        /// The claim's name.
         name: String,
-        /// Who had it; the value does not matter.
+        /// The holder; its value is ignored.
         holder: Holder,
-        /// Only if it is held under this token; none: under any.
+        /// Release only if held under this token; `None` matches any.
         token: Option<u64>,
     },
-    /// Adds an instance to a service, or changes what is known of it.
+    /// Adds an instance to a service, or updates it.
     Register(Registration),
-    /// Takes an instance out of its service.
+    /// Removes an instance from its service.
     Unregister {
-        /// Where.
+        /// The cluster.
         cluster: ClusterId,
-        /// Its service.
+        /// The service name.
         service: String,
-        /// Its id there.
+        /// The instance id.
         id: String,
-        /// Only this registration; none: any.
+        /// Remove only this registration; `None` matches any.
         epoch: Option<u64>,
     },
-    /// Says how the health of a service is found out.
+    /// Sets the health check and protection threshold of a service.
     SetService {
-        /// Where.
+        /// The cluster.
         cluster: ClusterId,
-        /// What it is called.
+        /// The service name.
         name: String,
         /// See [`Service::check`].
         check: Option<Check>,
         /// See [`Service::protect`].
         protect: u8,
     },
-    /// The checks have found out how an instance is.
+    /// Records the health of an instance as found by its checks.
     Examined(Finding),
     /// Adds to a counter.
     Add {
-        /// Where.
+        /// The cluster.
         cluster: ClusterId,
-        /// What it is called.
+        /// The counter's name.
         name: String,
-        /// How much.
+        /// The amount to add.
         add: i64,
-        /// What it has to be; none: anything.
+        /// Required current value; `None` matches any.
         expected: Option<i64>,
     },
-    /// Tells all brokers of a cluster something.
+    /// Broadcasts a message to all brokers of a cluster.
     Publish {
-        /// Where.
+        /// The cluster.
         cluster: ClusterId,
-        /// What it is about.
+        /// The message's subject.
         subject: String,
-        /// What it says.
+        /// The message's body.
         payload: String,
-        /// How long they have to answer.
+        /// Time allowed for acknowledgements.
         patience: Millis,
     },
-    /// A broker answers a broadcast.
+    /// A broker acknowledges a broadcast.
     Acknowledge {
-        /// Where.
+        /// The cluster.
         cluster: ClusterId,
-        /// Who answers.
+        /// The broker.
         node: NodeId,
-        /// Its registration.
+        /// The broker's epoch.
         epoch: NodeEpoch,
-        /// Which broadcast.
+        /// The broadcast id.
         broadcast: u64,
-        /// What it says.
+        /// The broker's result.
         word: Word,
     },
-    /// Begins to restart the brokers of a cluster.
+    /// Starts a rolling restart.
     StartRestart {
-        /// Where.
+        /// The cluster.
         cluster: ClusterId,
-        /// Which, in order; empty: all that serve.
+        /// The brokers in restart order; empty means all serving brokers.
         nodes: Vec<NodeId>,
-        /// How long one may take.
+        /// Time allowed per broker.
         patience: Millis,
     },
-    /// The cluster is whole, and the broker whose turn it was serves again: the next.
+    /// Advances a rolling restart, once the current broker is serving again and the cluster is healthy.
     Proceed {
-        /// Where.
+        /// The cluster.
         cluster: ClusterId,
-        /// Which restart.
+        /// The restart id.
         restart: u64,
-        /// Whose turn it was.
+        /// The broker that has restarted.
         node: NodeId,
     },
-    /// Ends a restart.
+    /// Stops a rolling restart.
     StopRestart {
-        /// Where.
+        /// The cluster.
         cluster: ClusterId,
-        /// Which.
+        /// The restart id.
         restart: u64,
-        /// Why.
+        /// Why it is stopped.
         reason: String,
     },
-    /// Something may be due. Every command does what is due before itself; this one does nothing else.
+    /// Only expires what is due, as every command does first.
     Expire,
 }
 
-/// A bid for a claim.
+/// A request to acquire a claim.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bid {
-    /// Where.
+    /// The cluster.
     pub cluster: ClusterId,
-    /// What it is for.
+    /// The kind of claim.
     pub purpose: Purpose,
-    /// What it is called.
+    /// The claim's name.
     pub name: String,
-    /// Who wants it.
+    /// The would-be holder.
     pub holder: Holder,
-    /// How long it may have it; none: as long as its owner lives.
+    /// Maximum time to hold the claim; `None` means as long as the owner lives.
     pub hold: Option<Millis>,
-    /// Whether to wait if somebody else has it. If not, one who waited does no more.
+    /// Whether to queue if the claim is held. If false, a caller that is already queued leaves the queue.
     pub waits: bool,
 }
 
-/// An instance that wants to be known.
+/// A request to register a service instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
-    /// Where.
+    /// The cluster.
     pub cluster: ClusterId,
-    /// Its service.
+    /// The service name.
     pub service: String,
-    /// Its id there.
+    /// The instance id, unique within the service.
     pub id: String,
     /// See [`Instance::owner`].
     pub owner: Option<Owner>,
@@ -152,32 +152,32 @@ pub struct Registration {
     pub metadata: std::collections::BTreeMap<String, String>,
     /// See [`Instance::process`].
     pub process: Process,
-    /// How many instances it takes for the service to have gathered; 0: this one does not ask.
+    /// Barrier size: the number of instances at which the service counts as gathered; 0 sets no barrier.
     pub gather: u32,
     /// See [`Instance::incarnation`].
     #[serde(default, deserialize_with = "late", skip_serializing_if = "is_unsaid")]
     pub incarnation: Incarnation,
 }
 
-/// What the checks have found out about an instance.
+/// A change of an instance's health, as found by its checks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// Where.
+    /// The cluster.
     pub cluster: ClusterId,
-    /// Its service.
+    /// The service name.
     pub service: String,
-    /// Its id there.
+    /// The instance id.
     pub id: String,
-    /// The registration that was checked.
+    /// Epoch of the registration that was checked.
     pub epoch: u64,
-    /// Whether it is well.
+    /// Whether the instance is healthy.
     pub is_healthy: bool,
-    /// What the last check saw.
+    /// Output of the last check.
     pub seen: String,
 }
 
 impl Command {
-    /// Where it changes something; of no meaning for what is due.
+    /// The cluster that the command affects; meaningless for `Expire`.
     pub(crate) fn cluster(&self) -> ClusterId {
         match self {
             Command::Acquire(bid) => bid.cluster,
@@ -196,7 +196,7 @@ impl Command {
         }
     }
 
-    /// Whom the asker acts as. The owner has to live.
+    /// The owner that the caller acts as, which must be alive.
     pub fn owner(&self) -> Option<Owner> {
         match self {
             Command::Acquire(bid) => Some(bid.holder.owner),
@@ -206,7 +206,7 @@ impl Command {
         }
     }
 
-    /// On behalf of which owner it is, where that is somebody's: whose name it uses, or whose things it gives away.
+    /// The owner that the caller must be authorized for: the one it acts as, or the one whose entry it removes.
     pub fn acts_for(&self, state: &State) -> Option<(ClusterId, Owner)> {
         let owner = match self {
             Command::Release { holder, .. } => Some(holder.owner),

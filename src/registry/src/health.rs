@@ -1,10 +1,10 @@
-//! When what checks have seen makes an instance healthy or not. Counts trials; knows neither sockets nor time.
+//! Turns consecutive probe results into health changes. Does no I/O and reads no clock.
 
 use crate::apply::FALLS_MAX;
 use crate::entity::{Check, Health, Instance};
 use crate::mutation::planted;
 
-/// Trials of an instance that came to the same, one after the other.
+/// Consecutive probes of one instance with the same result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Streak {
     successes: u32,
@@ -12,7 +12,7 @@ pub struct Streak {
 }
 
 impl Streak {
-    /// Takes note of one more trial. Returns whether the instance is well, if that is news.
+    /// Records a probe result. Returns `Some(is_healthy)` if the instance's health changes.
     pub fn see(&mut self, check: &Check, instance: &Instance, is_good: bool) -> Option<bool> {
         *self = match is_good {
             true => Streak {
@@ -35,7 +35,7 @@ impl Streak {
     }
 }
 
-/// Successes in a row that make an instance healthy: more for one that fell again and again.
+/// Consecutive successes that make an instance healthy; doubled for each recent flap.
 pub fn successes_needed(check: &Check, instance: &Instance) -> u32 {
     u32::from(check.healthy_after) << instance.falls.min(FALLS_MAX)
 }

@@ -1,5 +1,4 @@
-//! What must hold after every turn, as a function that looks for what does not. Knows the rules, not the code that
-//! keeps them.
+//! Checks the invariants that must hold after every command, independently of the code that maintains them.
 
 use crate::entity::*;
 use crate::reply::Event;
@@ -7,46 +6,46 @@ use crate::state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A rule that does not hold, and how it is broken.
+/// A violated invariant, with details.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation(pub Rule, pub String);
 
-/// The rules.
+/// The invariants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
-    /// Whatever belongs to somebody, or is waited for, does so to an owner that lives.
+    /// Every holder, waiter and owned instance has a live owner.
     OwnersLive,
-    /// Another holder of a claim has a greater token than all before it, and so has another instance an epoch.
+    /// Each new holder of a claim gets a greater token, and each new registration of an instance a greater epoch.
     TokensRise,
-    /// Who waits has its turn in the order of coming.
+    /// Waiters acquire a claim in arrival order.
     FirstComeFirstServed,
-    /// What belongs to one owner is not given to another while it lives.
+    /// An instance does not change owner while its owner lives.
     NotStolen,
-    /// A service knows how many instances it has, and how they are.
+    /// A service's counts match its instances.
     Counted,
     /// A closed broadcast does not change.
     ClosedForGood,
-    /// One restart at a time; one broker at a time; none after another broker died.
+    /// One rolling restart and one broker at a time, and the restart stops when another broker fails.
     OneByOne,
-    /// The events make the state of that before it, and count up.
+    /// Replaying the events on the previous state gives the new state, and revisions increase.
     EventsComplete,
-    /// The records of a state make the same state again.
+    /// Restoring from the records gives the same state.
     Restorable,
 }
 
-/// A state, and what it and those before it have fixed for ever.
+/// The previous state, and the greatest token or epoch ever seen for each key.
 #[derive(Clone, Debug, Default)]
 pub struct Previous {
     state: State,
     tokens: BTreeMap<Place, u64>,
 }
 
-/// The rules that do not hold, as they are found.
+/// Collects violations.
 #[derive(Default)]
 struct Broken(Vec<Violation>);
 
 impl Broken {
-    /// Nearly all hold, so that nobody asks how they are broken.
+    /// `how` is lazy because nearly all checks pass.
     fn require(&mut self, rule: Rule, holds: bool, how: impl FnOnce() -> String) {
         if !holds {
             self.0.push(Violation(rule, how()));
@@ -55,7 +54,7 @@ impl Broken {
 }
 
 impl Previous {
-    /// Every rule that does not hold in a state that came out of this one by `events`. Goes on to that state.
+    /// Returns the violations in `state`, which `events` produced from the previous state, and advances to it.
     pub fn advance(
         &mut self,
         state: &State,
@@ -159,7 +158,7 @@ impl Previous {
         }
     }
 
-    /// Follows the events from the state before. Do they make `state` of it?
+    /// Replays the events on the previous state. Returns whether the result equals `state`.
     fn follow(&mut self, state: &State, events: &[Event]) -> bool {
         let mut revision = self.state.revision();
         let is_counted = events.first().is_none_or(|event| event.revision > revision);
@@ -175,7 +174,7 @@ impl Previous {
     }
 }
 
-/// Rules on what may become of a thing.
+/// Checks the invariants on a single change.
 fn changes(event: &Event, lives: &impl Fn(ClusterId, &Owner) -> bool, broken: &mut Broken) {
     match (event.before.as_deref(), event.after.as_deref()) {
         (Some(Entry::Claim(before)), Some(Entry::Claim(after)))
@@ -199,7 +198,7 @@ fn changes(event: &Event, lives: &impl Fn(ClusterId, &Owner) -> bool, broken: &m
     }
 }
 
-/// Counts the instances of every service anew.
+/// Recounts the instances of every service.
 fn counted(state: &State, broken: &mut Broken) {
     let mut counts: BTreeMap<(ClusterId, &str), [u32; 3]> = BTreeMap::new();
     for (place, entry) in state.entries() {

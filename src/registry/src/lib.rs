@@ -1,8 +1,8 @@
-//! What the processes of a cluster coordinate by: names, locks, services, counters, broadcasts, restarts of a whole
-//! fleet. Pure: the same commands give the same registry on every machine, without clock, chance or threads.
+//! Coordination state for the processes of a cluster: names, locks, services, counters, broadcasts and rolling
+//! restarts. Deterministic: no clock, randomness or threads.
 //!
-//! [`Command`]s go in, an [`Outcome`] with a [`Reply`] and every [`Event`] comes out. What a process has goes with
-//! its owner, a broker or a lease; whoever drives this model tells it of their ends in the same turn.
+//! Applying a [`Command`] returns an [`Outcome`] with a [`Reply`] and the resulting [`Event`]s. Entries end with their
+//! owner, a broker session or a lease; the caller reports such an end while applying the log entry that caused it.
 
 pub mod entity;
 pub mod health;

@@ -1,12 +1,12 @@
-//! Planted bugs, each the absence of one guard. Compiled for tests alone, of this crate and of the simulator: in the
-//! product `planted!` is `false`. What is planted holds for the thread that planted it.
+//! Mutants for mutation testing, each of which disables one guard. Compiled only for this crate's tests and the
+//! simulator; in production `planted!` is `false`. The active mutant is thread-local.
 
 #[cfg(any(test, feature = "mutants"))]
 pub(crate) use plant::is_planted;
 #[cfg(any(test, feature = "mutants"))]
 pub use plant::{Mutation, plant};
 
-/// Whether a bug is planted; never in the product.
+/// Whether the mutant is active.
 #[cfg(any(test, feature = "mutants"))]
 macro_rules! planted {
     ($name:ident) => {
@@ -14,7 +14,7 @@ macro_rules! planted {
     };
 }
 
-/// Whether a bug is planted; never in the product.
+/// Always `false` in production.
 #[cfg(not(any(test, feature = "mutants")))]
 macro_rules! planted {
     ($name:ident) => {
@@ -28,18 +28,18 @@ pub(crate) use planted;
 mod plant {
     use std::cell::Cell;
 
-    /// A planted bug.
+    /// A deliberate bug that the invariant checks must detect.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum Mutation {
-        /// An earlier run of a broker can own things.
+        /// A stale broker epoch can own entries.
         StaleOwnerAccepted,
-        /// A fenced broker can own things.
+        /// A fenced broker can own entries.
         FencedOwnerAccepted,
-        /// Who waited goes on waiting after its owner ended.
+        /// A waiter stays queued after its owner ends.
         DeadWait,
-        /// Claims stay with owners that ended.
+        /// A claim is not released when its owner ends.
         DeadKeepClaims,
-        /// Who came last has its turn first.
+        /// The last waiter acquires the claim first.
         LastComesFirst,
         /// A claim that is passed on keeps its token.
         TokenKept,
@@ -47,20 +47,20 @@ mod plant {
         InstanceStolen,
         /// Services do not count the health of their instances.
         HealthUncounted,
-        /// Broadcasts are answered after their time.
+        /// Acknowledgements are accepted after the deadline.
         LateAnswers,
-        /// The next broker has its turn before the last is back.
+        /// A rolling restart advances before the current broker is back.
         NextBeforeBack,
-        /// A restart goes on although another broker died.
+        /// A rolling restart continues after another broker fails.
         DeathIgnored,
         /// One failure less than the threshold makes an instance unhealthy.
         FailureTooFew,
-        /// A process that comes into the place of another goes on under its token.
+        /// A process that supersedes the holder keeps the old token.
         SuccessorUnnoticed,
     }
 
     impl Mutation {
-        /// All that random histories break a rule with.
+        /// The mutants that random histories detect.
         pub const ALL: [Mutation; 12] = [
             Mutation::StaleOwnerAccepted,
             Mutation::FencedOwnerAccepted,
@@ -81,7 +81,7 @@ mod plant {
         static PLANTED: Cell<Option<Mutation>> = const { Cell::new(None) };
     }
 
-    /// Plants a bug in every state of this thread, in place of the one planted before.
+    /// Activates a mutant on this thread, replacing the previous one.
     pub fn plant(mutation: Option<Mutation>) {
         PLANTED.set(mutation);
     }

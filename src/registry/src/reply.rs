@@ -1,33 +1,33 @@
-//! What a command is answered with, and what it changed. A refusal is a reply, not an error: the log goes on.
+//! Replies to commands, and the events they cause. A rejection is a reply, not an error: the log continues.
 
 use crate::entity::*;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// What became of a command.
+/// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// For whoever asked.
+    /// The reply to the caller.
     pub reply: Reply,
-    /// Everything that changed, in order: what to store and to tell. Empty if nothing did.
+    /// All changes in order, to be stored and sent to watchers. Empty if nothing changed.
     pub events: Vec<Event>,
 }
 
-/// One change of one thing.
+/// A change of one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// Counts the changes; those of one command may share one.
+    /// Revision of the change; changes of one command may share it.
     pub revision: u64,
-    /// What changed.
+    /// The entry's key.
     pub place: Place,
-    /// What it was; none: there was nothing.
+    /// The previous value; `None` if the entry was created.
     pub before: Option<Arc<Entry>>,
-    /// What it is; none: it is gone.
+    /// The new value; `None` if the entry was removed.
     pub after: Option<Arc<Entry>>,
 }
 
 impl Event {
-    /// Does it concern a broker? That others have answered a broadcast does not.
+    /// Whether the event is relevant to a broker. Other brokers' acknowledgements of a broadcast are not.
     pub fn concerns(&self, node: NodeId) -> bool {
         if self.place.key == Key::Node(node) {
             return true;
@@ -48,75 +48,75 @@ impl Event {
     }
 }
 
-/// The answer to a command.
+/// The reply to a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// Nothing was changed, and why.
+    /// The command was rejected and changed nothing.
     Refused(Refusal),
-    /// It is as asked for.
+    /// The command succeeded.
     Done,
-    /// Who has the claim: perhaps the asker.
+    /// The result of `Acquire`.
     Claim {
-        /// It is the asker.
+        /// Whether the caller holds the claim.
         acquired: bool,
-        /// The claim as it is now.
+        /// The current state of the claim.
         claim: Claim,
     },
-    /// Whether there was anything to give back.
+    /// Whether the caller held the claim or was queued for it.
     Released(bool),
     /// The instance is registered under this epoch.
     Registered(u64),
-    /// What the counter is now.
+    /// The new value of the counter.
     Counter(i64),
-    /// The number of what was made.
+    /// The id of the new broadcast or restart.
     Made(u64),
 }
 
-/// Why a command changed nothing. Each names what stands in the way.
+/// Why a command was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    /// A value no command may have.
+    /// An argument is invalid.
     #[error("invalid: {0}")]
     Invalid(String),
-    /// There is no such thing (any more).
+    /// The entry or owner does not exist.
     #[error("there is no {0}")]
     Unknown(String),
-    /// The broker that is to own something does not serve.
+    /// The broker is not serving.
     #[error("node {0} does not serve")]
     NotServing(NodeId),
-    /// It registered again since.
+    /// The broker has registered again since.
     #[error("node {node} is at epoch {current} by now")]
     StaleNode {
         /// The broker.
         node: NodeId,
-        /// Its registration.
+        /// Its current epoch.
         current: NodeEpoch,
     },
-    /// Another owner has an instance of this id.
+    /// Another owner has an instance with this id.
     #[error("another owner has an instance {0:?}, and has to end first")]
     Taken(String),
-    /// The instance registered again since.
+    /// The instance has registered again since.
     #[error("the instance is at epoch {0} by now")]
     StaleInstance(u64),
-    /// The counter is not what was expected.
+    /// The counter does not have the expected value.
     #[error("the counter is at {0}")]
     Unexpected(i64),
-    /// Nothing more has room.
+    /// A quota or limit is reached.
     #[error("limit reached: {0}")]
     Limit(String),
-    /// Another restart runs.
+    /// Another rolling restart is running.
     #[error("restart {0} runs")]
     Busy(u64),
-    /// It has ended, or its time is over.
+    /// The operation has ended or its deadline has passed.
     #[error("it has ended already")]
     Ended,
-    /// The next broker cannot have its turn yet.
+    /// The current broker of a rolling restart is not back yet.
     #[error("node {0} has not been started again")]
     Waiting(NodeId),
-    /// The broker that is to own something registered to look alone.
+    /// The broker is an observer and cannot own entries.
     #[error("node {0} is hidden: it may look and watch, and owns nothing")]
     Hidden(NodeId),
-    /// The owner was registered by another user than the one who asks.
+    /// The owner was registered by a different user than the caller.
     #[error("this owner belongs to another user")]
     NotYours,
 }

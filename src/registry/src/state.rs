@@ -1,5 +1,4 @@
-//! The whole registry in memory, and what can be asked of it. Only `apply` changes it; it can be taken apart into
-//! records and put together again.
+//! The in-memory registry and its queries. Only `apply` changes it, and it can be rebuilt from its entries.
 
 use crate::entity::*;
 use serde::{Deserialize, Serialize};
@@ -7,35 +6,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// The registries of all clusters. Equal states answer every command alike.
+/// The registries of all clusters. Equal states give the same outcome for every command.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct State {
     pub(crate) counters: Counters,
     entries: BTreeMap<Place, Arc<Entry>>,
-    /// Derived: what belongs to whom, in part or as a whole.
+    /// Index of entries by owner, including the owners of waiters.
     owned: BTreeSet<(Owner, Place)>,
-    /// Derived: what time alone will change.
+    /// Index of entries by deadline.
     due: BTreeSet<(Millis, Place)>,
-    /// Derived: the services of which somebody has said how they are to be treated.
+    /// Index of the services that have settings.
     told: BTreeSet<Place>,
-    /// Derived: how much room the entries of a cluster take.
+    /// Total entry size per cluster.
     sizes: BTreeMap<ClusterId, usize>,
 }
 
-/// What makes revisions, and with them tokens and epochs, unique for ever.
+/// Monotonic counters that keep revisions, and therefore tokens and epochs, unique.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Counters {
     /// Revision of the last change.
     pub revision: u64,
-    /// The latest time that any change was made at.
+    /// Greatest timestamp of any change.
     pub time: Millis,
 }
 
-/// Records that make no state.
+/// The stored records do not form a valid state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
-    /// Two of one place.
-    #[error("{0:?} is there twice")]
+    /// Two records have the same key.
+    #[error("{0:?} is duplicated")]
     Doubled(Place),
 }
 
@@ -45,22 +44,22 @@ impl State {
         self.counters.revision
     }
 
-    /// What has to be kept beside the entries.
+    /// The counters, which must be stored along with the entries.
     pub fn counters(&self) -> Counters {
         self.counters
     }
 
-    /// What is at a place.
+    /// Looks up an entry.
     pub fn get(&self, place: &Place) -> Option<&Arc<Entry>> {
         self.entries.get(place)
     }
 
-    /// Everything, in order.
+    /// All entries, in key order.
     pub fn entries(&self) -> impl ExactSizeIterator<Item = (&Place, &Arc<Entry>)> {
         self.entries.iter()
     }
 
-    /// The entries of a cluster from `start` on, in order. `Excluded` goes on behind one.
+    /// The entries of a cluster from `start` on, in key order.
     pub fn entries_from(
         &self,
         cluster: ClusterId,
@@ -93,7 +92,7 @@ impl State {
         })
     }
 
-    /// The services of which somebody has said how they are to be treated, in order. No other is checked or protected.
+    /// The services that have a health check or a protection threshold, in key order.
     pub fn told_services(&self) -> impl Iterator<Item = (&Place, &Service)> {
         self.told
             .iter()
@@ -119,12 +118,12 @@ impl State {
         })
     }
 
-    /// The restart that runs in a cluster.
+    /// The running restart of a cluster.
     pub fn running(&self, cluster: ClusterId) -> Option<(u64, &Restart)> {
         self.running_in(cluster).next()
     }
 
-    /// The restarts that run.
+    /// The running restarts of all clusters.
     pub fn all_running(&self) -> impl Iterator<Item = (ClusterId, u64, &Restart)> {
         self.sizes.keys().flat_map(|cluster| {
             let running = self.running_in(*cluster);
@@ -142,18 +141,18 @@ impl State {
         })
     }
 
-    /// When time alone changes something next.
+    /// The earliest deadline of any entry.
     pub fn next_due(&self) -> Option<Millis> {
         self.due.first().map(|(time, _)| *time)
     }
 
-    /// What is due by a time, at most `count`.
+    /// The keys of at most `count` entries that are due by `time`.
     pub(crate) fn due_by(&self, time: Millis, count: usize) -> Vec<Place> {
         let due = self.due.iter().take_while(|(due, _)| *due <= time);
         due.take(count).map(|(_, place)| place.clone()).collect()
     }
 
-    /// What belongs to an owner, or waits to. Of a broker: in its cluster alone.
+    /// The keys of the entries that an owner holds or waits for. Pass `cluster` for a broker, whose id is per cluster.
     pub(crate) fn owned_by(&self, cluster: Option<ClusterId>, owner: Owner) -> Vec<Place> {
         let first = Place {
             cluster: cluster.unwrap_or(ClusterId(0)),
@@ -168,17 +167,17 @@ impl State {
             .collect()
     }
 
-    /// Whether anything belongs to an owner, or waits to.
+    /// Whether an owner holds or waits for any entry.
     pub fn owns(&self, owner: Owner) -> bool {
         !self.owned_by(None, owner).is_empty()
     }
 
-    /// Room that the entries of a cluster take, in bytes, more or less.
+    /// Approximate size of a cluster's entries, in bytes.
     pub fn size(&self, cluster: ClusterId) -> usize {
         self.sizes.get(&cluster).copied().unwrap_or(0)
     }
 
-    /// Puts an entry in its place, or nothing. Returns what was there.
+    /// Stores or removes an entry and updates the indexes. Returns the previous entry.
     pub(crate) fn replace(
         &mut self,
         place: &Place,
@@ -189,7 +188,7 @@ impl State {
             None => self.entries.remove(place),
         };
         let (was, is) = (Traits::of(old.as_deref()), Traits::of(entry.as_deref()));
-        // Thousands may wait for one claim, and it is often a single one who comes or goes.
+        // Update only the difference: a claim may have thousands of waiters, and usually just one changes.
         for owner in was.owners.difference(&is.owners) {
             self.owned.remove(&(*owner, place.clone()));
         }
@@ -215,10 +214,10 @@ impl State {
         old
     }
 
-    /// The state that these records were taken from.
+    /// Rebuilds a state from its records.
     ///
     /// # Errors
-    /// When two are of one place.
+    /// When two records have the same key.
     pub fn restore(
         counters: Counters,
         entries: impl IntoIterator<Item = (Place, Entry)>,
@@ -230,7 +229,7 @@ impl State {
         )
     }
 
-    /// The same of entries that others hold too.
+    /// Like `restore`, for shared entries.
     pub(crate) fn restore_shared(
         counters: Counters,
         entries: impl IntoIterator<Item = (Place, Arc<Entry>)>,
@@ -248,13 +247,13 @@ impl State {
     }
 }
 
-/// What the indexes have to know of an entry.
+/// The indexed properties of an entry.
 #[derive(Default)]
 struct Traits {
     owners: BTreeSet<Owner>,
     due: Option<Millis>,
     is_told: bool,
-    /// None: there is no entry.
+    /// `None` if there is no entry.
     size: Option<usize>,
 }
 
@@ -268,7 +267,7 @@ impl Traits {
         })
     }
 
-    /// The index of owners names the place again for each of them.
+    /// Size charged to the quota. The owner index repeats the key once per owner.
     fn room(&self, place: &Place) -> usize {
         let named = 1 + self.owners.len();
         self.size.map_or(0, |size| size + named * place.size())

@@ -7,7 +7,7 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use utoipa::ToSchema;
 
-/// What a client finds when it writes to a shard.
+/// The result of a write to a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Availability {
     /// The write is acknowledged.
@@ -16,7 +16,7 @@ pub enum Availability {
     Unavailable,
     /// Fewer than `min_isr` live replicas are in sync.
     UnderMinIsr,
-    /// The write waits until the leader removes a dead replica from the in-sync set.
+    /// The write waits until the leader removes a dead replica from the ISR.
     Stalled,
 }
 
@@ -47,12 +47,12 @@ impl DownNodes {
         DownNodes(down.map(|node| node.id).collect())
     }
 
-    /// Whether this broker is one of them.
+    /// Whether the broker is down.
     pub fn contains(&self, node: NodeId) -> bool {
         self.0.contains(&node)
     }
 
-    /// What a client finds when it writes to the shard.
+    /// The result of a write to the shard.
     pub fn availability(&self, shard: &Shard, policy: &Policy) -> Availability {
         // A handover from a live broker takes milliseconds; one from a dead broker waits for its fence.
         let previous = shard.handover.as_ref().map(|handover| handover.from.node);
@@ -91,7 +91,7 @@ impl ShardCounts {
         self.under_replicated += u64::from(down.is_under_replicated(shard, policy));
     }
 
-    /// All shards.
+    /// The total number of shards.
     pub fn total(&self) -> u64 {
         self.writable + self.unavailable + self.under_min_isr + self.stalled
     }

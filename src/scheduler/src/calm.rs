@@ -1,6 +1,6 @@
-//! When the load of a cluster is worth evening out, and how: only while nothing moves, nobody is missing, and the
-//! nodes have been the same for a while. So brokers that come one after the other are planned for together, and one
-//! that restarts finds its copies where they were.
+//! Decides when a cluster may be rebalanced automatically: only while no replica is moving, no broker is expected back,
+//! and the brokers have been stable for a while. Brokers added in quick succession are thus planned for together, and a
+//! restarting broker keeps its replicas.
 
 use crate::checkers::{Soft, moves};
 use crate::command::NewPlan;
@@ -10,12 +10,12 @@ use crate::proposal::Outline;
 use crate::state::{Carrier, State, Tally};
 use std::collections::BTreeSet;
 
-/// How long the nodes have to be as they are.
+/// How long the brokers must be stable before a rebalance.
 const CALM: Millis = 10_000;
-/// Copies of a node, in percent, that have to be in sync before it counts as back.
+/// Percentage of a broker's replicas that must be in sync before it counts as recovered.
 const BACK_PERCENT: u64 = 99;
 
-/// How a cluster stands, as far as its balance goes: planned for again, the same one comes out the same.
+/// The layout and loads of a cluster. While they are unchanged, planning again gives the same result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Standing {
     layout: u64,
@@ -23,8 +23,8 @@ pub struct Standing {
 }
 
 impl State {
-    /// How a cluster stands that the center may balance now; none: something is under way or about to change, or
-    /// balance is not the business of the center there.
+    /// Returns the cluster's fingerprint if it may be rebalanced now. `None` if moves are running or pending, a broker
+    /// is not stable, or balancing is manual.
     pub fn calm(&self, id: ClusterId, now: Millis) -> Option<Standing> {
         let cluster = self.cluster(id)?;
         let here = |operator: &Operator| {
@@ -34,7 +34,7 @@ impl State {
         let rests = self.balance(id) == Balance::Automatic
             && self.plan_under_way(id).is_none()
             && !self.running().any(here)
-            && self.carriers(id).all(|at| at.is_settled(cluster, now));
+            && self.carriers(id).all(|at| at.is_stable(cluster, now));
         if !rests {
             return None;
         }
@@ -46,7 +46,7 @@ impl State {
         })
     }
 
-    /// The cluster as the planner sees it, once for each kind of domain that its groups are spread over.
+    /// The planner's inputs for a cluster, one for each kind of failure domain that its groups are spread over.
     pub fn outlines(&self, id: ClusterId, now: Millis) -> Vec<Outline> {
         let groups = self.groups().filter(|group| group.cluster == id);
         let spreads: BTreeSet<Domain> = groups.map(|group| group.policy.spread).collect();
@@ -58,11 +58,10 @@ impl State {
 }
 
 impl Outline {
-    /// The plan that the center carries out without being asked; none: the cluster is even enough. Takes seconds for
-    /// a million shards.
+    /// Computes an automatic rebalance; `None` if the cluster is balanced enough. Takes seconds for a million shards.
     pub fn rebalance(&self) -> Option<NewPlan> {
         let plan = planner::plan(&self.problem).ok()?;
-        // Clients notice each new leader: groups are evened out along with something that has to be done anyway.
+        // Every leader change disturbs clients, so spreading leaders within groups does not justify a plan by itself.
         let wish = |reason| matches!(reason, Reason::GroupLeaders { .. });
         if plan.moves.iter().all(|part| wish(part.reason)) {
             return None;
@@ -72,8 +71,8 @@ impl Outline {
 }
 
 impl Carrier {
-    /// Whether a node is here to stay as it is, or gone for so long that nobody waits for it.
-    fn is_settled(&self, cluster: &Cluster, now: Millis) -> bool {
+    /// Whether the broker is serving steadily, or has been down so long that it is no longer expected back.
+    fn is_stable(&self, cluster: &Cluster, now: Millis) -> bool {
         let Carrier { node, tally } = self;
         let age = now.saturating_sub(node.since);
         let waited = age >= cluster.limits.replace_after;

@@ -1,83 +1,83 @@
-//! What can be asked of the placement model: facts that somebody observed and intents of administrators
-//! and checkers. No command carries a whole shard, so none can overwrite what it has not seen.
+//! Placement commands: observed facts, and requests from administrators and checkers. No command carries a whole shard,
+//! so none can overwrite changes that it has not seen.
 
 use crate::entity::*;
 use serde::{Deserialize, Serialize};
 
-/// A change that is asked for. Each may be refused (see [`Refusal`](crate::Refusal)), and a refused one
-/// changes nothing; so does one that asks for what already is.
+/// A requested change. A rejected command (see [`Refusal`](crate::Refusal)) changes nothing, nor does one whose effect
+/// is already in place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Makes a cluster.
+    /// Creates a cluster.
     CreateCluster {
         /// Unique within `kind`.
         name: String,
-        /// What its brokers are.
+        /// The type of its brokers.
         kind: String,
     },
     /// Changes the limits of a cluster.
     SetLimits {
         /// The cluster.
         cluster: ClusterId,
-        /// The new limits, all of them.
+        /// The complete new limits.
         limits: Limits,
     },
-    /// Changes what brokers are told.
+    /// Changes broker configuration.
     SetConfig(ConfigChange),
-    /// A broker has started, or asks again whether it is known.
+    /// Registers a broker. Idempotent for the same incarnation.
     RegisterNode(Registration),
-    /// A registered or fenced broker has caught up and may serve.
+    /// Puts a registered or fenced broker that has caught up into service.
     ServeNode(Session),
-    /// The lease of a broker ended. Its leaderships are void at once; who follows is decided by `ElectBatch`.
+    /// Fences a broker whose lease has expired. It stops leading at once; `ElectBatch` elects its successors.
     FenceNode(Session),
-    /// A broker wants to stop. Asked again, the reply says how much it still has.
+    /// Starts a controlled shutdown. The broker repeats it to learn how many shards still depend on it.
     RequestShutdown(Session),
-    /// A broker is gone for good.
+    /// Removes a broker permanently.
     Unregister {
         /// The broker.
         node: NodeKey,
         /// Even if it has replicas, which then count as lost.
         force: bool,
     },
-    /// Forgets a removed broker whose last replica was replaced.
+    /// Purges a removed broker after its last replica has been replaced.
     Forget(Session),
-    /// Whether a broker gets new replicas.
+    /// Cordons or uncordons a broker.
     Cordon {
         /// The broker.
         node: NodeKey,
-        /// True: it gets none.
+        /// If true, the broker gets no new replicas.
         on: bool,
     },
-    /// Whether a broker is emptied.
+    /// Starts or stops draining a broker.
     Drain {
         /// The broker.
         node: NodeKey,
-        /// True: it is emptied.
+        /// If true, its replicas are moved away.
         on: bool,
     },
-    /// Begins, prolongs or ends the maintenance of a broker. One broker of a cluster at a time.
+    /// Starts, extends or ends a broker's maintenance. Only one broker per cluster at a time.
     Maintenance {
         /// The broker.
         node: NodeKey,
-        /// When it ends by itself; none: now.
+        /// When the maintenance expires; `None` ends it now.
         until: Option<Millis>,
     },
-    /// Ends the maintenance of a broker if its time has come.
+    /// Ends a broker's maintenance if it has expired.
     ExpireMaintenance {
         /// The broker.
         node: NodeKey,
     },
-    /// Changes what a broker can carry and where it stands. What is not given stays.
+    /// Updates a broker's weight, labels or caps.
     DescribeNode(Description),
-    /// Makes a group and places its shards.
+    /// Creates a group and places its shards.
     CreateGroup(NewGroup),
     /// Changes the policy of a group, or adds shards.
     UpdateGroup {
         /// The group.
         group: GroupId,
-        /// All of it; none: as it is.
+        /// The complete new policy; `None` keeps the current one.
         policy: Option<Policy>,
-        /// How many it has afterwards: not fewer than before, at most [`SHARDS_MAX`] more; none: as many.
+        /// The new shard count: no fewer than before and at most [`SHARDS_MAX`] more; `None` keeps the count.
         shards: Option<u32>,
     },
     /// Removes a group and its shards.
@@ -85,15 +85,15 @@ pub enum Command {
         /// The group.
         group: GroupId,
     },
-    /// Gives new leaders to at most [`BATCH_MAX`] shards that a broker leads and no longer should, greatest
-    /// group priority first.
+    /// Elects new leaders for at most [`BATCH_MAX`] shards whose leader may no longer lead, highest group priority
+    /// first.
     ElectBatch {
-        /// The broker that should lead less.
+        /// The broker that gives up its leaderships.
         node: NodeKey,
-        /// Where the reply to the last batch said to go on; none: from the start.
+        /// The cursor to resume after; `None` starts at the beginning.
         after: Option<Cursor>,
     },
-    /// Takes a broker out of the in-sync sets of at most [`BATCH_MAX`] shards that it only follows.
+    /// Removes a broker from the ISR of at most [`BATCH_MAX`] shards that it follows.
     ShrinkBatch {
         /// The broker that is no longer in sync.
         node: NodeKey,
@@ -105,44 +105,44 @@ pub enum Command {
         /// At most [`BATCH_MAX`].
         shards: Vec<ShardId>,
     },
-    /// The leader of a shard proposes another in-sync set.
+    /// A shard's leader proposes a new ISR.
     ReportIsr(IsrReport),
-    /// The leader of a shard says that a learner has caught up.
+    /// A shard's leader reports that a learner has caught up.
     ReportReplica(ReplicaReport),
-    /// Another in-sync copy takes over the lead.
+    /// Transfers leadership to another in-sync replica.
     TransferLeader {
         /// The shard.
         shard: ShardId,
-        /// Who is to lead; none: the preferred copy.
+        /// The new leader; `None` means the preferred replica.
         to: Option<NodeId>,
-        /// Shard epoch that the decision was made on; none: any.
+        /// Required shard epoch; `None` matches any.
         expected: Option<u64>,
     },
-    /// Elects a leader among copies that may lack records.
+    /// Unclean election: elects a leader among replicas that may lack acknowledged records.
     ApproveUnclean(Recovery),
-    /// The leader chosen by `ApproveUnclean` has cut its log and serves.
+    /// The leader elected by `ApproveUnclean` has truncated its log and is serving.
     Recovered {
-        /// Who leads.
+        /// The leader.
         leader: Session,
         /// The shard.
         shard: ShardId,
         /// The leader epoch that was recovered.
         leader_epoch: u64,
     },
-    /// Starts to add, replace or remove a copy.
+    /// Starts an operator that adds, replaces or removes a replica.
     StartMove(MoveRequest),
-    /// Does the next step of an operator.
+    /// Advances an operator.
     StepOperator {
         /// The operator.
         operator: OperatorId,
-        /// Shard epoch that the decision was made on.
+        /// Required shard epoch.
         expected: u64,
     },
-    /// Ends an operator and removes the copy it was making.
+    /// Cancels an operator and removes the replica that it was adding.
     CancelOperator {
         /// The operator.
         operator: OperatorId,
-        /// Why, for people.
+        /// Human-readable reason.
         reason: String,
     },
     /// Ends an operator whose deadline has passed.
@@ -152,38 +152,38 @@ pub enum Command {
     },
     /// Stores a plan for approval.
     StorePlan(NewPlan),
-    /// Has a plan carried out, if the cluster is still as the plan saw it.
+    /// Activates a plan, if the cluster's layout is unchanged since it was computed.
     ApprovePlan {
         /// The plan.
         plan: PlanId,
     },
-    /// Does the next moves of a plan under way that the limits allow.
+    /// Starts the next moves of an active plan, as the limits allow.
     AdvancePlan {
         /// The plan.
         plan: PlanId,
     },
-    /// Ends a plan; moves under way are finished.
+    /// Cancels a plan. Moves that have started run to completion.
     CancelPlan {
         /// The plan.
         plan: PlanId,
     },
-    /// Changes who evens out the load of a cluster.
+    /// Switches a cluster between automatic and manual rebalancing.
     SetBalance {
         /// The cluster.
         cluster: ClusterId,
-        /// Who.
+        /// The new mode.
         balance: Balance,
     },
-    /// Carries a plan out that the center made by itself, if nobody else's is under way.
+    /// Starts an automatic plan, unless another plan is active.
     Rebalance(NewPlan),
-    /// Changes a group, if its policy is still the one that the change was decided on.
+    /// Updates a group, if its policy still matches the expected one.
     ReviseGroup(GroupChange),
-    /// A relieved leader has heard of everything that was taken from it up to a revision, or its lease is over: who
-    /// comes next begins to lead, in at most [`BATCH_MAX`] shards.
+    /// A deposed leader has applied all changes up to a revision, or its lease has expired. Lets the new leaders of at
+    /// most [`BATCH_MAX`] shards start.
     FinishHandovers {
-        /// Who led.
+        /// The deposed leader.
         from: Session,
-        /// The revision.
+        /// Handovers up to this revision finish.
         revision: u64,
     },
     /// Gives a cluster its UUID, unless it has one. Version 0.1.0 cannot decode this command or those after it.
@@ -202,7 +202,7 @@ pub enum Command {
         /// Even if it has brokers or groups.
         force: bool,
     },
-    /// The state continues after changes were lost: every leader and in-sync set on record may be outdated.
+    /// Marks the state as restored from a backup: every recorded leader and ISR may be outdated.
     MarkRestored,
     /// Adds a broker's unassigned replicas to shards that wait for their logs after a restore.
     ClaimReplicas {
@@ -215,65 +215,65 @@ pub enum Command {
     RecoverGroup(GroupId, NewGroup),
 }
 
-/// A change of what brokers are told.
+/// A change of broker configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigChange {
-    /// Whom it is for.
+    /// The cluster or broker that it applies to.
     pub scope: ConfigScope,
-    /// [`Config::version`] that the change was made on; none: any.
+    /// Required [`Config::version`]; `None` matches any.
     pub expected: Option<u64>,
-    /// Names and their new values; no value removes the name.
+    /// Names and their new values; `None` removes the setting.
     pub values: Vec<(String, Option<String>)>,
 }
 
-/// What a broker can carry and where it stands. What is not given stays.
+/// An update of a broker's weight, labels or caps. Fields that are `None` stay unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
     /// The broker.
     pub node: NodeKey,
     /// At least 1.
     pub weight: Option<u32>,
-    /// All of them.
+    /// Replaces all labels.
     pub labels: Option<Labels>,
-    /// All of them.
+    /// Replaces all caps.
     pub caps: Option<Caps>,
 }
 
-/// A group to be made.
+/// A group to create.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewGroup {
-    /// Where.
+    /// The cluster.
     pub cluster: ClusterId,
-    /// Unique there.
+    /// Unique within the cluster.
     pub name: String,
-    /// How its shards are kept.
+    /// Its replication policy.
     pub policy: Policy,
-    /// How many. From 1 to [`SHARDS_MAX`].
+    /// Number of shards, from 1 to [`SHARDS_MAX`].
     pub shards: u32,
-    /// The copies of each shard, the leader first; none: the planner chooses.
+    /// The replicas of each shard, leader first; `None` lets the planner choose.
     pub assignment: Option<Vec<Vec<NodeId>>>,
 }
 
-/// A change of a group that must not undo what somebody else has changed meanwhile.
+/// A compare-and-swap update of a group, which cannot undo a concurrent change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupChange {
     /// The group.
     pub group: GroupId,
-    /// The policy that the change was decided on.
+    /// Required current policy.
     pub expected: Policy,
-    /// All of the new one; none: as it is.
+    /// The complete new policy; `None` keeps the current one.
     pub policy: Option<Policy>,
     /// As in [`Command::UpdateGroup`].
     pub shards: Option<u32>,
-    /// How many shards the change was decided on; none: any number.
+    /// Required current shard count; `None` matches any.
     #[serde(default, deserialize_with = "late", skip_serializing_if = "is_unsaid")]
     pub expected_shards: Option<u32>,
 }
 
-/// A leader's report that a learner has all that it has.
+/// A leader's report that a learner has caught up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaReport {
-    /// Who leads.
+    /// The leader.
     pub leader: Session,
     /// The shard.
     pub shard: ShardId,
@@ -281,22 +281,22 @@ pub struct ReplicaReport {
     pub leader_epoch: u64,
     /// The learner.
     pub replica: NodeId,
-    /// The registration under which it caught up.
+    /// The learner's broker epoch when it caught up.
     pub replica_epoch: NodeEpoch,
 }
 
-/// A copy to be added, replaced or removed.
+/// A request to add, replace or remove a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveRequest {
     /// The shard.
     pub shard: ShardId,
-    /// Shard epoch that the decision was made on.
+    /// Required shard epoch.
     pub expected: u64,
-    /// Why.
+    /// The reason for the move.
     pub kind: Kind,
-    /// The copy that goes; none: one is missing.
+    /// The replica to remove; `None` only adds one.
     pub from: Option<NodeId>,
-    /// The copy that comes; none: there is one too many.
+    /// The replica to add; `None` only removes one.
     pub to: Option<NodeId>,
     /// The plan that it belongs to.
     pub plan: Option<PlanId>,
@@ -315,24 +315,24 @@ pub struct NewPlan {
     pub lower_bound: u64,
 }
 
-/// Most shards that one command elects leaders for, or takes a broker out of. Whoever writes keys meanwhile waits for
-/// one such command, which should take no longer than the write itself; for several when elections are late.
+/// Most shards in one election or ISR shrink command. A concurrent key write waits for one such command (several if
+/// elections are behind), which should take no longer than the write itself.
 pub const BATCH_MAX: usize = 128;
 /// Most shards that one command creates.
 pub const SHARDS_MAX: u32 = 10_000;
-/// Most moves of a plan; a longer one is made in parts.
+/// Most moves in a plan; a longer plan is executed in parts.
 pub const MOVES_MAX: usize = 10_000;
 
-/// Where a walk over the shards of a cluster stands: greatest priority first, then by id.
+/// Position in the walk over a cluster's shards, which goes by descending priority, then by id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
     /// Priority of the group of `shard`.
     pub priority: u8,
-    /// The last shard that was looked at.
+    /// The last shard visited.
     pub shard: ShardId,
 }
 
-/// A broker and the registration it acts under.
+/// A broker and the epoch that it acts under.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
     /// The broker.
@@ -341,34 +341,34 @@ pub struct Session {
     pub epoch: NodeEpoch,
 }
 
-/// What a broker says of itself when it starts.
+/// What a broker reports when it starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
     /// The broker.
     pub node: NodeKey,
-    /// Drawn at random by this run of the process.
+    /// Chosen at random when the process starts.
     pub incarnation: Incarnation,
-    /// A name for people.
+    /// Human-readable name.
     pub alias: String,
-    /// Where it is reached. At most 8, each at most 256 bytes.
+    /// Its addresses: at most 8, each at most 256 bytes.
     pub addresses: Vec<String>,
-    /// Where it stands.
+    /// Its location and other labels.
     pub labels: Labels,
-    /// Its weight if the center does not know the broker yet; later `DescribeNode` changes it. At least 1.
+    /// Initial weight, at least 1. Ignored if the broker is already known; `DescribeNode` changes it.
     pub weight: u32,
-    /// Its caps if the center does not know the broker yet.
+    /// Initial caps. Ignored if the broker is already known.
     pub caps: Caps,
-    /// The registration whose run closed its logs cleanly, as the broker wrote it down when it stopped.
+    /// The epoch that last shut down cleanly, as the broker recorded it on disk.
     pub clean_shutdown_of: Option<NodeEpoch>,
-    /// What else it says of its run.
+    /// Further details of the process.
     #[serde(default, deserialize_with = "late", skip_serializing_if = "is_unsaid")]
     pub run: Run,
 }
 
-/// A leader's proposal of an in-sync set.
+/// A leader's proposal of a new ISR.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IsrReport {
-    /// Who leads.
+    /// The leader.
     pub leader: Session,
     /// The shard.
     pub shard: ShardId,
@@ -376,31 +376,31 @@ pub struct IsrReport {
     pub leader_epoch: u64,
     /// The shard epoch that the proposal is based on.
     pub shard_epoch: u64,
-    /// The new set, each with the registration under which it caught up.
+    /// The new ISR, each member with the broker epoch under which it caught up.
     pub isr: Vec<(NodeId, NodeEpoch)>,
 }
 
-/// A request to go on with a copy that may lack records.
+/// A request for an unclean election.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recovery {
     /// The shard.
     pub shard: ShardId,
     /// Shard epoch that the reports are about.
     pub expected: u64,
-    /// What the live copies have. The one with the greatest last epoch, then the longest log, leads.
+    /// Log ends of the live replicas. The greatest last epoch wins, then the longest log.
     pub reports: Vec<LogReport>,
-    /// Those who were in sync last and have not answered had their time.
+    /// Whether the wait for reports from the last known ISR has timed out.
     pub waited: bool,
-    /// An administrator has agreed; needed where the policy is [`Unclean::Ask`].
+    /// Whether an administrator approved; required if the policy is [`Unclean::Ask`].
     pub approved: bool,
 }
 
-/// How far the log of a copy goes.
+/// The end of a replica's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogReport {
-    /// Whose log.
+    /// The reporting broker.
     pub node: NodeId,
-    /// The registration that answered.
+    /// Its broker epoch.
     pub node_epoch: NodeEpoch,
     /// Leader epoch of the last record.
     pub last_epoch: u64,

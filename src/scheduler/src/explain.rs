@@ -1,5 +1,5 @@
-//! Why a shard is where it is: what each copy and the leader are there for, what speaks against every other
-//! node, and what the next move waits for. Asks the functions that decide, so that it cannot tell otherwise.
+//! Explains a shard's placement: why each replica and the leader are where they are, what rules out each other broker,
+//! and what the next move waits for. Calls the scheduler's own decision functions, so it cannot disagree with them.
 
 use crate::entity::*;
 use crate::placement::{Homes, Usage};
@@ -7,46 +7,46 @@ use crate::reply::{Obstacle, Refusal};
 use crate::state::{Carrier, State};
 use serde::{Deserialize, Serialize};
 
-/// The reasons behind one shard.
+/// The explanation of one shard's placement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Explanation {
-    /// Who leads, and why no other copy does.
+    /// The current leader.
     pub leader: Option<Leader>,
-    /// Each node of the cluster, by id.
+    /// One entry per broker of the cluster, by id.
     pub nodes: Vec<Reason>,
-    /// The operator at work, and what its next step waits for; nothing: the step can be taken.
+    /// The running operator, and what its next step waits for (`None` if it can proceed).
     pub operator: Option<(OperatorId, Option<Refusal>)>,
-    /// The limit of the cluster that keeps a move of this shard from beginning.
+    /// The cluster limit that prevents a move of this shard from starting.
     pub limit: Option<String>,
 }
 
-/// What a node has to do with a shard.
+/// One broker's relation to a shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reason {
-    /// The node.
+    /// The broker.
     pub node: NodeId,
-    /// Its copy, if it has one.
+    /// Its replica, if it has one.
     pub copy: Option<Slot>,
-    /// Why it cannot take over the lead. Only for copies.
+    /// Why it cannot become leader. Set only for brokers with a replica.
     pub cannot_lead: Option<Obstacle>,
-    /// Why it cannot get a copy. Only for those without one.
+    /// Why it cannot receive a replica. Set only for brokers without one.
     pub cannot_hold: Option<Obstacle>,
-    /// Why it leads, could lead, or cannot; and why it has its copy, could get one, or cannot.
+    /// The explanation as text.
     pub words: String,
-    /// Shards that it leads.
+    /// Number of shards that it leads.
     pub leaders: u32,
-    /// Copies that it has.
+    /// Number of replicas that it hosts.
     pub replicas: u32,
 }
 
 impl State {
-    /// Explains a shard; none if there is no such shard.
+    /// Explains a shard; `None` if it does not exist.
     pub fn explain(&self, id: ShardId) -> Option<Explanation> {
         let (group, shard) = self.group(id.group).zip(self.shard(id))?;
         let cluster = group.cluster;
-        let has_to_go = |node: &NodeId| self.has_to_go(cluster, *node);
+        let must_evacuate = |node: &NodeId| self.must_evacuate(cluster, *node);
         let leaving = shard.removing().next();
-        let leaving = leaving.or_else(|| shard.replicas().find(has_to_go));
+        let leaving = leaving.or_else(|| shard.replicas().find(must_evacuate));
         let usage = Usage::of(self, cluster);
         let limit = usage.spent(self, cluster, leaving);
         let operator = self.operator_of(id);
@@ -57,7 +57,7 @@ impl State {
             operator,
             leaving,
             homes: Homes::of(self, id, leaving)?,
-            // What holds for the whole cluster is not said of each node again.
+            // A cluster-wide limit is reported once, not for each broker.
             usage: limit.is_none().then_some(usage),
         };
         let nodes = self.carriers(cluster).map(|carrier| case.reason(carrier));
@@ -69,20 +69,20 @@ impl State {
         })
     }
 
-    /// Whether the copies of a node have to go elsewhere, however long it is waited for.
-    fn has_to_go(&self, cluster: ClusterId, node: NodeId) -> bool {
+    /// Whether a broker's replicas must move regardless of any grace period.
+    fn must_evacuate(&self, cluster: ClusterId, node: NodeId) -> bool {
         let goes = |node: &Node| node.draining || node.liveness == Liveness::Removed;
         self.node(NodeKey { cluster, node }).is_none_or(goes)
     }
 }
 
-/// A shard, and what there is to know of it whichever node is asked about.
+/// The per-shard context shared by the explanations of all brokers.
 struct Case<'a> {
     state: &'a State,
     group: &'a Group,
     shard: &'a Shard,
     operator: Option<&'a Operator>,
-    /// Whose copy goes, or has to.
+    /// The broker whose replica is being removed or must move.
     leaving: Option<NodeId>,
     homes: Homes<'a>,
     usage: Option<Usage>,
@@ -98,17 +98,17 @@ impl Case<'_> {
             None => self.homes.obstacle(node.id),
         };
         let words = match (copy, cannot_hold) {
-            (Some(slot), _) if slot.role == Role::Learner => self.presence(slot, node),
+            (Some(slot), _) if slot.role == Role::Learner => self.explain_replica(slot, node),
             (Some(slot), _) => {
                 let lead = match cannot_lead {
-                    Some(Obstacle::LeadsAlready) => self.leadership(node.id),
+                    Some(Obstacle::LeadsAlready) => self.explain_leader(node.id),
                     Some(obstacle) => format!("cannot take over the lead: {obstacle}"),
                     None => "could take over the lead".to_owned(),
                 };
-                format!("{lead}; {}", self.presence(slot, node))
+                format!("{lead}; {}", self.explain_replica(slot, node))
             }
             (None, Some(obstacle)) => format!("cannot get a copy: {obstacle}"),
-            (None, None) => self.chance(node),
+            (None, None) => self.explain_target(node),
         };
         Reason {
             node: node.id,
@@ -127,8 +127,8 @@ impl Case<'_> {
             .lead_obstacle(self.shard, NodeKey { cluster, node })
     }
 
-    /// Why the leader is the one that leads.
-    fn leadership(&self, leader: NodeId) -> String {
+    /// Explains the choice of leader.
+    fn explain_leader(&self, leader: NodeId) -> String {
         let preferred = self.shard.preferred;
         if let Some(handover) = &self.shard.handover {
             let old = handover.from.node;
@@ -146,20 +146,20 @@ impl Case<'_> {
         }
     }
 
-    /// Why a copy is where it is, or that it does not stay there.
-    fn presence(&self, slot: Slot, node: &Node) -> String {
+    /// Explains why a replica is where it is, or why it is moving.
+    fn explain_replica(&self, slot: Slot, node: &Node) -> String {
         match (slot.role, self.operator) {
             (Role::Learner | Role::Adding, Some(operator)) => {
-                format!("its copy is being made by {}", told(operator))
+                format!("its copy is being made by {}", describe_operator(operator))
             }
-            (Role::Removing, Some(operator)) => format!("its copy goes by {}", told(operator)),
+            (Role::Removing, Some(operator)) => format!("its copy goes by {}", describe_operator(operator)),
             _ if self.leaving == Some(node.id) => "its copy has to go elsewhere".to_owned(),
-            _ => self.surroundings(node),
+            _ => self.explain_spread(node),
         }
     }
 
-    /// How the copy of a node stands to the others.
-    fn surroundings(&self, node: &Node) -> String {
+    /// Describes how many replicas share a broker's failure domain.
+    fn explain_spread(&self, node: &Node) -> String {
         if self.shard.slots().len() == 1 {
             return "the only copy".to_owned();
         }
@@ -175,7 +175,7 @@ impl Case<'_> {
         }
     }
 
-    /// What a node fails together with, in words; none: with nothing but itself.
+    /// Describes a broker's failure domain; `None` if it is a domain of its own.
     fn place(&self, node: &Node) -> Option<String> {
         let spread = self.group.policy.spread;
         let kind = match spread {
@@ -186,8 +186,8 @@ impl Case<'_> {
         Some(format!("{kind} {}", node.domain(spread)?))
     }
 
-    /// What there is to say of a copy on a node that can get one.
-    fn chance(&self, node: &Node) -> String {
+    /// Describes a broker that could receive a replica.
+    fn explain_target(&self, node: &Node) -> String {
         let (cluster, to) = (self.group.cluster, Some(node.id));
         let exceeded = |usage: &Usage| usage.exceeded(self.state, cluster, self.leaving, to);
         let mut words = "could get a copy".to_owned();
@@ -204,8 +204,8 @@ impl Case<'_> {
     }
 }
 
-/// An operator, and what it was made for.
-fn told(operator: &Operator) -> String {
+/// Describes an operator and its purpose.
+fn describe_operator(operator: &Operator) -> String {
     let why = match (operator.kind, operator.from, operator.to) {
         (Kind::Repair, Some(from), Some(_)) => format!("the copy of node {from} is lost"),
         (Kind::Repair, None, _) => "a copy is missing".to_owned(),

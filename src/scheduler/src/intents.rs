@@ -19,11 +19,11 @@ pub struct Intent {
     pub kind: IntentKind,
     /// The id of the broker, group, plan, operator or restart, by kind.
     pub id: u64,
-    /// The broker that it is about, or whose turn it is.
+    /// The broker concerned; for a rolling restart, the one that is restarting.
     pub node: Option<NodeId>,
     /// Names the work, such as `drain broker 3`.
     pub title: String,
-    /// How it stands.
+    /// Its progress.
     pub state: IntentState,
     /// What is left to do, counted in `unit`.
     pub remaining: u64,
@@ -55,13 +55,13 @@ pub enum IntentKind {
     RollingRestart,
 }
 
-/// How an [`Intent`] stands.
+/// The progress of an [`Intent`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum IntentState {
-    /// Some of what is left is under way, or about to start.
+    /// Some of the remaining work is running or about to start.
     Progressing,
-    /// Nothing that is left can proceed.
+    /// None of the remaining work can proceed.
     Blocked,
     /// Nothing is left.
     Done,
@@ -95,7 +95,7 @@ impl Intent {
         }
     }
 
-    /// The same, blocked if there is a reason and its remedy.
+    /// Marks progressing work as blocked, if `blocker` gives a reason and a remedy.
     #[must_use]
     pub fn blocked_by(mut self, blocker: Option<(String, String)>) -> Intent {
         if self.state == IntentState::Progressing && blocker.is_some() {
@@ -105,7 +105,7 @@ impl Intent {
         self
     }
 
-    /// The same, ended early.
+    /// Marks the work as cancelled.
     #[must_use]
     pub fn cancelled(mut self, reason: String) -> Intent {
         (self.state, self.reason) = (IntentState::Cancelled, Some(reason));
@@ -113,7 +113,7 @@ impl Intent {
     }
 }
 
-/// One cluster at one moment.
+/// The inputs from which a cluster's intents are derived.
 struct Survey<'a> {
     state: &'a State,
     cluster: &'a Cluster,
@@ -122,8 +122,8 @@ struct Survey<'a> {
 }
 
 impl State {
-    /// The work in a cluster. Repairs and changes of the replica count are listed until they are done; of plans and
-    /// manual moves that have ended, the newest.
+    /// Lists the work in a cluster. Repairs and replica count changes are listed until they are done; of finished plans
+    /// and manual moves, only the newest is listed.
     pub fn intents(&self, cluster: ClusterId, down: &DownNodes, now: Millis) -> Vec<Intent> {
         let Some(cluster) = self.cluster(cluster) else {
             return Vec::new();
@@ -218,7 +218,7 @@ impl Survey<'_> {
         if plan.state == PlanState::Cancelled {
             return Some(intent.cancelled("it was cancelled, or a broker changed".to_owned()));
         }
-        // A move that waits has no leader, or waits for the operators that fill the limits.
+        // A pending move waits for its shard to get a leader, or for the operators that use up the limits.
         let leaders = plan.moves.iter().map(|it| self.leader_blocker(it.shard()));
         let mut operators = self.operators().map(|it| self.operator_blocker(it));
         let blocker = match plan.moves.is_empty() {

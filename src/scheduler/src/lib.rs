@@ -1,7 +1,7 @@
-//! Which broker has which shard, and who leads it: the placement model of the center. Pure: the same
-//! commands give the same state on every machine, without clock, chance, threads or floating point.
+//! The placement state machine: which brokers host each shard, and which one leads it. Deterministic: no clock,
+//! randomness, threads or floating point.
 //!
-//! [`Command`]s go in, an [`Outcome`] with a [`Reply`] and the [`Key`]s of all changed records comes out.
+//! Applying a [`Command`] returns an [`Outcome`] with a [`Reply`] and the [`Key`]s of all changed records.
 
 pub mod entity;
 pub mod invariants;

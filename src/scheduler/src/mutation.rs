@@ -1,59 +1,59 @@
-//! Planted bugs, each the absence of one guard. Compiled for tests alone: in the product `planted!` is
-//! `false`. What is planted holds for the thread that planted it.
+//! Mutants for mutation testing, each of which disables one guard. Compiled only for tests; in production `planted!` is
+//! `false`. The active mutant is thread-local.
 
 #[cfg(any(test, feature = "mutants"))]
 mod plant {
     use std::cell::Cell;
 
-    /// A planted bug.
+    /// A deliberate bug that the invariant checks must detect.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum Mutation {
-        /// Whoever is in the in-sync set may be elected, alive or not.
+        /// Any ISR member may be elected, even a dead one.
         SuccessorUnchecked,
-        /// Incomplete copies are compared by length first, then by the epoch of their last record.
+        /// An unclean election compares logs by length first, then by last epoch.
         LongestLogWins,
-        /// Reports are accepted from earlier runs of a node.
+        /// Reports with a stale broker epoch are accepted.
         NodeEpochUnchecked,
-        /// A leader's report counts whatever it was based on: a copy that was removed comes back.
+        /// ISR reports with a stale shard epoch are accepted.
         ShardEpochUnchecked,
         /// Reports of earlier leaders are accepted.
         LeaderEpochUnchecked,
-        /// A fenced node can be added to an in-sync set.
+        /// A fenced broker can join an ISR.
         FencedJoins,
-        /// Whoever registers again is taken for intact, whatever happened to its logs.
+        /// A restarted broker counts as intact even after an unclean shutdown.
         UncleanKeepsLogs,
-        /// A node serves again before the leaderships of its last run were given away.
+        /// A broker serves again before its failover is complete.
         ServesBeforeElections,
-        /// The last complete copies are forgotten when a shard loses its leader.
+        /// A shard that loses its leader forgets its eligible leader replicas.
         LastCopiesForgotten,
-        /// Copies that left the in-sync set stay eligible when others commit without them.
+        /// Replicas that left the ISR stay eligible while others commit without them.
         EligibleForEver,
         /// The epochs of a new shard begin at 1.
         EpochsBeginAgain,
         /// A change of leader leaves the leader epoch as it is.
         LeaderEpochKept,
-        /// Replacing a copy does not wait until the new one is in sync.
+        /// A move does not wait for the new replica to be in sync.
         RemovesBeforeCaughtUp,
-        /// Elections are asked for once, when the node is fenced.
+        /// Elections are proposed only once, when the broker is fenced.
         FailoverOnce,
-        /// The limits of moves hold for each command alone.
+        /// The move limits ignore moves that are already running.
         LimitsForgotten,
-        /// The other process of a live node may take its place.
+        /// A second process may replace a live broker.
         SecondProcessAccepted,
         /// An ended operator can end again.
         EndsTwice,
-        /// More copies are asked for a commit, and leaders need not have heard of it to go on with fewer.
+        /// Raising `min_isr` does not invalidate ISR proposals based on the old value.
         LeadersAskedUnheard,
-        /// Leaders commit without waiting for members they have not heard of. Planted in the brokers of the tests.
+        /// Leaders commit without waiting for ISR members that have not fetched yet. Lives in the test brokers.
         WatermarkSkipsSilent,
-        /// Whoever takes over from a live leader does not wait until that one has heard of it.
+        /// A new leader does not wait for the live old leader to step down.
         LeadsUnheard,
         /// A durable broker stays eligible whatever data directory it returns with.
         DirectoryUnchecked,
     }
 
     impl Mutation {
-        /// All of them.
+        /// All mutants.
         pub const ALL: [Mutation; 21] = [
             Mutation::SuccessorUnchecked,
             Mutation::LongestLogWins,
@@ -83,7 +83,7 @@ mod plant {
         static PLANTED: Cell<Option<Mutation>> = const { Cell::new(None) };
     }
 
-    /// Plants a bug in every state of this thread, in place of the one planted before.
+    /// Activates a mutant on this thread, replacing the previous one.
     pub fn plant(mutation: Option<Mutation>) {
         PLANTED.set(mutation);
     }
@@ -99,7 +99,7 @@ pub use plant::{Mutation, plant};
 #[cfg(any(test, feature = "mutants"))]
 pub(crate) use plant::is_planted;
 
-/// Whether a bug is planted; never in the product.
+/// Whether the mutant is active.
 #[cfg(any(test, feature = "mutants"))]
 macro_rules! planted {
     ($name:ident) => {
@@ -107,7 +107,7 @@ macro_rules! planted {
     };
 }
 
-/// Whether a bug is planted; never in the product.
+/// Always `false` in production.
 #[cfg(not(any(test, feature = "mutants")))]
 macro_rules! planted {
     ($name:ident) => {

@@ -1,4 +1,4 @@
-//! Who can own what has no copies: the nodes of a cluster as the lookup of owners sees them.
+//! The candidate brokers for owning unreplicated keys, as input to the planner's ownership hashing.
 
 use crate::entity::*;
 use crate::planner::Owner;
@@ -6,7 +6,7 @@ use crate::proposal::racks;
 use crate::state::State;
 
 impl State {
-    /// The nodes of a cluster that may own something, by id: those that may lead. Empty if there is no such cluster.
+    /// The brokers that may own keys, which are those that may lead, by id. Empty if the cluster does not exist.
     pub fn owners(&self, cluster: ClusterId) -> Vec<Owner> {
         let able = self.nodes(cluster).filter(|node| node.may_lead());
         let nodes: Vec<&Node> = able.collect();

@@ -1,5 +1,5 @@
-//! Between the state and the planner: a cluster as the planner sees it, and the planner's moves as the state
-//! carries them out. The planner itself knows nothing of either.
+//! Adapts between the placement state and the planner, which knows only numbers: builds its input, and converts its
+//! moves into a plan.
 
 use std::collections::BTreeMap;
 
@@ -9,24 +9,24 @@ use crate::placement::Place;
 use crate::planner::{self, Change, Hold, Problem, Racks, Replica, UNLIMITED, WEIGHT_MAX};
 use crate::state::State;
 
-/// A cluster in the numbers of the planner, and what they stand for.
+/// A cluster as planner input, with the mapping from indexes back to ids.
 #[derive(Clone, Debug)]
 pub struct Outline {
-    /// What the planner is asked.
+    /// The problem to plan.
     pub problem: Problem,
-    /// Position of a node in the problem -> its id.
+    /// Broker ids by node index.
     pub nodes: Vec<NodeId>,
-    /// Position of a shard in the problem -> its id.
+    /// Shard ids by shard index.
     pub shards: Vec<ShardId>,
-    /// Label of a domain -> its number in the problem.
+    /// Rack indexes by domain label.
     pub(crate) domains: BTreeMap<String, u32>,
     cluster: ClusterId,
     base: u64,
 }
 
 impl Outline {
-    /// Draws a cluster as it stands at a time. Only groups that are spread over this kind of domain are
-    /// planned for; the others count as load. `None`: there is no such cluster.
+    /// Builds the input for a cluster at time `now`. Only groups spread over `domain` are planned; the others count as
+    /// load. `None` if the cluster does not exist.
     pub fn new(state: &State, id: ClusterId, domain: Domain, now: Millis) -> Option<Outline> {
         let cluster = state.cluster(id)?;
         let nodes: Vec<&Node> = state.nodes(id).collect();
@@ -65,7 +65,7 @@ impl Outline {
                 group: group.id,
                 number: at,
             };
-            // A copy on a node that is forgotten does not exist for the planner; the checkers replace it.
+            // The planner does not see replicas on unknown brokers; the checkers replace them.
             let position = |node: NodeId| self.nodes.binary_search(&node).ok().map(|at| at as u32);
             let known = shard.slots().iter().filter_map(|slot| {
                 let in_sync = slot.sync == InSync::Yes;
@@ -87,8 +87,8 @@ impl Outline {
         }
     }
 
-    /// The moves of a plan for approval, as many as one command may carry. What is missing or too much is
-    /// left out: the checkers see to that without being asked. `None`: nothing is left.
+    /// Converts the planner's moves into a plan of at most [`MOVES_MAX`] moves. Omits additions, removals and
+    /// elections, which the checkers handle. `None` if no move remains.
     pub fn proposal(&self, plan: &planner::Plan) -> Option<NewPlan> {
         let moves = plan.moves.iter().filter_map(|step| {
             let shard = self.shards[step.shard as usize];
@@ -109,14 +109,14 @@ impl Outline {
         (!moves.is_empty()).then_some(NewPlan {
             cluster: self.cluster,
             base: self.base,
-            // No part needs more than it does.
+            // The bound of a truncated plan cannot exceed its own cost.
             lower_bound: plan.lower_bound.min(copies(&moves)),
             moves,
         })
     }
 }
 
-/// Moves of a plan that its [proposal](Outline::proposal) has no room for.
+/// Number of moves that a [proposal](Outline::proposal) omits because of its size limit.
 pub fn left_out(plan: &planner::Plan) -> usize {
     let is_proposed = |step: &&planner::Move| match step.change {
         Change::Replica { from, to, .. } => from.is_some() && to.is_some(),
@@ -126,7 +126,7 @@ pub fn left_out(plan: &planner::Plan) -> usize {
     moves.saturating_sub(MOVES_MAX)
 }
 
-/// How many moves copy records.
+/// Number of moves that copy data.
 pub(crate) fn copies(moves: &[Move]) -> u64 {
     let copies = moves
         .iter()
@@ -134,7 +134,7 @@ pub(crate) fn copies(moves: &[Move]) -> u64 {
     copies.count() as u64
 }
 
-/// The domain of each node as a number.
+/// Maps the failure domain of each broker to a rack index.
 pub(crate) fn racks(nodes: &[&Node], domain: Domain) -> Vec<u32> {
     let mut numbers = BTreeMap::new();
     let places = nodes.iter().map(|node| Place::of(node, domain));
@@ -145,7 +145,7 @@ pub(crate) fn racks(nodes: &[&Node], domain: Domain) -> Vec<u32> {
     number.collect()
 }
 
-/// How hard the spread of a policy is.
+/// Converts a policy's strictness for the planner.
 pub(crate) fn racks_of(policy: &Policy) -> Racks {
     match policy.strictness {
         Strictness::Strict => Racks::Strict,
@@ -153,7 +153,7 @@ pub(crate) fn racks_of(policy: &Policy) -> Racks {
     }
 }
 
-/// A node as the planner sees it at a time, when lost ones are waited for so long.
+/// Converts a broker for the planner. One that has been down for `wait` counts as lost.
 pub(crate) fn planner_node(node: &Node, rack: u32, now: Millis, wait: Millis) -> planner::Node {
     let serves = node.liveness == Liveness::Serving;
     let waited = now.saturating_sub(node.since) >= wait && node.maintenance.is_none();

@@ -1,19 +1,19 @@
-//! The model as records: one for each thing, so that a change is stored and told one thing at a time, and
-//! the whole is rebuilt from what was stored.
+//! The placement state as one record per entity. Changes are stored and published per record, and the state is rebuilt
+//! from the stored records.
 
 use crate::entity::*;
 use serde::{Deserialize, Serialize};
 
-/// Names a record. The order is that of the tables, then of the ids.
+/// The key of a record. Sorts by table, then by id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Key {
-    /// The counters. There is one.
+    /// The single counters record.
     Counters,
     /// A cluster.
     Cluster(ClusterId),
-    /// What the brokers of a scope are told.
+    /// Broker configuration.
     Config(ConfigScope),
-    /// A node.
+    /// A broker.
     Node(NodeKey),
     /// A group.
     Group(GroupId),
@@ -23,11 +23,11 @@ pub enum Key {
     Operator(OperatorId),
     /// A plan.
     Plan(PlanId),
-    /// Who evens out the load of a cluster.
+    /// The rebalancing mode of a cluster.
     Balance(ClusterId),
     /// The identity of a cluster.
     ClusterIdentity(ClusterId),
-    /// The identity of a node.
+    /// The identity of a broker.
     NodeIdentity(NodeKey),
     /// The tombstone of a group.
     DeletedGroup(ClusterId, GroupId),
@@ -40,9 +40,9 @@ pub enum Record {
     Counters(Counters),
     /// A cluster.
     Cluster(Cluster),
-    /// What the brokers of a scope are told.
+    /// Broker configuration.
     Config(ConfigScope, Config),
-    /// A node.
+    /// A broker.
     Node(ClusterId, Node),
     /// A group.
     Group(Group),
@@ -52,35 +52,35 @@ pub enum Record {
     Operator(Operator),
     /// A plan.
     Plan(Plan),
-    /// Who evens out the load of a cluster, if that was ever said.
+    /// The rebalancing mode of a cluster, if it was ever set.
     Balance(ClusterId, Balance),
     /// The identity of a cluster.
     ClusterIdentity(ClusterId, ClusterIdentity),
-    /// The identity of a node.
+    /// The identity of a broker.
     NodeIdentity(NodeKey, NodeIdentity),
     /// The tombstone of a group: evidence for brokers that its replicas may be deleted.
     DeletedGroup(ClusterId, GroupId),
 }
 
-/// What makes ids and epochs unique for ever.
+/// Monotonic counters that keep ids and epochs unique.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Counters {
-    /// Revision of the last change; at least one more with each command that changes something.
+    /// Revision of the last change; increases with each command that changes something.
     pub revision: u64,
-    /// The latest time that any change was made at.
+    /// Greatest timestamp of any change.
     pub time: Millis,
-    /// Clusters made so far.
+    /// Clusters created so far.
     pub clusters: u32,
-    /// Groups made so far.
+    /// Groups created so far.
     pub groups: u32,
-    /// Operators made so far.
+    /// Operators created so far.
     pub operators: u64,
-    /// Plans made so far.
+    /// Plans created so far.
     pub plans: u64,
 }
 
 impl Record {
-    /// What it is stored under.
+    /// The record's key.
     pub fn key(&self) -> Key {
         match self {
             Record::Counters(_) => Key::Counters,

@@ -1,55 +1,54 @@
-//! What a command is answered with. A refusal is a reply, not an error: the log goes on.
+//! Replies to commands. A rejection is a reply, not an error: the log continues.
 
 use crate::command::Cursor;
 use crate::entity::*;
 use crate::record::Key;
 use serde::{Deserialize, Serialize};
 
-/// What became of a command.
+/// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// For whoever asked.
+    /// The reply to the caller.
     pub reply: Reply,
-    /// What the command changed, created or removed, each once, in order: what to store and to tell.
-    /// Empty if nothing changed.
+    /// Keys of the created, changed and removed records, sorted and distinct, to be stored and sent to watchers.
     pub changes: Vec<Key>,
-    /// Nodes that lost a copy by it, and of which shard: they are told, too, although the shard does not name them
-    /// any more. Without those of deleted groups.
+    /// The replicas that the command removed, except those of deleted groups. Their brokers must be notified, although
+    /// the shard no longer lists them.
     pub parted: Vec<(ShardId, NodeId)>,
 }
 
-/// The answer to a command.
+/// The reply to a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// Nothing was changed, and why.
+    /// The command was rejected and changed nothing.
     Refused(Refusal),
-    /// It is as asked for.
+    /// The command succeeded.
     Done,
-    /// The cluster was made.
+    /// The cluster was created.
     Cluster(ClusterId),
     /// The broker is registered.
     Registered {
-        /// To be sent along with everything the broker asks for from now on.
+        /// The broker epoch, to be sent with every later request.
         epoch: NodeEpoch,
-        /// Whether it may serve.
+        /// Its lifecycle state.
         liveness: Liveness,
     },
     /// The broker may stop once both are zero.
     Shutdown {
-        /// Shards that it leads.
+        /// Shards that it still leads, including pending handovers.
         leaders: u32,
-        /// Shards that count it as in sync.
+        /// Shards that still have it in their ISR.
         in_sync: u32,
     },
-    /// The group was made.
+    /// The group was created.
     Group(GroupId),
-    /// A batch was worked on.
+    /// A batch was processed.
     Batch {
-        /// Shards that were changed.
+        /// Number of shards changed.
         changed: u32,
-        /// Among them those without any live candidate, which now have no leader.
+        /// Number of shards left leaderless for lack of a live candidate.
         unavailable: u32,
-        /// Where to go on; none: the end was reached.
+        /// The cursor to resume after; `None` at the end.
         next: Option<Cursor>,
     },
     /// The shard after the change.
@@ -65,151 +64,151 @@ pub enum Reply {
     Plan(PlanId),
 }
 
-/// Why a command changed nothing. Each names what stands in the way.
+/// Why a command was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    /// A value no command may have.
+    /// An argument is invalid.
     #[error("invalid: {0}")]
     Invalid(String),
     /// The name is in use.
     #[error("the name {0:?} is taken")]
     NameTaken(String),
-    /// There is no such thing (any more).
+    /// The entity does not exist.
     #[error("there is no {0}")]
     Unknown(Missing),
-    /// Another run of the broker may be alive until its lease ends.
+    /// Another incarnation of the broker may be alive until its lease expires.
     #[error("node {0} is alive in another process; its lease has to end first")]
     AlreadyAlive(NodeId),
-    /// The broker registered again since.
+    /// The broker has registered again since.
     #[error("node {node} is at epoch {current} by now")]
     StaleNodeEpoch {
         /// The broker.
         node: NodeId,
-        /// Its registration.
+        /// Its current epoch.
         current: NodeEpoch,
     },
-    /// The broker may not serve.
-    #[error("node {node} does not serve: {}", word(liveness))]
+    /// The broker is not serving.
+    #[error("node {node} does not serve: {}", variant_name(liveness))]
     NotServing {
         /// The broker.
         node: NodeId,
-        /// How it stands.
+        /// Its lifecycle state.
         liveness: Liveness,
     },
-    /// Shards still count on the last run of the broker; leaders have to be elected first.
+    /// The broker cannot serve until its failover is complete.
     #[error("{shards} shards still count on the last run of node {node}")]
     ElectionsPending {
         /// The broker.
         node: NodeId,
-        /// How many.
+        /// Number of shards that have not failed over.
         shards: u32,
     },
-    /// The asker knows a later state than this one: it reached the wrong center, or lies.
+    /// The caller presented an epoch that has not been issued: it reached the wrong center, or is faulty.
     #[error("epoch {claimed} has not been given yet, the newest is {current}")]
     EpochAhead {
-        /// What the command said.
+        /// The epoch in the command.
         claimed: u64,
-        /// What is.
+        /// The current epoch.
         current: u64,
     },
-    /// The shard has had another leader, or another set of copies, since.
+    /// The shard's leader or replica set has changed since.
     #[error("leader epoch {current} has begun")]
     StaleLeaderEpoch {
-        /// What is.
+        /// The current leader epoch.
         current: u64,
     },
     /// The shard has changed since.
     #[error("the shard is at epoch {current} by now")]
     StaleShardEpoch {
-        /// What is.
+        /// The current shard epoch.
         current: u64,
     },
     /// The settings have changed since.
     #[error("the settings are at version {current}, not {claimed}")]
     StaleConfig {
-        /// What the command said.
+        /// The version in the command.
         claimed: u64,
-        /// What is.
+        /// The current version.
         current: u64,
     },
-    /// The asker does not lead.
+    /// The caller is not the shard's leader.
     #[error("node {0} does not lead the shard")]
     NotLeader(NodeId),
-    /// A node cannot be in sync, lead, or go.
+    /// A constraint rules out the broker.
     #[error("node {node}: {obstacle}")]
     Node {
-        /// The node.
+        /// The broker.
         node: NodeId,
-        /// What speaks against it.
+        /// The constraint.
         obstacle: Obstacle,
     },
-    /// No set of nodes satisfies the policy.
+    /// Too few brokers can take a replica.
     #[error("{wanted} copies need as many nodes, {eligible} may take one")]
     TooFewNodes {
-        /// Copies of a shard.
+        /// Replicas per shard.
         wanted: u32,
-        /// Nodes that may get a copy.
+        /// Brokers that can take a replica.
         eligible: u32,
     },
     /// The policy is strict, and the racks, zones or hosts are too few or too small.
     #[error(
         "{wanted} copies cannot be spread evenly over {domains} of {}: {possible} have a place",
-        word(domain)
+        variant_name(domain)
     )]
     TooFewDomains {
-        /// Copies of a shard.
+        /// Replicas per shard.
         wanted: u32,
-        /// Copies that find a place.
+        /// Replicas that can be placed.
         possible: u32,
-        /// Racks, zones or hosts with a node that may get a copy.
+        /// Number of racks, zones or hosts.
         domains: u32,
-        /// What they are spread over.
+        /// The kind of failure domain.
         domain: Domain,
     },
-    /// The nodes' caps leave no place.
+    /// The brokers' caps leave no room for this shard.
     #[error("the caps of the nodes leave no place for a copy of shard {0}")]
     CapsReached(u32),
     /// A limit of the cluster is reached.
     #[error("limit reached: {0}")]
     Limit(String),
-    /// Another operator works on the shard.
+    /// Another operator is running on the shard.
     #[error("operator {} works on the shard", .0.0)]
     Busy(OperatorId),
     /// The operator or plan has ended.
     #[error("it has ended already")]
     Ended,
-    /// Its next step is not possible yet.
+    /// The next step is not possible yet.
     #[error("waiting: {0}")]
     Waiting(String),
-    /// Another node of the cluster is under maintenance.
+    /// Another broker of the cluster is under maintenance.
     #[error("node {0} is under maintenance")]
     MaintenanceTaken(NodeId),
-    /// The node has replicas, or is still wanted.
+    /// The broker has replicas or a pending handover.
     #[error("node {node} has {replicas} replicas: drain it first")]
     NotEmpty {
-        /// The node.
+        /// The broker.
         node: NodeId,
-        /// How many.
+        /// Its replica count.
         replicas: u32,
     },
-    /// Too few complete copies would be left.
+    /// Too few in-sync replicas would remain.
     #[error("{left} copies in sync would be left, {needed} are needed")]
     TooFewInSync {
-        /// How many.
+        /// In-sync replicas that would remain.
         left: u32,
         /// See [`Policy::min_isr`].
         needed: u32,
     },
-    /// The shard has a leader, or can have one that has every record.
+    /// No unclean election is needed: the shard has a leader or an eligible replica.
     #[error("no record has to be given up")]
     NotLost,
-    /// The policy forbids it, or wants an administrator to agree.
-    #[error("the policy for incomplete copies is {}", word(.0))]
+    /// The policy forbids an unclean election, or requires approval.
+    #[error("the policy for incomplete copies is {}", variant_name(.0))]
     UncleanForbidden(Unclean),
-    /// A copy that may know more has not answered.
+    /// A replica of the last known ISR has not reported its log.
     #[error("node {0} was in sync last and has not answered")]
     ReportMissing(NodeId),
-    /// The cluster is not as the plan saw it.
+    /// The cluster's layout has changed since the plan was computed.
     #[error("the plan was made on revision {base}, the cluster is at {layout}")]
     StalePlan {
         /// See [`Plan::base`].
@@ -217,13 +216,13 @@ pub enum Refusal {
         /// See [`Cluster::layout`].
         layout: u64,
     },
-    /// Somebody else has changed the policy since.
+    /// The group has changed since it was read.
     #[error("the policy of the group has changed since")]
     StalePolicy,
-    /// The center would undo it.
+    /// Automatic rebalancing would undo the command.
     #[error("the center balances the cluster by itself: make its balance manual first")]
     Automatic,
-    /// The broker registered to look alone.
+    /// The broker is an observer and cannot serve.
     #[error("node {0} is hidden: it may look and watch, and owns nothing")]
     Hidden(NodeId),
     /// The broker's data belongs to another cluster or broker.
@@ -232,13 +231,13 @@ pub enum Refusal {
          on purpose (docs/operations.md, Broker identity)"
     )]
     IdentityMismatch(String),
-    /// The cluster is still in use; the text says what it has.
+    /// The cluster is still in use; the text lists its contents.
     #[error("the cluster is not empty: it has {0}")]
     ClusterNotEmpty(String),
 }
 
-/// A variant without fields, as the HTTP API and the CLI spell it.
-fn word(variant: &impl std::fmt::Debug) -> String {
+/// Formats a unit variant as the REST API and the CLI spell it.
+fn variant_name(variant: &impl std::fmt::Debug) -> String {
     format!("{variant:?}").to_lowercase()
 }
 
@@ -248,7 +247,7 @@ pub enum Missing {
     /// A cluster.
     #[error("cluster {}", .0.0)]
     Cluster(ClusterId),
-    /// A node.
+    /// A broker.
     #[error("node {0}")]
     Node(NodeId),
     /// A group.
@@ -265,22 +264,22 @@ pub enum Missing {
     Plan(PlanId),
 }
 
-/// What speaks against a node.
+/// A constraint that rules out a broker as a leader, ISR member or replica target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Obstacle {
-    /// Not known, or forgotten.
+    /// Not registered.
     #[error("unknown")]
     Unknown,
     /// Registered, fenced or removed.
     #[error("does not serve")]
     NotServing,
-    /// Its registration is not the one named.
+    /// The given broker epoch is not current.
     #[error("registered again since")]
     StaleEpoch,
     /// About to shut down.
     #[error("is shutting down")]
     Stopping,
-    /// Being emptied.
+    /// Being drained.
     #[error("is being drained")]
     Draining,
     /// Gets no new replicas.
@@ -289,34 +288,34 @@ pub enum Obstacle {
     /// Under maintenance.
     #[error("is under maintenance")]
     Maintenance,
-    /// Has a copy already.
+    /// Already has a replica.
     #[error("has a copy")]
     HasCopy,
-    /// Has no copy that counts.
+    /// Has no replica, or only a learner.
     #[error("has no copy that counts")]
     NoCopy,
     /// Is not in sync.
     #[error("is not in sync")]
     NotInSync,
-    /// Leads, and would not be in its own in-sync set.
+    /// Is the leader, and is missing from its own ISR proposal.
     #[error("leads and must be in sync")]
     Leads,
-    /// Leads already.
+    /// Is already the leader.
     #[error("leads already")]
     LeadsAlready,
-    /// Its limit of replicas is reached.
+    /// Has reached its replica cap.
     #[error("carries as many replicas as it may")]
     ReplicaCap,
-    /// Its limit of leaderships is reached.
+    /// Has reached its leader cap.
     #[error("leads as many shards as it may")]
     LeaderCap,
-    /// Its rack, zone or host has its share of the copies.
+    /// Its rack, zone or host already has its share of the replicas.
     #[error("its rack, zone or host has enough copies")]
     Domain,
-    /// The leader is still recovering, and has to stay alone in the in-sync set until it is done.
+    /// The leader is recovering from an unclean election, and stays the only ISR member until it is done.
     #[error("has to wait until the leader has recovered")]
     Recovering,
-    /// Registered to look alone.
+    /// Registered as an observer.
     #[error("is hidden")]
     Hidden,
 }

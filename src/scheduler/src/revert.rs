@@ -1,4 +1,4 @@
-//! The way back from a plan: what it has moved, moved back, as a plan of its own.
+//! Builds the plan that undoes a finished plan.
 
 use crate::command::{MOVES_MAX, NewPlan};
 use crate::entity::*;
@@ -8,12 +8,11 @@ use crate::state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl State {
-    /// A plan that brings back the copies and leaders that an ended plan has moved, the last first. What was moved
-    /// again since stays where it is.
+    /// Returns a plan that undoes the moves of a finished plan in reverse order. Skips replicas and leaders that have
+    /// moved again since.
     ///
     /// # Errors
-    /// When the plan is unknown, has not ended, or has left nothing to bring back; and when the center would balance
-    /// the cluster again.
+    /// When the plan is unknown, unfinished or has nothing to undo, or when automatic rebalancing is on.
     pub fn revert(&self, id: PlanId) -> Result<NewPlan, Refusal> {
         let plan = self.plan(id).ok_or(Refusal::Unknown(Missing::Plan(id)))?;
         if plan.is_under_way() || plan.state == PlanState::Proposed {

@@ -1,4 +1,4 @@
-//! What would happen to a cluster if: brokers fail, racks fail, brokers are added. Nothing is changed.
+//! What-if simulation of broker failures, rack failures and added brokers. Changes nothing.
 
 use crate::entity::*;
 use crate::planner::{Event, Forecast, Node, forecast};
@@ -6,16 +6,16 @@ use crate::proposal::Outline;
 use crate::reply::{Missing, Refusal};
 use crate::state::State;
 
-/// Something that might happen to a cluster.
+/// A hypothetical event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WhatIf {
-    /// A broker is lost for good.
+    /// A broker is lost permanently.
     LoseNode(NodeId),
-    /// All brokers with this label are lost for good: those of a rack, if the outline was drawn for racks.
+    /// All brokers with this domain label are lost permanently.
     LoseDomain(String),
-    /// A broker is added. In the answer, added ones follow those that the cluster has, in this order.
+    /// A broker is added. In the result, added brokers follow the existing ones in event order.
     AddNode {
-        /// Its rack, or what the outline was drawn for; empty: it stands for itself.
+        /// Its domain label; empty makes it a domain of its own.
         label: String,
         /// See [`Weight`](crate::entity::Node::weight).
         weight: u32,
@@ -23,11 +23,11 @@ pub enum WhatIf {
 }
 
 impl State {
-    /// What the scheduler would do about events, and how the cluster would stand afterwards. Takes seconds
-    /// for a million shards; [`Outline::simulate`] is the part that does not need the state.
+    /// Predicts the scheduler's response to `events` and the resulting loads. Takes seconds for a million shards;
+    /// [`Outline::simulate`] does the slow part without the state.
     ///
     /// # Errors
-    /// When the cluster or something that an event names does not exist.
+    /// When the cluster, or a broker or label in an event, does not exist.
     pub fn simulate(
         &self,
         cluster: ClusterId,
@@ -43,10 +43,10 @@ impl State {
 }
 
 impl Outline {
-    /// What the scheduler would do about events, and how the cluster would stand afterwards.
+    /// Predicts the scheduler's response to `events` and the resulting loads.
     ///
     /// # Errors
-    /// When an event names what does not exist, or a weight that makes no sense.
+    /// When an event names an unknown broker or label, or has an invalid weight.
     pub fn simulate(&self, events: &[WhatIf]) -> Result<Forecast, Refusal> {
         let mut domains = self.domains.clone();
         let numbers = self.problem.nodes.iter().map(|node| node.rack + 1);

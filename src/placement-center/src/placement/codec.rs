@@ -1,5 +1,5 @@
-//! How commands, their replies, and the records of the model become bytes. Commands live in the log and records
-//! in the state: a test holds the bytes of each, so that moving a variant or a field cannot go unnoticed.
+//! Encoding of placement commands, replies and records. Commands are stored in the log and records in the state store;
+//! golden tests pin their bytes, so reordering a variant or field fails a test.
 
 use super::{PLACEMENT, Placed};
 use crate::versioned::{DecodeError, decode, encode, encode_in};
@@ -11,9 +11,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use storage::Error;
 
-/// First byte of a page of shards. A record has its version there, so a program that knows no pages refuses one.
+/// First byte of a page of shards. A record has its version there, so a binary without page support rejects a page.
 const PAGE: u8 = 2;
-/// What a shard with three copies takes in a page, generously.
+/// Generous estimate of the encoded size of a shard with three replicas.
 const SHARD_BYTES: usize = 40;
 
 /// Encodes a command for the log.
@@ -25,23 +25,23 @@ pub(super) fn decode_command(bytes: &[u8]) -> Result<Command, DecodeError> {
     decode(bytes)
 }
 
-/// Encodes what became of a command, for the member that forwarded it.
+/// Encodes the result of a command for the member that forwarded it.
 pub fn encode_placed(placed: &Placed) -> Bytes {
     encode(&(&placed.reply, placed.revision)).into()
 }
 
-/// Decodes what became of a forwarded command; `None` if the bytes are not understood.
+/// Decodes the result of a forwarded command; `None` if the bytes are malformed.
 pub fn decode_placed(bytes: &[u8]) -> Option<Placed> {
     let (reply, revision) = decode(bytes).ok()?;
     Some(Placed { reply, revision })
 }
 
-/// Encodes what members of the center tell each other about brokers. Never stored.
+/// Encodes a message about brokers that is sent between members. Never stored.
 pub fn encode_told<T: Serialize>(told: &T) -> Bytes {
     encode(told).into()
 }
 
-/// Decodes what another member told; `None` if the bytes are not understood.
+/// Decodes a message from another member; `None` if the bytes are malformed.
 pub fn decode_told<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     decode(bytes).ok()
 }
@@ -54,7 +54,7 @@ pub(super) fn decode_record(bytes: &[u8]) -> Result<Record, Error> {
     decode(bytes).map_err(|error| Error::Corrupt(format!("{error}, in {}", PLACEMENT.0)))
 }
 
-/// Encodes shards that follow one another. Each has its length before it, because its last fields may be left out.
+/// Encodes consecutive shards. Each is length-prefixed, because its trailing fields are optional.
 pub(super) fn encode_page(first: ShardId, shards: &[Shard]) -> Vec<u8> {
     let mut page = Vec::with_capacity(SHARD_BYTES * shards.len());
     page.push(PAGE);
@@ -69,9 +69,9 @@ pub(super) fn encode_page(first: ShardId, shards: &[Shard]) -> Vec<u8> {
     page
 }
 
-/// The records of a row: one, or the shards of a page.
+/// Decodes a row: a single record, or the shards of a page.
 pub(super) fn decode_row(bytes: &[u8]) -> Result<Vec<Record>, Error> {
-    let damaged = || Error::Corrupt(format!("a page of shards is damaged, in {}", PLACEMENT.0));
+    let damaged = || Error::Corrupt(format!("a page of shards is corrupt, in {}", PLACEMENT.0));
     match bytes {
         [PAGE, page @ ..] => decode_page(page).ok_or_else(damaged),
         _ => Ok(vec![decode_record(bytes)?]),
@@ -91,14 +91,14 @@ fn decode_page(mut page: &[u8]) -> Option<Vec<Record>> {
     (!records.is_empty()).then_some(records)
 }
 
-/// Where a page is stored: right behind its first shard.
+/// Storage key of a page. Sorts directly after the key of its first shard.
 pub(super) fn encode_page_key(first: ShardId) -> Vec<u8> {
     let mut bytes = encode_key(Key::Shard(first));
     bytes.push(PAGE);
     bytes
 }
 
-/// Where a record is stored. The bytes sort as the keys do.
+/// Storage key of a record. Preserves the order of [`Key`].
 pub(super) fn encode_key(key: Key) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(10);
     let mut table = |number: u8, ids: &[u32]| {

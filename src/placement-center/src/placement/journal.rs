@@ -1,8 +1,8 @@
-//! What happened to brokers and shards lately, in words, for people who look on. One entry for each command that
-//! changed something worth a word; programs that need every change have the watch.
+//! Human-readable log of recent broker and shard events: one entry per command that made a notable change. Clients that
+//! need every change use the watch instead.
 //!
-//! Entries are made of the log alone, so every member has the same ones under the same numbers, as far back as it has
-//! run.
+//! Entries derive from the Raft log alone, so all members have the same entries at the same revisions, back to the time
+//! each member started.
 
 mod words;
 
@@ -10,46 +10,46 @@ pub(super) use words::Draft;
 
 use std::collections::VecDeque;
 
-/// Entries that are kept; each takes some 200 bytes. Enough for a busy hour, or for the moves of a drained broker.
+/// Entries retained, about 200 bytes each. Enough for a busy hour, or for the moves of one broker drain.
 const ENTRIES_MAX: usize = 5_000;
 
-/// Something that happened.
+/// One event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Revision of the model that it made.
+    /// Placement revision that the command produced.
     pub revision: u64,
-    /// When, by the clock of the log.
+    /// Log time of the command.
     pub time_ms: u64,
     /// `kind:name` of the cluster.
     pub cluster: String,
-    /// One word of what kind it is.
+    /// Event type, as one word.
     pub kind: &'static str,
-    /// A sentence.
+    /// Description of the event.
     pub text: String,
 }
 
-/// What follows a revision.
+/// The entries after a given revision.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Page {
-    /// The oldest first.
+    /// Oldest first.
     pub entries: Vec<Entry>,
-    /// Whether something between is forgotten, or the revision is not of this center.
+    /// Whether entries were dropped since the requested revision, or that revision is unknown to this center.
     pub is_torn: bool,
-    /// What the entries bring a reader to.
+    /// Revision to resume from.
     pub revision: u64,
 }
 
-/// The newest entries.
+/// Bounded buffer of the newest entries.
 #[derive(Debug)]
 pub(super) struct Journal {
     entries: VecDeque<Entry>,
-    /// Every entry above this revision is known.
+    /// All entries above this revision are retained.
     floor: u64,
     count_max: usize,
 }
 
 impl Journal {
-    /// Knows of nothing up to the revision of a model.
+    /// Creates an empty journal that starts after `revision`.
     pub(super) fn new(revision: u64) -> Journal {
         Journal::with_room(revision, ENTRIES_MAX)
     }
@@ -71,7 +71,7 @@ impl Journal {
         }
     }
 
-    /// At most `wanted` entries behind a revision. 0 stands for the oldest that is known.
+    /// Returns at most `wanted` entries after `revision`. 0 starts at the oldest retained entry.
     pub(super) fn after(&self, revision: u64, newest: u64, wanted: usize) -> Page {
         let is_known = (self.floor..=newest).contains(&revision);
         let after = if is_known { revision } else { self.floor };
@@ -108,12 +108,12 @@ mod tests {
     }
 
     #[test]
-    fn who_resumes_gets_what_it_missed_or_is_told_that_some_is_forgotten() {
+    fn resume_returns_missed_entries_or_reports_gap() {
         let mut journal = Journal::with_room(10, 3);
         for revision in [12, 13, 15, 18] {
             journal.add(entry(revision));
         }
-        // The first was forgotten for the last.
+        // The fourth entry evicted the first.
         let cases: [(u64, usize, &[u64], bool); 7] = [
             (12, 9, &[13, 15, 18], false),
             (14, 9, &[15, 18], false),

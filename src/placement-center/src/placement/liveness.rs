@@ -1,8 +1,16 @@
-//! Which brokers are alive, as the leader of the center sees it: heartbeats in memory, on a clock that only goes
-//! forward. Pure: time comes in as milliseconds of whoever calls. What it concludes becomes true by the log alone.
+//! Broker failure detection. Runs in memory on the Raft leader and does no I/O: callers pass in monotonic time in
+//! milliseconds. Its conclusions take effect only once they are committed to the log.
 //!
-//! A broker reckons its lease from the moment it sent a heartbeat, the center from the moment the heartbeat
-//! arrived, and the center adds what clocks may be wrong. So a broker has stopped leading before another begins.
+//! From a heartbeat to a failover:
+//!
+//! 1. [`Sessions::hear`] records a heartbeat and renews the broker's lease.
+//! 2. The placement controller calls [`Sessions::judge`] on every pass. A broker that has missed heartbeats for half a
+//!    lease is probed; one whose lease has expired is reported for fencing.
+//! 3. [`scheduler::checkers()`] turns the report into `FenceNode`, and on later passes into `ElectBatch` and
+//!    `ShrinkBatch` commands, which elect new leaders and shrink the ISRs when they are applied.
+//!
+//! A broker counts its lease from the moment it sent a heartbeat. The center counts from the moment the heartbeat
+//! arrived and adds the clock drift allowance, so the old leader has stopped before a new one starts.
 
 mod census;
 mod expiry;
@@ -17,100 +25,101 @@ use scheduler::{Session, State};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// When this member listens, it says so more often than this, in milliseconds.
+/// A gap between calls of [`Sessions::listens`] longer than this, in milliseconds, means that this member stalled.
 pub const STALL_MS: u64 = 300;
 
-/// How patient the center is.
+/// Timeouts and limits of failure detection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Patience {
-    /// What a heartbeat is good for.
+    /// Duration of the lease that a heartbeat grants.
     pub lease_ms: u64,
-    /// What the clock of a broker and that of the center may differ by in that time.
+    /// Allowance for clock drift between a broker and the center during one lease.
     pub drift_ms: u64,
-    /// What a broker gets beyond its lease, once, if it still accepts connections. 0: nobody tries.
+    /// One-time grace period after the lease for a broker that still accepts connections. 0 disables probing.
     pub probe_ms: u64,
-    /// Share of a cluster, in percent and rounded up, that may be fenced within `window_ms`.
+    /// Percentage of a cluster's brokers, rounded up, that may be fenced within `window_ms`.
     pub fence_percent: u64,
     /// See `fence_percent`.
     pub window_ms: u64,
 }
 
-/// What a broker says.
+/// A broker's heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pulse {
-    /// Who says it.
+    /// The sender.
     pub session: Session,
-    /// Newest revision of the model that it has acted on.
+    /// Newest placement revision that the broker has applied.
     pub applied_revision: u64,
-    /// Version of the configuration that it has put into force.
+    /// Configuration version that the broker has applied.
     pub config_version: u64,
-    /// Of no meaning here.
+    /// Reported to administrators; not used for failure detection.
     pub load: Load,
 }
 
-/// How busy a broker is, by its own account.
+/// Resource usage as reported by the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct Load {
-    /// Of all processors together, in percent.
+    /// CPU usage across all cores, in percent.
     pub cpu_percent: u32,
-    /// Bytes in use where it keeps its logs.
+    /// Bytes used on the disk that holds its logs.
     pub disk_used_bytes: u64,
-    /// Bytes that there are.
+    /// Capacity of that disk, in bytes.
     pub disk_total_bytes: u64,
-    /// Bytes that arrive in a second.
+    /// Inbound bytes per second.
     pub bytes_in_per_second: u64,
-    /// Bytes that leave in a second.
+    /// Outbound bytes per second.
     pub bytes_out_per_second: u64,
 }
 
-/// What a broker is told.
+/// The response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Beat {
-    /// How long after it sent the heartbeat the broker may lead. 0: it may not.
+    /// How long the broker may lead, counted from when it sent the heartbeat. 0: it must not lead.
     pub lease_ms: u64,
-    /// How it stands.
+    /// The broker's state.
     pub state: NodeState,
-    /// Shards that it leads.
+    /// Number of shards that it leads.
     pub leaders: u32,
     /// Newest version of its configuration.
     pub config_version: u64,
 }
 
-/// What the leader of the center knows of a broker beyond the model.
+/// A broker's last heartbeat. Known only to the Raft leader; not replicated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Contact {
-    /// Since its last heartbeat, in milliseconds.
+    /// Time since that heartbeat, in milliseconds.
     pub silent_ms: u64,
-    /// What that said.
+    /// The heartbeat.
     pub pulse: Pulse,
 }
 
-/// What follows from the silence of some and the words of others.
+/// Result of one liveness check: brokers to fence, probe or return to service.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Verdict {
-    /// To be fenced. Each is named again until the model says so.
+    /// Brokers to fence. Each is reported again until the placement state shows it as fenced.
     pub lapsed: Vec<Session>,
-    /// Not serving, heard of lately, and aware of their registration, or of all that they lost when they were fenced.
+    /// Brokers ready to serve: they send heartbeats and have applied their registration or, if fenced, every change
+    /// that took a leadership or ISR membership from them.
     pub caught_up: Vec<Session>,
-    /// Silent for half a lease: see whether they accept connections.
+    /// Brokers to probe for connectivity, because they have sent no heartbeat for half a lease.
     pub suspects: Vec<Session>,
-    /// Clusters in which brokers are silent that may not be fenced yet, and how many.
+    /// Per cluster, the number of brokers that are due for fencing but held back by `fence_percent`.
     pub frozen: BTreeMap<ClusterId, usize>,
-    /// Relieved leaders that have ceased to lead what was taken from them up to a revision.
+    /// Deposed leaders, each with the revision up to which it is known to have stepped down.
     pub ceased: Vec<(Session, u64)>,
-    /// For how long brokers have not been serving that may come back, in milliseconds.
+    /// How long each registered or fenced broker has been out of service, in milliseconds.
     pub away: BTreeMap<NodeKey, u64>,
 }
 
-/// The sessions of all brokers.
+/// Heartbeat sessions of all brokers.
 #[derive(Debug)]
 pub struct Sessions {
     patience: Patience,
-    /// Term in which this member leads the center and judges; none while it does not.
+    /// Raft term in which this member leads; `None` while it does not.
     term: Option<u64>,
-    /// Revision of the model that the brokers are known as of.
+    /// Placement revision of the last snapshot passed to `learn`.
     known: u64,
-    /// When this member said last that it listens; none if it does not say so.
+    /// Time of the last call of `listens`; `None` if stall detection is not in use.
     listened: Option<u64>,
     brokers: BTreeMap<NodeKey, Broker>,
     handovers: Handovers,
@@ -119,27 +128,27 @@ pub struct Sessions {
 #[derive(Clone, Copy, Debug)]
 struct Broker {
     facts: Facts,
-    /// Revision of the model in which they were found first.
+    /// Placement revision at which the current `facts` were first observed.
     found_in: u64,
-    /// When its liveness was seen to change.
+    /// When the current liveness was first observed.
     turned: u64,
-    /// For how long it had been so by then. No more than that is taken from the time in the log, which runs slower for
-    /// as long as it is ahead of the clock.
+    /// How long the broker had already been in that state by then. Only this offset comes from log time, which runs
+    /// slow while it is ahead of the clock.
     before: u64,
-    /// When it was heard, or was granted a session unheard.
+    /// Time of the last heartbeat that renewed the session, or of the session's start.
     heard: u64,
-    /// What it said, since this member leads.
+    /// Last heartbeat received in this term.
     pulse: Option<Pulse>,
-    /// When the last lease that it may have got has ended.
+    /// When the last lease that the broker may hold expires, including drift.
     leased_until: u64,
-    /// The same of all runs before this one.
+    /// The same for all earlier incarnations of the broker.
     earlier_until: u64,
     probe: Probe,
-    /// Its end is under way: no heartbeat renews its lease until the model says that it was fenced.
+    /// Reported for fencing: heartbeats no longer renew the lease, so a late one cannot race with the fence.
     condemned: bool,
-    /// A new process has tried to register since this one was last heard.
+    /// A new process has tried to register since the last heartbeat.
     restarted: bool,
-    /// It is due to be fenced, and `fence_percent` forbids that.
+    /// Due for fencing, but held back by `fence_percent`.
     frozen: bool,
 }
 
@@ -147,12 +156,12 @@ struct Broker {
 enum Probe {
     Unasked,
     Asked,
-    /// It accepts connections, or does not.
+    /// Whether the broker accepted a connection.
     Told(bool),
 }
 
 impl Sessions {
-    /// Of a member that does not lead yet.
+    /// Creates an empty tracker for a member that is not the leader yet.
     pub fn new(patience: Patience) -> Sessions {
         Sessions {
             patience,
@@ -164,8 +173,8 @@ impl Sessions {
         }
     }
 
-    /// This member listens, as it has since the last call. If that is long ago, the process was stopped or starved:
-    /// nobody could be heard meanwhile, and the time counts as silence for nobody.
+    /// Stall detector; call it more often than every [`STALL_MS`]. A longer gap means that this process was paused or
+    /// starved and could not receive heartbeats, so the gap does not count against any broker.
     pub fn listens(&mut self, now: u64) {
         let stalled = now.saturating_sub(self.listened.replace(now).unwrap_or(now));
         if stalled > STALL_MS {
@@ -175,18 +184,18 @@ impl Sessions {
         }
     }
 
-    /// The term in which this member judges.
+    /// The Raft term in which this member tracks sessions; `None` if it is not the leader.
     pub fn term(&self) -> Option<u64> {
         self.term
     }
 
-    /// Whether no broker is known.
+    /// Whether no broker is tracked.
     pub fn is_empty(&self) -> bool {
         self.brokers.is_empty()
     }
 
-    /// This member leads the center from now on: everybody gets a full session before it is judged. `stamp` is the time
-    /// that a command would bear.
+    /// Starts tracking when this member becomes the Raft leader. Every broker gets a full lease, because the previous
+    /// leader may have just renewed it. `stamp` is the current log time.
     pub fn promote(&mut self, term: u64, state: &State, now: u64, stamp: Millis) {
         self.term = Some(term);
         self.known = 0;
@@ -198,18 +207,18 @@ impl Sessions {
         }
     }
 
-    /// It leads no more.
+    /// Stops tracking when this member loses leadership.
     pub fn demote(&mut self) {
         self.term = None;
         self.brokers.clear();
     }
 
-    /// Whether nothing has changed in the model since it was looked at last.
+    /// Whether the placement state is unchanged since the last snapshot.
     pub fn is_current(&self, state: &State) -> bool {
         self.known == state.revision() && self.known > 0
     }
 
-    /// Takes note of what the model says. Whoever is new, or registered anew, gets a full session.
+    /// Updates the sessions from a snapshot of the placement state. New and re-registered brokers get a full lease.
     pub fn learn(&mut self, census: Census, now: u64) {
         if census.revision < self.known {
             return;
@@ -235,8 +244,8 @@ impl Sessions {
         self.brokers = brokers.collect();
     }
 
-    /// Takes note of what the model says of one broker, which may have registered a moment ago. When thousands start
-    /// together, a census for each would keep all others waiting. No older census may be learned afterwards.
+    /// Updates the session of one broker, which may have just registered. When thousands start together, a full
+    /// snapshot for each would block all heartbeats. An older snapshot must not be applied afterwards.
     pub fn meet(&mut self, state: &State, key: NodeKey, now: u64) {
         let Some(node) = state.node(key) else { return };
         let (facts, revision) = (Facts::of(state, key, node), state.revision());
@@ -247,7 +256,8 @@ impl Sessions {
         self.brokers.insert(key, broker);
     }
 
-    /// A broker was heard. `None`: it is not known by this epoch, or was removed; the model may know more.
+    /// Records a heartbeat and renews the lease. Returns `None` if the broker is removed or not tracked under this
+    /// epoch; the placement state may be newer than the sessions.
     pub fn hear(&mut self, pulse: Pulse, now: u64) -> Option<Beat> {
         let renews = self.handovers.allow(&pulse, now, &self.patience);
         let broker = self.brokers.get_mut(&pulse.session.node)?;
@@ -285,7 +295,7 @@ impl Sessions {
         })
     }
 
-    /// Whether a suspect accepts connections.
+    /// Records whether a probed broker accepted a connection.
     pub fn probed(&mut self, session: Session, accepts: bool) {
         if let Some(broker) = self.brokers.get_mut(&session.node)
             && broker.facts.epoch == session.epoch
@@ -295,14 +305,14 @@ impl Sessions {
         }
     }
 
-    /// What is to be done now, by the model as it was learned last.
+    /// Checks every session against its timeout, based on the last snapshot.
     pub fn judge(&mut self, now: u64) -> Verdict {
         let mut verdict = Verdict {
             ceased: self.ceased(now),
             ..Verdict::default()
         };
         let mut allowance = self.allowance(now);
-        // Right after a stall, before what came meanwhile was heard.
+        // After a stall, heartbeats may still be queued, so nothing times out yet.
         let is_deaf = self
             .listened
             .is_some_and(|listened| now.saturating_sub(listened) > STALL_MS);
@@ -341,8 +351,8 @@ impl Sessions {
             if silent < broker.patience(&self.patience) {
                 continue;
             }
-            // A broker that leads nothing yet, or gave everything away, leaves nobody without a leader.
-            // A new process that reaches the center shows that the center's network is not at fault.
+            // The fence limit guards against a fault in the center's own network. It does not apply to a broker that is
+            // not serving yet or is shutting down, nor when a new process of the broker has reached the center.
             if broker.facts.counts() && !broker.restarted {
                 let left = allowance.entry(key.cluster).or_default();
                 broker.frozen = *left == 0;
@@ -358,7 +368,7 @@ impl Sessions {
         verdict
     }
 
-    /// The brokers of a cluster that were heard since this member leads.
+    /// The last heartbeat of each broker of a cluster that has sent one in this term.
     pub fn contacts(&self, cluster: ClusterId, now: u64) -> Vec<Contact> {
         let brokers = self
             .brokers
@@ -373,7 +383,7 @@ impl Sessions {
         heard.collect()
     }
 
-    /// How many more brokers of each cluster may be fenced now.
+    /// How many more brokers of each cluster `fence_percent` allows to be fenced now.
     fn allowance(&self, now: u64) -> BTreeMap<ClusterId, usize> {
         let mut counts: BTreeMap<ClusterId, (u64, u64)> = BTreeMap::new();
         for (key, broker) in &self.brokers {
@@ -395,13 +405,13 @@ impl Sessions {
 }
 
 impl Broker {
-    /// The same broker, or another run of it, once the model says something else.
+    /// Returns the session updated to new `facts`. A new epoch starts a new session.
     fn after(self, facts: Facts, revision: u64, now: u64, patience: &Patience) -> Broker {
         if self.facts == facts {
             return self;
         }
         if self.facts.epoch != facts.epoch {
-            // The run before may go on until its lease has ended.
+            // The previous incarnation may keep leading until its lease expires.
             return Broker {
                 earlier_until: self.earlier_until.max(self.leased_until),
                 ..Broker::new(facts, revision, now, patience)
@@ -418,7 +428,7 @@ impl Broker {
         }
     }
 
-    /// Who led the center before may have heard it, and another run of it, a moment ago.
+    /// Assumes a full lease: the previous Raft leader may have just granted one to this or an earlier incarnation.
     fn new(facts: Facts, revision: u64, now: u64, patience: &Patience) -> Broker {
         let leased_until = now + patience.lease_ms + patience.drift_ms;
         Broker {
@@ -437,8 +447,8 @@ impl Broker {
         }
     }
 
-    /// Has it acted on what it has to know before it serves? A new run believes nothing, and needs its registration.
-    /// One that was fenced may still believe to lead, until it has seen the last of what was taken from it.
+    /// Whether the broker has applied enough to serve. A new incarnation needs only its own registration. A fenced
+    /// broker may still think that it leads, so it must apply the last change that affected it.
     fn has_caught_up(&self) -> bool {
         let wanted = match self.facts.liveness {
             Liveness::Fenced => self.found_in,
@@ -448,17 +458,17 @@ impl Broker {
             .is_some_and(|pulse| pulse.applied_revision >= wanted)
     }
 
-    /// For how long it has been serving, fenced, or whatever it is.
+    /// How long the broker has been in its current liveness state.
     fn stood_for(&self, now: u64) -> u64 {
         let since = now.saturating_sub(self.turned);
         self.before.saturating_add(since)
     }
 
-    /// How long it may be silent.
+    /// How long the broker may miss heartbeats before it is fenced.
     fn patience(&self, patience: &Patience) -> u64 {
         let lease = patience.lease_ms + patience.drift_ms;
         match self.probe {
-            // It is the new process that accepts connections.
+            // A probe would reach the new process, so it proves nothing about the old one.
             _ if self.restarted => lease,
             Probe::Told(true) | Probe::Asked => lease + patience.probe_ms,
             Probe::Told(false) | Probe::Unasked => lease,

@@ -1,26 +1,26 @@
-//! How far the copies of shards without leader go, as their brokers say: heard by the leader of the center, in memory.
-//! Brokers say it again for as long as it is so; a new leader of the center hears it from them.
+//! Log ends that brokers report for leaderless shards, held in memory on the Raft leader as input for unclean
+//! elections. Brokers repeat their reports while a shard is leaderless, so a new Raft leader receives them again.
 //!
-//! A log does not grow while nobody leads, so what was said holds until the leader epoch changes.
+//! A log does not grow without a leader, so a report stays valid until the leader epoch changes.
 
 use scheduler::entity::ShardId;
 use scheduler::{LogReport, Recovery, Session, State};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Least time between two looks through all that was heard, in milliseconds.
+/// Minimum time between two scans of the reports, in milliseconds.
 const LOOK_INTERVAL_MS: u64 = 1_000;
-/// Shards to decide of in one look: each takes a command, and others wait meanwhile.
+/// Most recoveries per scan: each takes a command and delays other commands.
 const DECISIONS_MAX: usize = 256;
 /// How long a shard waits after a restore for brokers that received its replicas after the backup.
 const CLAIM_WAIT_MS: u64 = 5_000;
 
-/// How far the copy of a broker goes.
+/// The end of a replica's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogEnd {
     /// The shard.
     pub shard: ShardId,
-    /// In which it has no leader.
+    /// Leader epoch in which the shard is leaderless.
     pub leader_epoch: u64,
     /// Leader epoch of the last record.
     pub last_epoch: u64,
@@ -28,7 +28,7 @@ pub struct LogEnd {
     pub end: u64,
 }
 
-/// What was heard of each shard.
+/// The reports received, by shard.
 #[derive(Debug, Default)]
 pub struct LogEnds {
     shards: BTreeMap<ShardId, Heard>,
@@ -37,22 +37,22 @@ pub struct LogEnds {
 
 #[derive(Debug, Default)]
 struct Heard {
-    /// When the first copy said something.
+    /// When the first report arrived.
     since: u64,
     leader_epoch: u64,
     reports: Vec<LogReport>,
 }
 
 impl LogEnds {
-    /// Takes note of what a broker says. What is not true of the model, or not any more, is left out: there is never
-    /// more than one report for each copy of a shard without leader.
+    /// Records a broker's reports, ignoring those that do not match the placement state. At most one report is kept per
+    /// replica of a leaderless shard.
     pub fn hear(&mut self, state: &State, session: Session, logs: &[LogEnd], now: u64) {
         let Session { node, epoch } = session;
         if state.node(node).is_none_or(|known| known.epoch != epoch) {
             return;
         }
         for log in logs {
-            if !is_lost(state, log.shard, log.leader_epoch) || !has_copy(state, session, log.shard)
+            if !is_leaderless_in_epoch(state, log.shard, log.leader_epoch) || !has_replica(state, session, log.shard)
             {
                 continue;
             }
@@ -74,22 +74,22 @@ impl LogEnds {
         }
     }
 
-    /// What the copies of a shard say that could lead, while it has no leader.
+    /// The reports of a leaderless shard's replicas that could lead now.
     pub fn of(&self, state: &State, shard: ShardId) -> Vec<LogReport> {
         let heard = self.shards.get(&shard);
-        let heard = heard.filter(|heard| is_lost(state, shard, heard.leader_epoch));
+        let heard = heard.filter(|heard| is_leaderless_in_epoch(state, shard, heard.leader_epoch));
         heard.map_or(Vec::new(), |heard| state.that_count(shard, &heard.reports))
     }
 
-    /// Shards that go on with an incomplete copy now, because the policy of their group allows it: all copies that live
-    /// or had everything last have answered, or `wait` milliseconds have gone by since the first did.
+    /// Returns the unclean elections that are due and allowed by group policy: every live or last in-sync replica has
+    /// reported, or `wait` milliseconds have passed since the first report.
     pub fn decide(&mut self, state: &State, now: u64, wait: u64) -> Vec<Recovery> {
         if self.shards.is_empty() || now < self.looked + LOOK_INTERVAL_MS {
             return Vec::new();
         }
         self.looked = now;
         self.shards
-            .retain(|shard, heard| is_lost(state, *shard, heard.leader_epoch));
+            .retain(|shard, heard| is_leaderless_in_epoch(state, *shard, heard.leader_epoch));
         let due = self.shards.iter().filter_map(|(shard, heard)| {
             let elapsed = now.saturating_sub(heard.since);
             let waited = elapsed >= wait;
@@ -103,19 +103,19 @@ impl LogEnds {
         });
         let due: Vec<Recovery> = due.take(DECISIONS_MAX).collect();
         if due.len() == DECISIONS_MAX {
-            // There may be more: the next look goes on.
+            // There may be more, so do not delay the next scan.
             self.looked = 0;
         }
         due
     }
 }
 
-fn is_lost(state: &State, shard: ShardId, leader_epoch: u64) -> bool {
+fn is_leaderless_in_epoch(state: &State, shard: ShardId, leader_epoch: u64) -> bool {
     let known = state.shard(shard);
     known.is_some_and(|known| known.leader.is_none() && known.leader_epoch == leader_epoch)
 }
 
-fn has_copy(state: &State, session: Session, shard: ShardId) -> bool {
+fn has_replica(state: &State, session: Session, shard: ShardId) -> bool {
     let group = state.group(shard.group);
     group.is_some_and(|group| group.cluster == session.node.cluster)
         && state

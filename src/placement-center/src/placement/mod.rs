@@ -1,6 +1,6 @@
-//! Cluster control as replicated state: the model of the `scheduler` crate on this center's log. A command is
-//! decided by the model alone; here it is decoded, its changes are stored record by record, and readers are
-//! told. Time and chance enter nowhere but with the log.
+//! The placement state machine: the `scheduler` crate's state, replicated through the Raft log. The scheduler decides
+//! the outcome of each command; this module decodes commands, stores the changed records and notifies readers. Time and
+//! randomness enter only through the log.
 
 mod codec;
 mod journal;
@@ -29,21 +29,21 @@ pub use store::{Standing, Store};
 use scheduler::Reply;
 use storage::Family;
 
-/// The records of the model, in the order in which it is rebuilt from them; see `rows`.
+/// Column family of the placement records, in restore order; see `rows`.
 const PLACEMENT: Family = Family("placement");
 
 /// The name under which a member reports that it can apply `Command::IdentifyCluster` and the commands after it.
 pub const IDENTITY_FEATURE: &str = "broker-identity";
 
-/// The families this sub state machine owns.
+/// The column families of this state machine.
 pub const FAMILIES: &[Family] = &[PLACEMENT];
 
-/// What became of a command.
+/// The result of a placement command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placed {
-    /// What the model answered.
+    /// The scheduler's reply.
     pub reply: Reply,
-    /// Revision of the model after the command; that of an earlier command if this one changed nothing.
+    /// Placement revision after the command; unchanged if the command had no effect.
     pub revision: u64,
 }
 

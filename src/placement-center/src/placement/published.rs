@@ -1,5 +1,5 @@
-//! The model as everybody but the apply thread sees it: the very one that commands change, behind a lock. With a
-//! million shards there is no copying it for each reader, so readers look briefly and take little at a time.
+//! Read access to the placement state. Readers share the apply thread's instance behind a lock: a million shards are
+//! too many to copy, so readers hold the lock briefly and read in small pages.
 
 use super::journal::{Draft, Journal, Page};
 use super::recent::{Changed, Delta, Interest, Recent};
@@ -9,7 +9,7 @@ use scheduler::{Command, Outcome, Refusal, Reply, State};
 use std::collections::BTreeSet;
 use tokio::sync::watch;
 
-/// The model as of the newest applied command.
+/// Shared handle to the placement state as of the last applied command.
 #[derive(Debug)]
 pub struct Published {
     model: RwLock<Model>,
@@ -45,21 +45,21 @@ impl Published {
         }
     }
 
-    /// Looks at the model. Whoever applies commands waits meanwhile: take what a page holds and leave, encode and
-    /// send afterwards. Must not be called from within `look`.
+    /// Runs `look` under the read lock, which blocks the apply thread: copy out one page, then encode and send it after
+    /// returning. Not reentrant.
     pub fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         look(&self.model.read().state)
     }
 
-    /// What changed behind revision `after` and is of interest: whole revisions, at least `wanted` things if there are
-    /// as many. `None`: the changes since are not all known any more.
+    /// Returns the changes after revision `after` that match `interest`: whole revisions, with at least `wanted`
+    /// subjects if there are that many. `None` if the history no longer reaches back to `after`.
     pub fn since(&self, after: u64, interest: Interest, wanted: usize) -> Option<Delta> {
         let model = self.model.read();
         let newest = model.state.revision();
         model.recent.since(after, newest, interest, wanted)
     }
 
-    /// What happened behind a revision, in words. 0 stands for the oldest that is known.
+    /// Returns the journal entries after a revision. 0 starts at the oldest retained entry.
     pub fn journal(&self, after: u64, wanted: usize) -> Page {
         let model = self.model.read();
         let newest = model.state.revision();
@@ -76,12 +76,12 @@ impl Published {
         *self.revision.borrow()
     }
 
-    /// Tells of every committed change from now on, by its revision.
+    /// Subscribes to the revision of committed changes.
     pub fn subscribe(&self) -> watch::Receiver<u64> {
         self.revision.subscribe()
     }
 
-    /// Returns once this member has a revision. Never, if there will be none: bound the wait. Cancel-safe.
+    /// Waits until this member has reached `revision`, which may never happen: use a timeout. Cancel-safe.
     pub async fn reached(&self, revision: u64) {
         let mut newest = self.subscribe();
         if newest.wait_for(|newest| *newest >= revision).await.is_err() {
@@ -89,7 +89,7 @@ impl Published {
         }
     }
 
-    /// Applies a command, and leaves the model to look at what came of it.
+    /// Applies a command. Returns the outcome and a read guard on the resulting state.
     pub(super) fn apply(
         &self,
         index: u64,
@@ -126,20 +126,20 @@ impl Published {
         if let Some(entry) = entry {
             journal.add(entry);
         }
-        // Encoding what changed takes longer than changing it, and needs to keep nobody from reading.
+        // Encoding the changes takes longer than applying them, and need not block readers.
         let model = RwLockWriteGuard::downgrade(model);
         (outcome, RwLockReadGuard::map(model, |model| &model.state))
     }
 
-    /// Takes up another state in place of this one.
+    /// Replaces the state, as after installing a snapshot.
     pub(super) fn replace(&self, state: State) {
         let old = std::mem::replace(&mut *self.model.write(), Model::new(state));
-        // It may be large: it goes after readers may look again.
+        // Freeing a large state is slow, so do it after the lock is released.
         drop(old);
         self.ring();
     }
 
-    /// Tells of what was committed.
+    /// Notifies subscribers of the committed revision.
     pub(super) fn ring(&self) {
         let newest = self.model.read().state.revision();
         self.revision.send_if_modified(|revision| {

@@ -1,4 +1,4 @@
-//! What a new center counts from that goes on with the records of an old one.
+//! Advances revisions, epochs and ids when a new center is bootstrapped from the records of an old one.
 
 use super::PLACEMENT;
 use super::codec::{decode_record, encode_key};
@@ -6,8 +6,8 @@ use super::rows::{self, Records, store_alone};
 use scheduler::{Command, Counters, Key, Record};
 use storage::{ApplyBatch, Read, Result};
 
-/// Raises the revision to what `raised` makes of it, and to the same every epoch of a shard and every version of
-/// settings: whoever names an older one is refused, or begins anew. Then applies [`Command::MarkRestored`].
+/// Sets the revision to `raised(revision)`, and every shard epoch and configuration version to the same value, so
+/// clients with older ones are rejected or resynchronize. Then applies [`Command::MarkRestored`].
 ///
 /// # Errors
 /// When the records cannot be read.
@@ -29,8 +29,8 @@ pub fn raise_revision(batch: &mut ApplyBatch<'_>, raised: impl FnOnce(u64) -> u6
     Ok(())
 }
 
-/// Skips ids, so that those given out in a lost history do not come to name something else: `narrow` of clusters and
-/// groups, `wide` of operators and plans.
+/// Skips ids so that those issued in the lost history are never reused: `narrow` cluster and group ids, `wide` operator
+/// and plan ids.
 ///
 /// # Errors
 /// When the counters cannot be read.
@@ -53,13 +53,13 @@ fn load_counters(batch: &ApplyBatch<'_>) -> Result<Counters> {
     })
 }
 
-/// A record as of a revision; `None` if it says nothing of one.
+/// Returns the record with its epochs or version set to `revision`; `None` if it has neither.
 fn renewed(mut record: Record, revision: u64) -> Option<Record> {
     match &mut record {
         Record::Config(_, config) => config.version = revision,
         Record::Shard(_, shard) => {
             (shard.leader_epoch, shard.shard_epoch) = (revision, revision);
-            // Who was relieved may have led again since, and has to hear that it does not.
+            // The deposed leader may have led again since the backup, so it must apply the new revision.
             if let Some(handover) = &mut shard.handover {
                 handover.revision = revision;
             }

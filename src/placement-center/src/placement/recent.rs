@@ -1,5 +1,5 @@
-//! The newest changes of the model, so that who was away for a moment gets what it missed and not the whole. Only
-//! what changed is kept, not how: whoever asks reads the records as they are by then.
+//! Recent placement changes, so that a watcher that reconnects gets a delta instead of a full snapshot. Only the keys
+//! of changed records are kept; the watcher reads their current values.
 
 use rustc_hash::FxHashMap;
 use scheduler::entity::{ClusterId, ConfigScope, GroupId, NodeId, NodeKey, ShardId};
@@ -7,21 +7,21 @@ use scheduler::{Key, State};
 use std::collections::VecDeque;
 use std::num::Wrapping;
 
-/// Changes that are kept: those of a cluster that elects a hundred thousand leaders, and takes the lost broker out of
-/// as many in-sync sets twice over. Some 25 MiB at most, with the lists for the brokers.
+/// Changes retained: enough for a failover that elects 100,000 leaders and shrinks twice as many ISRs. At most about 25
+/// MiB, including the per-broker indexes.
 const CHANGES_MAX: usize = 500_000;
-/// A longer list gets all its room at once, which takes no memory until it is used. Doubling it amid a failover would
-/// copy megabytes while commands wait.
+/// Above this length the buffer reserves its full capacity, which costs no memory until it is used. Doubling it during
+/// a failover would copy megabytes while commands wait.
 const GROWN_MAX: usize = 4_096;
 
-/// Something that watchers of a cluster are told of.
+/// A record whose changes are sent to the watchers of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Subject {
-    /// What its brokers are told.
+    /// Broker configuration.
     Config(ConfigScope),
     /// A broker.
     Node(NodeKey),
-    /// A group. Gone with it are all of its shards.
+    /// A group. Its deletion implies the deletion of its shards.
     Group(GroupId),
     /// A shard.
     Shard(ShardId),
@@ -30,28 +30,28 @@ pub enum Subject {
 /// What changed between two revisions.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Delta {
-    /// In order, each once.
+    /// Sorted, without duplicates.
     pub subjects: VecDeque<Subject>,
-    /// What the changes bring a reader to.
+    /// Revision to resume from.
     pub revision: u64,
 }
 
-/// The number of a change. Far fewer are kept than it takes for one to come round again.
+/// Wrapping sequence number of a change. Far fewer changes are retained than it takes to wrap around.
 type Serial = Wrapping<u32>;
 
 #[derive(Debug)]
 pub(super) struct Recent {
     changes: VecDeque<Change>,
-    /// Of the first of them.
+    /// Sequence number of the oldest retained change.
     first: Serial,
-    /// The same for a broker that wants to know of its own shards alone: after a hundred thousand elections each of
-    /// a hundred brokers has a few thousand to look at.
+    /// The changes other than those of shards. With the per-broker index in `shards`, this serves a broker that watches
+    /// only its own shards: after 100,000 elections each of 100 brokers scans a few thousand changes.
     few: VecDeque<Change>,
     shards: FxHashMap<NodeKey, VecDeque<Serial>>,
-    /// Every change above this revision is known.
+    /// All changes above this revision are retained.
     floor: u64,
     count_max: usize,
-    /// Changes forgotten since the lists of the brokers were cut.
+    /// Changes evicted since the per-broker indexes were last trimmed.
     uncut: usize,
 }
 
@@ -62,26 +62,26 @@ struct Change {
     subject: Subject,
 }
 
-/// What one command changed, as far as it matters here.
+/// The changes made by one command.
 pub(super) struct Changed<'a> {
     pub(super) keys: &'a [Key],
-    /// Nodes that lost a copy of a shard.
+    /// Brokers that lost a replica of a shard.
     pub(super) parted: &'a [(ShardId, NodeId)],
-    /// The cluster of the group that was deleted, if one was.
+    /// The cluster of the deleted group, if the command deleted one.
     pub(super) gone: Option<ClusterId>,
 }
 
-/// Whose changes somebody wants to know.
+/// Selects the changes that a watcher receives.
 #[derive(Clone, Copy, Debug)]
 pub struct Interest {
-    /// Of this cluster.
+    /// The watched cluster.
     pub cluster: ClusterId,
-    /// Of shards, only those that this node has or had a copy of.
+    /// Limits shard changes to shards of which this broker has or had a replica.
     pub only: Option<NodeId>,
 }
 
 impl Recent {
-    /// Knows of no change up to the revision of a model.
+    /// Creates an empty history that starts after `revision`.
     pub(super) fn new(revision: u64) -> Recent {
         Recent::with_room(revision, CHANGES_MAX)
     }
@@ -89,7 +89,7 @@ impl Recent {
     fn with_room(revision: u64, count_max: usize) -> Recent {
         Recent {
             changes: VecDeque::new(),
-            // Comes round at once, so that it does in tests too.
+            // Wraps almost immediately, so that tests cover it.
             first: Wrapping(u32::MAX - 8),
             few: VecDeque::new(),
             shards: FxHashMap::default(),
@@ -99,7 +99,7 @@ impl Recent {
         }
     }
 
-    /// Takes note of what one command changed.
+    /// Records the changes of one command.
     pub(super) fn add(&mut self, state: &State, changed: &Changed<'_>) {
         let revision = state.revision();
         if self.changes.len() > GROWN_MAX {
@@ -113,7 +113,7 @@ impl Recent {
                 Key::Config(scope) => (Some(scope.cluster), Subject::Config(scope)),
                 Key::Node(node) => (Some(node.cluster), Subject::Node(node)),
                 Key::Group(group) => (home(group).or(changed.gone), Subject::Group(group)),
-                // Those of a deleted group go without saying.
+                // Shards of a deleted group are implied by the group's change.
                 Key::Shard(shard) => (home(shard.group), Subject::Shard(shard)),
                 Key::Counters
                 | Key::Cluster(_)
@@ -168,7 +168,7 @@ impl Recent {
     fn forget(&mut self) {
         let before = self.changes.len();
         while self.changes.len() > self.count_max {
-            // A revision is known as a whole or not at all.
+            // A revision is retained completely or not at all.
             if let Some(oldest) = self.changes.pop_front() {
                 self.floor = oldest.revision;
             }
@@ -179,7 +179,7 @@ impl Recent {
         while self.few.pop_front_if(is_old).is_some() {}
         let forgotten = before - self.changes.len();
         self.first += forgotten as u32;
-        // Now and then, because there is a list for every broker.
+        // Trim only occasionally, because it visits every broker's index.
         self.uncut += forgotten;
         if self.uncut > self.count_max / 8 {
             self.uncut = 0;
@@ -190,8 +190,8 @@ impl Recent {
         }
     }
 
-    /// What changed behind `after` and is of interest: whole revisions, at least `wanted` subjects if there are as
-    /// many. `None`: the changes since are not all known, or `after` is not of this model.
+    /// Returns the changes after `after` that match `interest`: whole revisions, with at least `wanted` subjects if
+    /// there are that many. `None` if `after` is outside the retained history.
     pub(super) fn since(
         &self,
         after: u64,
@@ -208,10 +208,10 @@ impl Recent {
             revision: newest,
         };
         let Some(node) = only else {
-            delta.take(behind(&self.changes, after, cluster), after, wanted);
+            delta.take(changes_after(&self.changes, after, cluster), after, wanted);
             return Some(delta);
         };
-        let mut few = behind(&self.few, after, cluster).peekable();
+        let mut few = changes_after(&self.few, after, cluster).peekable();
         let own = self.shards.get(&NodeKey { cluster, node });
         let told = self
             .changes
@@ -233,13 +233,13 @@ impl Recent {
     }
 }
 
-/// How many changes of a list are older than one. Serial numbers compare as in RFC 1982.
+/// Counts the entries of `list` that are older than `change`. Serial numbers compare as in RFC 1982.
 fn count_before(list: &VecDeque<Serial>, change: Serial) -> usize {
     list.partition_point(|serial| (serial - change).0.cast_signed() < 0)
 }
 
-/// The changes of a cluster behind a revision, in order.
-fn behind(
+/// The changes of a cluster after a revision, in order.
+fn changes_after(
     changes: &VecDeque<Change>,
     after: u64,
     cluster: ClusterId,
@@ -254,7 +254,7 @@ impl Delta {
     /// Takes whole revisions until there are enough subjects.
     fn take(&mut self, changes: impl Iterator<Item = (u64, Subject)>, after: u64, wanted: usize) {
         let mut last = after;
-        // Doubles are dropped when there seem to be enough, and not again before there are as many more.
+        // Deduplicate only when there seem to be enough subjects, and again only after `wanted` more.
         let mut enough = wanted;
         let mut subjects = Vec::new();
         for (revision, subject) in changes {
@@ -287,7 +287,7 @@ mod tests {
 
     const CLUSTER: ClusterId = ClusterId(1);
 
-    /// A model in which each command changes one setting of one of two clusters.
+    /// A placement state with two clusters, and its change history.
     struct Rig {
         state: State,
         recent: Recent,
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_away_gets_what_changed_since() {
+    fn since_returns_changes_after_a_revision() {
         let mut rig = Rig::new(10);
         let start = rig.state.revision();
         assert_eq!(
@@ -360,7 +360,7 @@ mod tests {
         assert_eq!(delta.subjects, [Subject::Config(scope(1))]);
         assert_eq!(
             delta.revision, other,
-            "another cluster's change is passed, too"
+            "the revision advances past other clusters' changes"
         );
         let second = rig.set(1, 2);
         let page = rig.since(start, 1).expect("known");
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_forgotten_is_not_told_in_part() {
+    fn evicted_history_returns_no_partial_delta() {
         let mut rig = Rig::new(3);
         let start = rig.state.revision();
         let revisions: Vec<u64> = (0..5).map(|value| rig.set(1, value)).collect();
@@ -379,7 +379,7 @@ mod tests {
         assert!(rig.since(revisions[1], 9).is_some());
     }
 
-    /// Three brokers that serve, and a group with one shard, which the first has alone.
+    /// Three serving brokers and one shard, whose only replica is on broker 1.
     fn one_shard(count_max: usize) -> (Rig, ShardId) {
         let mut rig = Rig::new(count_max);
         for id in 1..=3 {
@@ -417,7 +417,7 @@ mod tests {
         (rig, ShardId { group, number: 0 })
     }
 
-    /// Begins to move the shard, and gives up: the revisions before, between and behind.
+    /// Starts a replica move and cancels it. Returns the revisions before, between and after.
     fn move_and_cancel(rig: &mut Rig, shard: ShardId, to: u32) -> [u64; 3] {
         let before = rig.state.revision();
         let wish = scheduler::MoveRequest {
@@ -431,48 +431,48 @@ mod tests {
         let between = rig.apply(Command::StartMove(wish));
         let operator = rig.state.operator_of(shard).expect("it has begun").id;
         let reason = String::new();
-        let behind = rig.apply(Command::CancelOperator { operator, reason });
-        [before, between, behind]
+        let changes_after = rig.apply(Command::CancelOperator { operator, reason });
+        [before, between, changes_after]
     }
 
     #[test]
-    fn a_broker_hears_of_the_shards_that_it_has_or_had_and_of_no_others() {
+    fn broker_sees_only_shards_it_has_or_had() {
         let (mut rig, shard) = one_shard(100);
-        let [before, between, behind] = move_and_cancel(&mut rig, shard, 2);
+        let [before, between, changes_after] = move_and_cancel(&mut rig, shard, 2);
         let own = VecDeque::from([Subject::Shard(shard)]);
-        // The second had a copy and lost it, the third never had one.
+        // Broker 2 had a replica and lost it; broker 3 never had one.
         for (node, after, expected) in [
             (1, before, &own),
             (2, before, &own),
             (2, between, &own),
-            (2, behind, &VecDeque::new()),
+            (2, changes_after, &VecDeque::new()),
             (3, before, &VecDeque::new()),
         ] {
             let seen = rig.seen_by(Some(node), after, 9).expect("known");
-            assert_eq!(&seen.subjects, expected, "node {node} behind {after}");
-            assert_eq!(seen.revision, behind);
+            assert_eq!(&seen.subjects, expected, "node {node} after {after}");
+            assert_eq!(seen.revision, changes_after);
         }
         let page = rig.seen_by(Some(1), before, 1).expect("known");
         assert_eq!(
             page.revision, between,
             "whole revisions, and no more than wanted"
         );
-        // What everybody hears of comes in between, in its place.
+        // Cluster-wide changes are merged in revision order.
         let set = rig.set(1, 1);
         let [_, later, _] = move_and_cancel(&mut rig, shard, 3);
-        let page = rig.seen_by(Some(1), behind, 2).expect("known");
+        let page = rig.seen_by(Some(1), changes_after, 2).expect("known");
         assert_eq!(page.subjects.len(), 2, "{page:?}");
         assert_eq!((set < later, page.revision), (true, later));
     }
 
     #[test]
-    fn the_lists_of_brokers_are_forgotten_with_the_rest() {
+    fn per_broker_indexes_are_trimmed_on_eviction() {
         let (mut rig, shard) = one_shard(16);
         for to in [2, 3].into_iter().cycle().take(200) {
-            let [before, _, behind] = move_and_cancel(&mut rig, shard, to);
+            let [before, _, changes_after] = move_and_cancel(&mut rig, shard, to);
             let told = |node, after| rig.seen_by(Some(node), after, 9).expect("known").subjects;
             assert_eq!(told(to, before), [Subject::Shard(shard)]);
-            assert_eq!(told(to, behind), []);
+            assert_eq!(told(to, changes_after), []);
             assert_eq!(told(5 - to, before), []);
         }
         let kept: usize = rig.recent.shards.values().map(VecDeque::len).sum();

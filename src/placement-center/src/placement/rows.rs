@@ -1,8 +1,8 @@
-//! The model as rows of the state: a record each, and pages for shards that change together.
+//! Storage layout of the placement state: one row per record, plus pages for shards that change together.
 //!
-//! A row costs many times what encoding a shard does, and a failover changes a hundred thousand. So where a command
-//! changes several neighbours, their whole page is written as one row. Nothing is deleted for that: of a shard that is
-//! stored alone and in its page, the version with the greater shard epoch counts.
+//! Writing a row costs many times more than encoding a shard, and a failover changes 100,000 shards. When a command
+//! changes several shards of one page, the whole page is written as one row. Single rows are not deleted for this: if a
+//! shard is stored both ways, the version with the greater shard epoch wins.
 
 use super::PLACEMENT;
 use super::codec::{decode_row, encode_key, encode_page, encode_page_key, encode_record};
@@ -11,12 +11,12 @@ use scheduler::{Key, Record, State};
 use std::collections::BTreeMap;
 use storage::{ApplyBatch, Cursor, Error, Order, Read, Result};
 
-/// Shards of a page, about a kilobyte. Part of the format: pages are replaced and deleted by their first shard.
+/// Shards per page, about a kilobyte. Part of the storage format: a page is keyed by its first shard.
 const PAGE_SHARDS: u32 = 32;
-/// So many rows of their own cost more than the page.
+/// From this many changed shards on, writing the page is cheaper than writing single rows.
 const NEIGHBOURS_MIN: usize = 4;
 
-/// Stores what a command changed. `changes` are sorted.
+/// Stores the records that a command changed. `changes` must be sorted.
 pub(super) fn store(state: &State, changes: &[Key], batch: &mut ApplyBatch<'_>) {
     for neighbours in changes.chunk_by(|one, next| page_of(*one) == page_of(*next)) {
         if let Some(first) = page_of(neighbours[0]) {
@@ -29,7 +29,7 @@ pub(super) fn store(state: &State, changes: &[Key], batch: &mut ApplyBatch<'_>) 
                     continue;
                 }
                 Some(_) => {}
-                // Shards go with their whole group or not at all.
+                // Shards are deleted only with their whole group.
                 None => batch.delete(PLACEMENT, &encode_page_key(first)),
             }
         }
@@ -55,7 +55,7 @@ fn page_of(key: Key) -> Option<ShardId> {
     Some(ShardId { number, ..id })
 }
 
-/// Reads the whole model.
+/// Loads the whole placement state.
 pub(super) fn load<R: Read>(reader: &R) -> Result<State> {
     let mut records = Records::of(reader)?;
     let mut failed = Ok(());
@@ -65,12 +65,12 @@ pub(super) fn load<R: Read>(reader: &R) -> Result<State> {
     state.map_err(|error| Error::Corrupt(format!("{error}, in {}", PLACEMENT.0)))
 }
 
-/// The stored records in the order of their keys, each in its newest version.
+/// Iterates over the stored records in key order, yielding the newest version of each.
 pub(super) struct Records<'a> {
     cursor: Cursor<'a>,
-    /// Read and not handed out: a page and a row at most.
+    /// Decoded but not yet returned: at most a page and a row.
     held: BTreeMap<Key, Record>,
-    /// Where the row begins that was read last. Those to come hold nothing below it.
+    /// First key of the last row read. Later rows contain no smaller key.
     reached: Key,
 }
 

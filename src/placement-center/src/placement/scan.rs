@@ -1,13 +1,13 @@
-//! A walk over the shards of a cluster in parts, so that nobody who changes the model waits for the whole of it.
+//! Incremental scan over the shards of a cluster, so that the apply thread never waits for a whole scan.
 
 use super::Published;
 use scheduler::entity::{ClusterId, GroupId, Shard, ShardId};
 use scheduler::{DownNodes, ShardCounts, State};
 
-/// Shards that one part looks at: less than a millisecond's worth.
+/// Most shards visited per step; less than a millisecond of work.
 const LOOKED_MAX: usize = 20_000;
 
-/// Where a walk stands. By group and number; what is made behind it meanwhile is met, too.
+/// Position of a scan, ordered by group and shard number. Shards created ahead of it during the scan are visited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Scan {
     cluster: ClusterId,
@@ -16,7 +16,7 @@ pub struct Scan {
 }
 
 impl Scan {
-    /// A walk over one group or all, behind a shard or from the start.
+    /// Starts a scan over one group or all, after a given shard or from the beginning.
     pub fn new(cluster: ClusterId, group: Option<GroupId>, after: Option<ShardId>) -> Scan {
         let start = ShardId {
             group: group.unwrap_or(GroupId(0)),
@@ -33,7 +33,7 @@ impl Scan {
         }
     }
 
-    /// Goes on until `wanted` shards are taken, or for a while. Returns whether there may be more.
+    /// Scans until `take` has accepted `wanted` shards or the step limit is reached. Returns whether more may remain.
     pub fn step(
         &mut self,
         state: &State,
@@ -54,7 +54,7 @@ impl Scan {
             };
             let begin_at = usize::try_from(begin).unwrap_or(usize::MAX);
             let shards = state.shards(group.id).get(begin_at..).unwrap_or_default();
-            // In this order: behind the last shard there could be, there is no number.
+            // Zip in this order, so the counter cannot overflow after the last possible shard.
             for (shard, number) in shards.iter().zip(begin..) {
                 let id = ShardId {
                     group: group.id,
@@ -72,7 +72,7 @@ impl Scan {
     }
 }
 
-/// Counts the shards of a walk by their condition. Commands are applied between its parts.
+/// Counts the shards of a scan by availability. Commands may be applied between its steps.
 pub fn count_shards(published: &Published, mut scan: Scan, down: &DownNodes) -> ShardCounts {
     let mut counts = ShardCounts::default();
     while published.read(|state| {

@@ -1,4 +1,4 @@
-//! The one writer of the model: applies the commands of the log, stores what they changed, restores the whole.
+//! The only writer of the placement state: applies commands, stores their changes and restores snapshots.
 
 use super::codec::decode_command;
 use super::rows::{self, load};
@@ -10,34 +10,34 @@ use scheduler::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, NodeKey};
 use std::sync::Arc;
 use storage::{ApplyBatch, Read, Result};
 
-/// The writer's side. The model says what the newest batch says; it must not outlive a batch that was dropped
-/// instead of committed.
+/// The writer of the placement state. The in-memory state reflects the newest batch, so the store must be discarded if
+/// that batch is dropped instead of committed.
 #[derive(Debug)]
 pub struct Store {
     published: Arc<Published>,
     changed: bool,
-    /// Brokers of which something changed, and how they stand, until somebody asks.
+    /// Brokers that changed since the last `take_nodes`, with their new status.
     nodes: Vec<(NodeKey, Option<Standing>)>,
     /// The cluster that the last command deleted, until it is taken.
     deleted: Option<ClusterId>,
 }
 
-/// Whether a broker serves, and under which registration.
+/// Whether a broker is serving, and under which epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Standing {
     /// See [`Node::epoch`].
     pub epoch: NodeEpoch,
-    /// It serves.
+    /// Whether it is serving.
     pub serves: bool,
-    /// It may never serve: see [`scheduler::entity::Run::hidden`].
+    /// Whether it is an observer that never serves; see [`scheduler::entity::Run::hidden`].
     pub hidden: bool,
 }
 
 impl Store {
-    /// Reads the whole model; cost grows with the number of records.
+    /// Loads the whole placement state, in time proportional to the number of records.
     ///
     /// # Errors
-    /// When the state cannot be read or holds what this program did not write.
+    /// When the state cannot be read or is corrupt.
     pub fn open<R: Read>(reader: &R) -> Result<Store> {
         Ok(Store {
             published: Arc::new(Published::new(load(reader)?)),
@@ -47,7 +47,7 @@ impl Store {
         })
     }
 
-    /// What readers share with this store.
+    /// Returns the handle for readers.
     pub fn published(&self) -> Arc<Published> {
         Arc::clone(&self.published)
     }
@@ -55,7 +55,7 @@ impl Store {
     /// Applies an encoded command.
     ///
     /// # Errors
-    /// When the command is not understood: a newer version of this program wrote it.
+    /// When the command cannot be decoded, because a newer version wrote it.
     pub fn apply(
         &mut self,
         context: ApplyContext,
@@ -63,7 +63,7 @@ impl Store {
         batch: &mut ApplyBatch<'_>,
     ) -> std::result::Result<Placed, MachineError> {
         let command = decode_command(command)
-            .map_err(|error| MachineError::Command(format!("of cluster control: {error}")))?;
+            .map_err(|error| MachineError::Command(format!("placement: {error}")))?;
         let (outcome, state) = self
             .published
             .apply(context.index, context.time_ms, command);
@@ -89,7 +89,7 @@ impl Store {
         })
     }
 
-    /// Brokers of which something changed since the last call, and how they stand; `None`: they are gone.
+    /// Takes the brokers that changed since the last call, with their new status; `None` if deleted.
     pub fn take_nodes(&mut self) -> Vec<(NodeKey, Option<Standing>)> {
         std::mem::take(&mut self.nodes)
     }
@@ -99,7 +99,7 @@ impl Store {
         self.deleted.take()
     }
 
-    /// Whether a broker serves, and under this very registration.
+    /// Whether the broker is serving under exactly this epoch.
     pub fn serves(&self, fence: &Fence) -> bool {
         self.published.read(|state| {
             let cluster = state.cluster_named(&fence.kind, &fence.cluster);
@@ -114,17 +114,17 @@ impl Store {
         })
     }
 
-    /// Tells readers of the committed state.
+    /// Notifies readers after the batch is committed.
     pub fn publish(&mut self) {
         if std::mem::take(&mut self.changed) {
             self.published.ring();
         }
     }
 
-    /// Takes up another state in place of this one, and tells readers.
+    /// Reloads the state, as after installing a snapshot, and notifies readers.
     ///
     /// # Errors
-    /// As of [`Store::open`].
+    /// See [`Store::open`].
     pub fn restore<R: Read>(&mut self, reader: &R) -> Result<()> {
         self.published.replace(load(reader)?);
         self.changed = false;

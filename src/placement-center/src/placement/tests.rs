@@ -1,4 +1,4 @@
-//! The model on the in-memory store: stored as the log goes, and found again.
+//! Persistence of the placement state, tested on the in-memory store.
 
 mod golden;
 mod pages;
@@ -47,13 +47,13 @@ impl Rig {
         self.store.published().read(State::clone)
     }
 
-    /// What another run of the node would find.
+    /// The state that a restarted member would load.
     fn stored(&self) -> State {
         let store = Store::open(&self.stores.state.view()).expect("a readable state");
         store.published().read(State::clone)
     }
 
-    /// A cluster with three nodes that serve and a group.
+    /// A cluster with three serving brokers and one group.
     fn populated() -> Rig {
         let mut rig = Rig::new();
         rig.apply(&Command::CreateCluster {
@@ -105,8 +105,8 @@ fn group(name: &str, shards: u32) -> NewGroup {
     }
 }
 
-/// With a place on two nodes.
-fn two_copies(group: NewGroup) -> NewGroup {
+/// Reduces a group to two replicas.
+fn two_replicas(group: NewGroup) -> NewGroup {
     let policy = Policy {
         replicas: 2,
         ..group.policy
@@ -115,7 +115,7 @@ fn two_copies(group: NewGroup) -> NewGroup {
 }
 
 #[test]
-fn what_is_stored_is_the_model() {
+fn stored_state_matches_memory_after_each_command() {
     let mut rig = Rig::populated();
     assert_eq!(rig.stored(), rig.state());
     let epoch = rig.state().node(node_key(2)).expect("registered").epoch;
@@ -128,7 +128,7 @@ fn what_is_stored_is_the_model() {
             node: node_key(2),
             after: None,
         },
-        Command::CreateGroup(two_copies(group("payments", 7))),
+        Command::CreateGroup(two_replicas(group("payments", 7))),
         Command::DeleteGroup { group: GroupId(1) },
     ];
     for command in commands {
@@ -136,13 +136,13 @@ fn what_is_stored_is_the_model() {
         let placed = rig.apply(&command);
         assert_eq!(rig.stored(), rig.state(), "{command:?}");
         let revision = rig.store.published().revision();
-        assert!(revision > before, "{command:?} is told to readers");
+        assert!(revision > before, "{command:?} notifies readers");
         assert_eq!(placed.revision, revision, "{command:?}");
     }
 }
 
 #[test]
-fn a_refusal_stores_nothing_and_rings_no_bell() {
+fn rejected_command_stores_nothing_and_does_not_notify() {
     let mut rig = Rig::populated();
     let before = rig.state();
     let bell = rig.store.published().subscribe();
@@ -155,7 +155,7 @@ fn a_refusal_stores_nothing_and_rings_no_bell() {
 }
 
 #[test]
-fn a_group_is_revised_as_it_was_when_that_was_decided() {
+fn revise_group_rejects_stale_shard_count() {
     let mut rig = Rig::populated();
     let more_than = |expected| {
         Command::ReviseGroup(GroupChange {
@@ -173,7 +173,7 @@ fn a_group_is_revised_as_it_was_when_that_was_decided() {
 }
 
 #[test]
-fn the_journal_tells_of_changed_groups_and_of_what_the_center_evens_out() {
+fn journal_records_group_updates_and_rebalances() {
     let mut rig = Rig::populated();
     let before = rig.store.published().revision();
     rig.apply(&Command::ReviseGroup(GroupChange {
@@ -210,7 +210,7 @@ fn the_journal_tells_of_changed_groups_and_of_what_the_center_evens_out() {
 }
 
 #[test]
-fn a_snapshot_takes_the_place_of_the_model() {
+fn restore_replaces_state_and_notifies() {
     let source = Rig::populated();
     let mut other = Rig::new();
     let published = other.store.published();
@@ -223,7 +223,7 @@ fn a_snapshot_takes_the_place_of_the_model() {
 }
 
 #[test]
-fn keys_sort_as_the_records_do() {
+fn key_encoding_preserves_order() {
     let operator = OperatorId(1 << 40);
     let scope = |cluster, node: Option<u32>| {
         let cluster = ClusterId(cluster);
@@ -259,7 +259,7 @@ fn keys_sort_as_the_records_do() {
 }
 
 #[test]
-fn what_this_version_did_not_write_is_refused() {
+fn malformed_and_newer_encodings_are_rejected() {
     let command = encode_command(&Command::DeleteGroup { group: GroupId(1) });
     let mut longer = command.to_vec();
     longer.push(0);
@@ -280,7 +280,7 @@ fn what_this_version_did_not_write_is_refused() {
 }
 
 #[test]
-fn a_state_with_a_hole_is_not_opened() {
+fn open_fails_on_missing_record() {
     let mut rig = Rig::populated();
     let mut batch = rig.stores.writer.begin();
     batch.delete(PLACEMENT, &encode_key(Key::Node(node_key(1))));

@@ -1,16 +1,16 @@
-//! Broadcasts, and what brokers answer.
+//! Publishing broadcasts and recording the brokers' acknowledgements.
 
 use super::{Answer, Edit, check_length, check_name};
 use crate::entity::*;
 use crate::mutation::planted;
 use crate::reply::{Refusal, Reply};
 
-/// Longest payload, in bytes. It is told again with every answer.
+/// Maximum payload size in bytes. The payload is sent to watchers again with every acknowledgement.
 const PAYLOAD_MAX: usize = 16 * 1024;
 const ERROR_MAX: usize = 256;
-/// Broadcasts of a cluster that are kept.
+/// Broadcasts retained per cluster.
 const KEPT: usize = 100;
-/// Longest time that brokers have for anything.
+/// Maximum timeout of a broadcast or of a restart step.
 pub(super) const PATIENCE_MAX: Millis = 24 * 60 * 60 * 1000;
 
 impl Edit<'_> {
@@ -69,7 +69,7 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    /// Its time is over.
+    /// Closes a broadcast whose deadline has passed.
     pub(super) fn close(&mut self, place: &Place, broadcast: Broadcast) {
         let closed = Broadcast {
             closed: true,

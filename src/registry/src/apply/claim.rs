@@ -1,4 +1,4 @@
-//! Claims change hands.
+//! Acquiring and releasing claims, and passing them to the next waiter.
 
 use super::{ADDRESS_MAX, Answer, Edit, check_length, check_name};
 use crate::command::Bid;
@@ -7,13 +7,13 @@ use crate::mutation::planted;
 use crate::reply::{Refusal, Reply};
 use std::collections::BTreeMap;
 
-/// Longest id of a holder, in bytes.
+/// Maximum length of a holder id, in bytes.
 const ID_MAX: usize = 256;
-/// Longest value of a holder, in bytes.
+/// Maximum length of a holder value, in bytes.
 const VALUE_MAX: usize = 4 * 1024;
-/// Most who wait for one claim.
+/// Maximum number of waiters per claim.
 const WAITING_MAX: usize = 1_000;
-/// Longest claim, in bytes: it is told as a whole.
+/// Maximum size of a claim in bytes, because it is always sent whole.
 const CLAIM_MAX: usize = 512 * 1024;
 
 impl Edit<'_> {
@@ -39,12 +39,12 @@ impl Edit<'_> {
         let place = Place { cluster, key };
         let waiter = Waiter { holder, hold };
         let claim = match self.claim(&place).cloned() {
-            Some(claim) if claim.holder.is(&waiter.holder) => self.taken_again(claim, &waiter),
+            Some(claim) if claim.holder.is(&waiter.holder) => self.reacquired(claim, &waiter),
             Some(claim) => queued(claim, &waiter, waits)?,
-            None => self.given(waiter.clone(), Vec::new()),
+            None => self.granted(waiter.clone(), Vec::new()),
         };
         let known = self.claim(&place);
-        // Who leaves a queue needs no room for it.
+        // Leaving the queue must succeed even when the quota is exhausted.
         let more = claim
             .size()
             .saturating_sub(known.map_or(0, |known| known.size()));
@@ -67,13 +67,13 @@ impl Edit<'_> {
         }
     }
 
-    /// The holder asks for what it has. A process that has come into the place of another gets a token of its own:
-    /// the other may still act under the old one.
-    fn taken_again(&self, claim: Claim, by: &Waiter) -> Claim {
+    /// The current holder acquires again. A new process under the same holder id gets a new fencing token, because the
+    /// previous process may still act under the old one.
+    fn reacquired(&self, claim: Claim, by: &Waiter) -> Claim {
         let is_other = by.holder.identity.is_other(&claim.holder.identity);
         let mut holder = by.holder.clone();
         let (said, known) = (&holder.identity, &claim.holder.identity);
-        // Who leaves out which run it is does not make the known one forgotten.
+        // A request without an incarnation does not erase the recorded identity.
         if !said.is_said() || said.incarnation == 0 && known.incarnation != 0 {
             holder.identity = claim.holder.identity;
         }
@@ -82,7 +82,7 @@ impl Edit<'_> {
                 true => self.revision,
                 false => claim.token,
             },
-            until: self.end_of(by.hold),
+            until: self.hold_deadline(by.hold),
             holder,
             waiting: claim.waiting,
         }
@@ -92,7 +92,7 @@ impl Edit<'_> {
         let Some(Entry::Claim(mut claim)) = self.entry(place) else {
             return Ok(Reply::Released(false));
         };
-        // A process that has lost its place to another gives up nothing of the other's.
+        // A superseded process cannot release its successor's claim.
         let is_own = |known: &Holder| known.is_still(holder);
         if claim.holder.is(holder) {
             let is_meant = is_own(&claim.holder) && token.is_none_or(|token| token == claim.token);
@@ -110,7 +110,7 @@ impl Edit<'_> {
         Ok(Reply::Released(has_waited))
     }
 
-    /// The holder has it no more; the next one has.
+    /// Passes the claim to the next waiter, or removes it if there is none.
     pub(super) fn pass_on(&mut self, place: &Place, mut claim: Claim) {
         if claim.waiting.is_empty() {
             self.remove(place);
@@ -121,14 +121,14 @@ impl Edit<'_> {
             false => 0,
         };
         let next = claim.waiting.remove(next);
-        let mut passed = self.given(next, claim.waiting);
+        let mut passed = self.granted(next, claim.waiting);
         if planted!(TokenKept) {
             passed.token = claim.token;
         }
         self.put(place, Entry::Claim(passed));
     }
 
-    /// Takes a claim from owners that have ended, each in its revision.
+    /// Removes ended owners from a claim. `ends` gives the revision at which each one ended.
     pub(super) fn take_from(
         &mut self,
         place: &Place,
@@ -140,7 +140,7 @@ impl Edit<'_> {
         while let Some(ended) = ends.get(&claim.holder.owner)
             && !planted!(DeadKeepClaims)
         {
-            // Who has ended by then waits no more; who ends later has it until it does.
+            // Skip waiters that had ended by then. One that ends later holds the claim until it does.
             let next = waiting.find(|waiter| end(waiter).is_none_or(|end| end > *ended));
             let Some(next) = next else {
                 self.remove(place);
@@ -148,7 +148,7 @@ impl Edit<'_> {
             };
             claim = Claim {
                 token: *ended,
-                ..self.given(next, Vec::new())
+                ..self.granted(next, Vec::new())
             };
         }
         let waiting = waiting.filter(|waiter| end(waiter).is_none() || planted!(DeadWait));
@@ -156,22 +156,21 @@ impl Edit<'_> {
         self.put(place, Entry::Claim(claim));
     }
 
-    fn given(&self, to: Waiter, waiting: Vec<Waiter>) -> Claim {
+    fn granted(&self, to: Waiter, waiting: Vec<Waiter>) -> Claim {
         Claim {
             holder: to.holder,
             token: self.revision,
-            until: self.end_of(to.hold),
+            until: self.hold_deadline(to.hold),
             waiting,
         }
     }
 
-    fn end_of(&self, hold: Option<Millis>) -> Option<Millis> {
+    fn hold_deadline(&self, hold: Option<Millis>) -> Option<Millis> {
         hold.map(|hold| self.now.saturating_add(hold))
     }
 }
 
-/// A claim that somebody else holds, with one more who waits, or one less. A process whose place another has come into
-/// takes nothing from that when it gives up.
+/// Adds a waiter to the queue of a claim, or removes it. A superseded process cannot remove its successor.
 fn queued(mut claim: Claim, waiter: &Waiter, waits: bool) -> Result<Claim, Refusal> {
     let mut queue = claim.waiting.iter();
     let at = queue.position(|known| known.holder.is(&waiter.holder));

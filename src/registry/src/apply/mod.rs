@@ -1,5 +1,5 @@
-//! The one way in which the registry changes. Every decision is taken here, on the state as it is when the command's
-//! turn comes.
+//! Applies commands, the only way the registry changes. Every decision is made here, against the state at the command's
+//! position in the log.
 
 mod broadcast;
 mod claim;
@@ -16,32 +16,32 @@ use crate::state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Longest address, in bytes.
+/// Maximum length of an address, in bytes.
 const ADDRESS_MAX: usize = 256;
-/// Longest name of anything, in bytes.
+/// Maximum length of a name, in bytes.
 const NAME_MAX: usize = 256;
-/// Room for the entries of one cluster, in bytes.
+/// Quota for the entries of one cluster, in bytes.
 const ROOM: usize = 64 * 1024 * 1024;
-/// Things due that one command does at most. The leader asks again while there are more.
+/// Maximum expirations per command. The leader proposes `Expire` again while more are due.
 const DUE_MAX: usize = 1_000;
 
 type Answer = Result<Reply, Refusal>;
 
-/// When a command has its turn, and what is true outside of the registry by then.
+/// The log position and time of a command, and the external state that it depends on.
 #[derive(Clone, Copy)]
 pub struct Turn<'a> {
-    /// Place of the command in the log.
+    /// Log index of the command.
     pub index: u64,
-    /// What the leader of the center stamped on it. Time that goes back stands still here.
+    /// Timestamp set by the Raft leader. If it goes backwards, registry time stands still.
     pub time: Millis,
-    /// Whether a lease lives.
+    /// Whether a lease is alive.
     pub lease_lives: &'a dyn Fn(i64) -> bool,
 }
 
 impl State {
-    /// Applies a command, after everything that is due.
+    /// Expires everything that is due, then applies the command.
     pub fn apply(&mut self, turn: &Turn<'_>, command: Command) -> Outcome {
-        // In a revision of its own: what changes hands twice does so in two.
+        // Expiry gets its own revision, so a claim that changes holder twice gets two tokens.
         let ((), mut events) = self.edit(turn, |edit| edit.expire());
         let run = |edit: &mut Edit<'_>| {
             if let Some(owner) = command.owner() {
@@ -57,7 +57,8 @@ impl State {
         }
     }
 
-    /// A broker has registered, serves, was fenced, or is gone. To be told in the same turn.
+    /// Records that a broker registered, started serving, was fenced or was removed. Call it while applying the log
+    /// entry that caused the change.
     pub fn see_node(
         &mut self,
         turn: &Turn<'_>,
@@ -69,13 +70,13 @@ impl State {
             .1
     }
 
-    /// Leases have ended, one after the other. To be told in the same turn.
+    /// Releases what the given leases owned, in order. Call it while applying the log entry that ended them.
     pub fn end_leases(&mut self, turn: &Turn<'_>, leases: &[i64]) -> Vec<Event> {
         let owners = leases.iter().copied().map(Owner::Lease);
         self.edit(turn, |edit| edit.end_owners(None, owners)).1
     }
 
-    /// A cluster was deleted: all of its entries go. To be called in the same turn.
+    /// Removes all entries of a deleted cluster. Call it while applying the log entry that deleted it.
     pub fn remove_cluster(&mut self, turn: &Turn<'_>, cluster: ClusterId) -> Vec<Event> {
         let entries = self.entries_from(cluster, std::ops::Bound::Unbounded);
         let places: Vec<Place> = entries.map(|(place, _)| place.clone()).collect();
@@ -99,10 +100,10 @@ impl State {
     }
 }
 
-/// The registry while one command is applied, and what was where the command has changed something.
+/// The registry during one command, with the previous values of the entries changed so far.
 struct Edit<'a> {
     state: &'a mut State,
-    /// Of the last change, if there is any.
+    /// Revision that the changes get, if there are any.
     revision: u64,
     now: Millis,
     touched: BTreeMap<Place, Option<Arc<Entry>>>,
@@ -180,7 +181,7 @@ impl Edit<'_> {
         }
     }
 
-    /// Does what is due.
+    /// Expires the claims, broadcasts and restarts whose deadline has passed.
     fn expire(&mut self) {
         for place in self.state.due_by(self.now, DUE_MAX) {
             match self.entry(&place) {
@@ -192,7 +193,7 @@ impl Edit<'_> {
         }
     }
 
-    /// Counts what was changed; returns it.
+    /// Returns the events, and advances the revision if there are any.
     fn finish(self) -> Vec<Event> {
         let Edit {
             state,
@@ -216,7 +217,7 @@ impl Edit<'_> {
         events
     }
 
-    /// A copy of what is at a place, to be changed.
+    /// Clones an entry for modification.
     fn entry(&self, place: &Place) -> Option<Entry> {
         self.state.get(place).map(|entry| Entry::clone(entry))
     }
@@ -260,7 +261,7 @@ impl Edit<'_> {
         Ok(Reply::Counter(sum))
     }
 
-    /// Refuses what the cluster has no room for, beside so many bytes.
+    /// Rejects the command if `bytes` more would exceed the cluster's quota.
     fn check_room(&self, cluster: ClusterId, bytes: usize) -> Result<(), Refusal> {
         if self.state.size(cluster) + bytes <= ROOM {
             return Ok(());
@@ -269,7 +270,7 @@ impl Edit<'_> {
         Err(Refusal::Limit(limit))
     }
 
-    /// Removes the oldest of a sort of things beyond as many as are kept.
+    /// Removes the oldest entries that match `is_one`, keeping the newest `kept`.
     fn forget_oldest(&mut self, cluster: ClusterId, kept: usize, is_one: fn(&Key) -> bool) {
         let first = std::ops::Bound::Included(Key::Broadcast(0));
         let entries = self.state.entries_from(cluster, first);
@@ -282,7 +283,7 @@ impl Edit<'_> {
     }
 }
 
-/// A name that people and keys can carry.
+/// Checks that a name is non-empty, short and printable.
 fn check_name(name: &str) -> Result<(), Refusal> {
     let printable = name.chars().all(|character| !character.is_control());
     if name.is_empty() || name.len() > NAME_MAX || !printable {
@@ -292,7 +293,7 @@ fn check_name(name: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Refuses a text that is too long.
+/// Rejects a text longer than `bytes_max`.
 fn check_length(what: &str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
     if text.len() <= bytes_max {
         return Ok(());

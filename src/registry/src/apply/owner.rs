@@ -1,4 +1,4 @@
-//! Owners: who may have something, and what goes with whom.
+//! Validates owners, and releases their claims and instances when they end.
 
 use super::{Edit, Turn};
 use crate::entity::*;
@@ -7,7 +7,7 @@ use crate::reply::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Edit<'_> {
-    /// Refuses an owner that is not known, or not alive.
+    /// Rejects an owner that is unknown or not alive.
     pub(super) fn check_owner(
         &self,
         cluster: ClusterId,
@@ -54,8 +54,8 @@ impl Edit<'_> {
         self.lost(cluster, node);
     }
 
-    /// Takes from owners what they have, and what they wait for. It comes to the same as if one ended after the other,
-    /// each in a revision of its own; but what very many of them wait for is changed only once.
+    /// Removes the owners' claims, instances and queue positions. Equivalent to ending each owner in its own revision,
+    /// but a claim with many waiters is rewritten only once.
     pub(super) fn end_owners(
         &mut self,
         cluster: Option<ClusterId>,

@@ -1,4 +1,4 @@
-//! Restarts: whose turn it is, and when to stop.
+//! Rolling restarts: advancing to the next broker, and stopping on failure.
 
 use super::broadcast::check_patience;
 use super::{Answer, Edit, check_length};
@@ -8,7 +8,7 @@ use crate::reply::{Refusal, Reply};
 use std::collections::BTreeSet;
 
 const REASON_MAX: usize = 1_024;
-/// Restarts of a cluster that are kept.
+/// Restarts retained per cluster.
 const KEPT: usize = 20;
 
 impl Edit<'_> {
@@ -77,14 +77,14 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    /// The time of the broker whose turn it is is over.
+    /// Stops a restart whose current broker has timed out.
     pub(super) fn give_up(&mut self, place: &Place, restart: Restart) {
         if let Some((node, _)) = restart.turn() {
             self.stop(place, restart, format!("node {node} took too long"));
         }
     }
 
-    /// A broker does not serve any more. If it was not its turn, no other is to go.
+    /// Stops the running restart if a broker other than the current one stopped serving.
     pub(super) fn lost(&mut self, cluster: ClusterId, node: NodeId) {
         let running = self
             .state
@@ -105,7 +105,7 @@ impl Edit<'_> {
         self.put(place, Entry::Restart(Restart { course, ..restart }));
     }
 
-    /// The next one has its turn.
+    /// Advances to the next broker.
     fn go_on(&mut self, place: &Place, mut restart: Restart) {
         restart.course = match restart.waiting.first().copied() {
             None => Course::Done,

@@ -7,13 +7,13 @@ use crate::mutation::planted;
 use crate::reply::{Refusal, Reply};
 
 const WEIGHT_MAX: u8 = 100;
-/// Most entries of the metadata of an instance, and most bytes in them.
+/// Maximum entries and maximum total bytes of an instance's metadata.
 const METADATA_MAX: (usize, usize) = (64, 8 * 1024);
-/// Longest text of what a check saw, in bytes.
+/// Maximum length of a health check's output, in bytes.
 const SEEN_MAX: usize = 256;
-/// An instance that falls within so many intervals after it became healthy fell soon.
+/// An instance that fails within this many check intervals of becoming healthy is flapping.
 const SOON_INTERVALS: u64 = 10;
-/// See [`Instance::falls`]: each doubles the successes that it takes.
+/// Cap on [`Instance::falls`]. Each flap doubles the successes needed to become healthy.
 pub(crate) const FALLS_MAX: u8 = 3;
 
 impl Edit<'_> {
@@ -103,7 +103,7 @@ impl Edit<'_> {
         protect: u8,
     ) -> Answer {
         check_name(&name)?;
-        check.as_ref().map_or(Ok(()), check_check)?;
+        check.as_ref().map_or(Ok(()), check_health_check)?;
         if protect > 100 {
             return Err(Refusal::Invalid(
                 "a share is at most 100 percent".to_owned(),
@@ -117,7 +117,7 @@ impl Edit<'_> {
             _ => Service::default(),
         };
         let is_unchecked = check.is_none();
-        self.settle(
+        self.store_service(
             &place,
             Service {
                 check,
@@ -183,7 +183,7 @@ impl Edit<'_> {
         }
     }
 
-    /// Puts an instance in its place, or nothing, and has its service count it.
+    /// Stores or removes an instance, and updates the counts of its service.
     fn edit_instance(&mut self, place: &Place, instance: Option<Instance>) {
         let old = match self.entry(place) {
             Some(Entry::Instance(old)) => Some(old),
@@ -212,11 +212,11 @@ impl Edit<'_> {
         if service.instances == 0 {
             service.gathered = 0;
         }
-        self.settle(&service_place, service);
+        self.store_service(&service_place, service);
     }
 
-    /// Keeps a service as long as there is anything to say of it.
-    fn settle(&mut self, place: &Place, service: Service) {
+    /// Stores a service, or removes it if it has neither instances nor settings.
+    fn store_service(&mut self, place: &Place, service: Service) {
         if service.instances > 0 || service.is_told() {
             self.put(place, Entry::Service(service));
         } else {
@@ -224,7 +224,7 @@ impl Edit<'_> {
         }
     }
 
-    /// The service of an instance, and where it is.
+    /// The key and entry of an instance's service.
     fn service(&self, instance: &Place) -> (Place, Service) {
         let name = match &instance.key {
             Key::Instance(service, _) => service.clone(),
@@ -274,7 +274,7 @@ fn check_registration(registration: &Registration) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn check_check(check: &Check) -> Result<(), Refusal> {
+fn check_health_check(check: &Check) -> Result<(), Refusal> {
     let refused = |wanted: &str| Err(Refusal::Invalid(wanted.to_owned()));
     if !(2_000..=60_000).contains(&check.interval) {
         return refused("checks are 2000 to 60000 milliseconds apart");

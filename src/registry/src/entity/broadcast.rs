@@ -1,40 +1,40 @@
-//! A broadcast, and what came of it.
+//! Broadcasts and their acknowledgements.
 
 use super::{Millis, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// Something that every broker of a cluster is told, and has to answer.
+/// A message that every broker of a cluster must acknowledge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Broadcast {
-    /// What it is about.
+    /// The message's subject.
     pub subject: String,
-    /// What it says.
+    /// The message's body.
     pub payload: String,
     /// When it was published.
     pub published: Millis,
-    /// Until when brokers can answer.
+    /// Deadline for acknowledgements.
     pub until: Millis,
-    /// Everybody has answered, or the time is over.
+    /// Whether all brokers have acknowledged or the deadline has passed.
     pub closed: bool,
-    /// One for each broker that the cluster had, dead ones included.
+    /// One for each broker in the cluster at publication, including those that were down.
     pub receipts: Vec<Receipt>,
 }
 
-/// What became of a broadcast at one broker.
+/// The status of a broadcast at one broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
     /// The broker.
     pub node: NodeId,
-    /// Its answer; none: it has not answered.
+    /// Its acknowledgement, if it has sent one.
     pub word: Option<Word>,
 }
 
-/// The answer of a broker.
+/// A broker's acknowledgement of a broadcast.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Word {
-    /// It has done what the broadcast says.
+    /// The broker applied the broadcast.
     Applied,
-    /// It could not, and why.
+    /// The broker failed with this error.
     Failed(String),
 }
 

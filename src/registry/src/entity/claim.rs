@@ -1,52 +1,52 @@
-//! A claim: a name, a lock, the lead of an election.
+//! Claims: unique names, locks and election leadership.
 
 use super::identity::StoredHolder;
 use super::{Identity, Millis, Owner};
 use serde::{Deserialize, Serialize};
 
-/// Something that one holder has at a time. One that nobody holds is not kept.
+/// A resource with one holder at a time. A claim without a holder is not stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    /// Who has it.
+    /// The current holder.
     pub holder: Holder,
-    /// Revision at which the holder got it: greater for each holder than for all before.
+    /// Fencing token: the revision at which the holder acquired the claim, greater than that of any earlier holder.
     pub token: u64,
-    /// When the holder loses it, even if its owner lives.
+    /// When the hold expires, even if the owner is still alive.
     pub until: Option<Millis>,
-    /// Who has it next, in order.
+    /// The queue of waiters, first come first served.
     pub waiting: Vec<Waiter>,
 }
 
-/// Who has a claim, or waits for it.
+/// The holder of a claim, or a waiter for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "StoredHolder", into = "StoredHolder")]
 pub struct Holder {
-    /// What the claim goes with.
+    /// The broker session or lease that the claim ends with.
     pub owner: Owner,
-    /// Tells apart those who share an owner.
+    /// Distinguishes holders that share an owner.
     pub id: String,
-    /// What others should know.
+    /// Data published with the claim.
     pub value: String,
     /// The process that holds it.
     pub identity: Identity,
 }
 
-/// One who waits.
+/// An entry in a claim's queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Waiter {
-    /// Who it is.
+    /// The future holder.
     pub holder: Holder,
-    /// How long it may have the claim; none: as long as its owner lives.
+    /// Maximum time to hold the claim; `None` means as long as the owner lives.
     pub hold: Option<Millis>,
 }
 
 impl Holder {
-    /// Is this the same one, whatever it has to say?
+    /// Whether both have the same owner and id.
     pub fn is(&self, other: &Holder) -> bool {
         self.owner == other.owner && self.id == other.id
     }
 
-    /// Is this the same one, and not certainly another process in its place?
+    /// Whether both have the same owner and id, and are not known to be different processes.
     pub fn is_still(&self, other: &Holder) -> bool {
         self.is(other) && !self.identity.is_other(&other.identity)
     }
@@ -57,7 +57,7 @@ impl Holder {
 }
 
 impl Claim {
-    /// The owners of the holder and of all who wait.
+    /// The owners of the holder and of all waiters.
     pub fn owners(&self) -> impl Iterator<Item = Owner> {
         let waiting = self.waiting.iter().map(|waiter| waiter.holder.owner);
         std::iter::once(self.holder.owner).chain(waiting)

@@ -1,28 +1,28 @@
-//! Who is behind a registration: one run of one process, as no other ever was.
+//! The identity of the process behind a claim, and its backward-compatible encoding.
 
 use super::{Owner, Process};
 use scheduler::entity::{Incarnation, NodeEpoch, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// A process, by its own account. Whoever has its address, its number or its owner after it is another one.
+/// One incarnation of a process, as it reports itself. A later process with the same address, PID or owner differs.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Identity {
-    /// Where it is.
+    /// Its address.
     pub address: String,
-    /// Its number on its machine, and when it started.
+    /// Its PID and start time.
     pub process: Process,
-    /// Drawn at random by this run; 0: it does not say.
+    /// Chosen at random when the process starts; 0 if not reported.
     pub incarnation: Incarnation,
 }
 
 impl Identity {
-    /// Is it certainly another process? One that does not say who it is may be the same.
+    /// Whether the two are certainly different processes. False if either reports no incarnation.
     pub fn is_other(&self, than: &Identity) -> bool {
         let both_say = self.incarnation != 0 && than.incarnation != 0;
         both_say && self.incarnation != than.incarnation
     }
 
-    /// Does it say anything of itself?
+    /// Whether any field is set.
     pub fn is_said(&self) -> bool {
         *self != Identity::default()
     }
@@ -32,7 +32,7 @@ impl Identity {
     }
 }
 
-/// A holder as it is stored: those who say nothing of themselves as before anybody could.
+/// Stored form of a holder. One without an identity is encoded as it was before identities existed.
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Holder")]
 pub(super) struct StoredHolder {
@@ -41,7 +41,7 @@ pub(super) struct StoredHolder {
     value: String,
 }
 
-/// An owner, perhaps with the process that speaks for it. Known by their order, as everything here.
+/// An owner with an optional process identity. Variants are stored by position.
 #[derive(Serialize, Deserialize)]
 enum StoredOwner {
     Node(NodeId, NodeEpoch),

@@ -1,7 +1,6 @@
-//! The things in a registry: plain data with the questions one can ask of a single one. Changes happen in `apply`
-//! alone.
+//! Registry entities: plain data with read-only helpers. Only `apply` changes them.
 //!
-//! The log and the store know fields and variants by their order, so that a name may change and the order may not.
+//! Fields and variants are stored by position: renaming is safe, reordering is not.
 
 mod broadcast;
 mod claim;
@@ -19,26 +18,26 @@ pub use service::{Check, Health, Instance, Probe, Process, Service};
 use scheduler::entity::{is_unsaid, late};
 use serde::{Deserialize, Serialize};
 
-/// What something belongs to, and ends with.
+/// The broker session or lease that an entry belongs to and ends with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Owner {
-    /// A broker of the cluster, under a registration.
+    /// A broker of the cluster, at one epoch.
     Node(NodeId, NodeEpoch),
     /// A lease of the key-value store.
     Lease(i64),
 }
 
-/// Where something is: its cluster, and what it is called there.
+/// The full key of an entry: its cluster and its key within that cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Place {
     /// The cluster.
     pub cluster: ClusterId,
-    /// What it is called there.
+    /// The key within the cluster.
     pub key: Key,
 }
 
 impl Place {
-    /// How much room its names take, in bytes.
+    /// Total length of the names in the key, in bytes.
     pub fn size(&self) -> usize {
         match &self.key {
             Key::Claim(_, name) | Key::Service(name) | Key::Counter(name) => name.len(),
@@ -48,72 +47,72 @@ impl Place {
     }
 }
 
-/// What something is called in its cluster.
+/// The key of an entry within its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Key {
-    /// Whether a broker is alive.
+    /// A broker's presence.
     Node(NodeId),
-    /// Something that one owner has at a time.
+    /// A name, lock or election.
     Claim(Purpose, String),
     /// A service.
     Service(String),
-    /// An instance of a service: that of the service, then its own.
+    /// An instance, by service name and instance id.
     Instance(String, String),
     /// A counter.
     Counter(String),
-    /// A broadcast. Given by the registry, never reused.
+    /// A broadcast. The id is assigned by the registry and never reused.
     Broadcast(u64),
-    /// A restart. Given by the registry, never reused.
+    /// A rolling restart. The id is assigned by the registry and never reused.
     Restart(u64),
 }
 
-/// What a claim is for. They differ in nothing else, and claims of two purposes may be called the same.
+/// The kind of a claim. All kinds behave the same, but each has its own namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Purpose {
-    /// To be found.
+    /// A unique name, for discovery.
     Name,
-    /// To keep others out.
+    /// A lock.
     Lock,
-    /// To lead.
+    /// Leadership of an election.
     Election,
 }
 
-/// Something in a registry.
+/// A registry entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Entry {
-    /// Whether a broker is alive.
+    /// A broker's presence.
     Presence(Presence),
-    /// Something that one owner has at a time.
+    /// A name, lock or election.
     Claim(Claim),
     /// A service.
     Service(Service),
     /// An instance of a service.
     Instance(Instance),
-    /// A counter. One at 0 is not kept.
+    /// A counter. Not stored while it is 0.
     Counter(i64),
     /// A broadcast.
     Broadcast(Broadcast),
-    /// A restart.
+    /// A rolling restart.
     Restart(Restart),
 }
 
 /// Whether a broker is alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Presence {
-    /// Its registration.
+    /// The broker's epoch.
     pub epoch: NodeEpoch,
-    /// It serves, and may own things.
+    /// Whether it is serving, and so may own entries.
     pub up: bool,
-    /// It looks and watches, and never owns anything.
+    /// Whether it is an observer, which only reads and watches and never owns entries.
     #[serde(default, deserialize_with = "late", skip_serializing_if = "is_unsaid")]
     pub hidden: bool,
 }
 
-/// What an entry counts for beside its texts, in bytes.
+/// Fixed size charged per entry in addition to its strings, in bytes.
 const ENTRY_BYTES: usize = 128;
 
 impl Entry {
-    /// Whom it goes with, or to whom a part of it belongs.
+    /// The owners of the entry, including those of a claim's waiters.
     pub fn owners(&self) -> Vec<Owner> {
         match self {
             Entry::Claim(claim) => claim.owners().collect(),
@@ -122,7 +121,7 @@ impl Entry {
         }
     }
 
-    /// When time alone changes it.
+    /// When the entry next expires or times out.
     pub fn due(&self) -> Option<Millis> {
         match self {
             Entry::Claim(claim) => claim.until,
@@ -132,7 +131,7 @@ impl Entry {
         }
     }
 
-    /// Does it concern a broker: is it there for it, or does a part of it belong to it?
+    /// Whether the entry is addressed to the broker, or the broker is one of its owners.
     pub fn concerns(&self, node: NodeId) -> bool {
         match self {
             Entry::Broadcast(broadcast) => {
@@ -146,7 +145,7 @@ impl Entry {
         }
     }
 
-    /// How much room it takes beside its names, in bytes, more or less.
+    /// Approximate size in bytes, excluding the key.
     pub fn size(&self) -> usize {
         ENTRY_BYTES
             + match self {

@@ -1,41 +1,41 @@
-//! A restart: a walk over the brokers of a cluster, one at a time.
+//! Rolling restarts of the brokers of a cluster.
 
 use super::{Millis, NodeEpoch, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// A walk over brokers, each of which ends and is started again before the next has its turn.
+/// A rolling restart: each broker stops and comes back before the next one starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restart {
-    /// How far it is.
+    /// Its progress.
     pub course: Course,
-    /// Those that are through.
+    /// Brokers that have restarted.
     pub done: Vec<NodeId>,
-    /// Those to come, in order.
+    /// Brokers still to restart, in order.
     pub waiting: Vec<NodeId>,
-    /// How long one may take.
+    /// Time allowed per broker.
     pub patience: Millis,
 }
 
-/// How far a restart is.
+/// The progress of a rolling restart.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Course {
-    /// It is the turn of a broker.
+    /// A broker is restarting.
     Running {
-        /// Which.
+        /// The broker.
         node: NodeId,
-        /// The registration that has to end.
+        /// Its epoch before the restart.
         epoch: NodeEpoch,
-        /// When its turn began.
+        /// When its restart began.
         since: Millis,
     },
-    /// All are through.
+    /// All brokers have restarted.
     Done,
-    /// It ended before, and why.
+    /// Stopped early, for this reason.
     Stopped(String),
 }
 
 impl Restart {
-    /// When the broker whose turn it is has taken too long.
+    /// When the current broker times out.
     pub(super) fn due(&self) -> Option<Millis> {
         match self.course {
             Course::Running { since, .. } => Some(since.saturating_add(self.patience)),
@@ -43,7 +43,7 @@ impl Restart {
         }
     }
 
-    /// Whose turn it is.
+    /// The broker that is restarting, with its epoch before the restart.
     pub fn turn(&self) -> Option<(NodeId, NodeEpoch)> {
         match self.course {
             Course::Running { node, epoch, .. } => Some((node, epoch)),

@@ -1,111 +1,111 @@
-//! A service and its instances, and how their health is found out.
+//! Services, their instances and their health checks.
 
 use super::{Incarnation, Millis, Owner};
 use scheduler::entity::{is_unsaid, late};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Instances that do the same. A group of processes is one, too.
+/// A set of interchangeable instances. Process groups are services too.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Service {
-    /// How the center finds out whether instances are well; none: they are while their owner lives.
+    /// The health check. Without one, an instance is healthy as long as its owner lives.
     pub check: Option<Check>,
-    /// Share of healthy instances below which all are to be used, in percent.
+    /// Protection threshold: below this percentage of healthy instances, clients should use all instances.
     pub protect: u8,
-    /// Instances that there are.
+    /// Number of instances.
     pub instances: u32,
-    /// Those that are healthy.
+    /// Number of healthy instances.
     pub healthy: u32,
-    /// Those that are unhealthy.
+    /// Number of unhealthy instances.
     pub unhealthy: u32,
-    /// Revision at which enough instances had gathered; 0: not yet.
+    /// Revision at which the instance count reached the barrier size; 0 if it has not.
     pub gathered: u64,
 }
 
-/// How the center finds out whether an instance is well.
+/// A health check that the center runs against each instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
-    /// What is tried.
+    /// The kind of probe.
     pub probe: Probe,
-    /// Time from one trial to the next.
+    /// Time between probes.
     pub interval: Millis,
-    /// How long an answer may take.
+    /// Timeout of one probe.
     pub timeout: Millis,
-    /// Failures in a row that make an instance unhealthy.
+    /// Consecutive failures that make an instance unhealthy.
     pub unhealthy_after: u8,
-    /// Successes in a row that make it healthy.
+    /// Consecutive successes that make it healthy.
     pub healthy_after: u8,
 }
 
-/// What a check tries at the address of an instance.
+/// How a health check probes the address of an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Probe {
-    /// To connect.
+    /// Opens a TCP connection.
     Tcp,
-    /// To get a page.
+    /// Sends an HTTP GET request.
     Http {
-        /// Its path.
+        /// The request path.
         path: String,
-        /// The status that is expected.
+        /// The expected status code.
         status: u16,
     },
-    /// To ask `grpc.health.v1.Health`.
+    /// Calls `grpc.health.v1.Health`.
     Grpc {
-        /// For this service; empty: for the server.
+        /// The service to check; empty checks the whole server.
         service: String,
     },
 }
 
-/// Whether an instance is well.
+/// The health of an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Health {
-    /// Not known yet.
+    /// Not determined yet.
     Initial,
-    /// It is.
+    /// Passing its checks, or not checked at all.
     Healthy,
-    /// It is not.
+    /// Failing its checks.
     Unhealthy,
 }
 
 /// An instance of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
-    /// Revision of the registration. Tells this process from an earlier one at the same address.
+    /// Revision of the registration. Distinguishes this process from an earlier one at the same address.
     pub epoch: u64,
-    /// What it goes with; none: it stays until it is taken out.
+    /// The owner that it ends with; without one it stays until it is unregistered.
     pub owner: Option<Owner>,
     /// `host:port`, or empty.
     pub address: String,
-    /// Its share of the work against that of the others.
+    /// Its share of traffic relative to the other instances.
     pub weight: u8,
-    /// What else there is to say.
+    /// Application-defined metadata.
     pub metadata: BTreeMap<String, String>,
     /// The process behind it.
     pub process: Process,
-    /// Whether it is well.
+    /// Its current health.
     pub health: Health,
-    /// What the check saw that made it so.
+    /// Output of the check that last changed `health`.
     pub seen: String,
-    /// When `health` changed last.
+    /// When `health` last changed.
     pub since: Millis,
-    /// How often it fell soon after it became healthy, the last times in a row.
+    /// Consecutive flaps: failures soon after becoming healthy.
     pub falls: u8,
-    /// Drawn at random by the run of the process behind it; 0: it does not say.
+    /// Chosen at random when the process starts; 0 if not reported.
     #[serde(default, deserialize_with = "late", skip_serializing_if = "is_unsaid")]
     pub incarnation: Incarnation,
 }
 
-/// A process, by its own account.
+/// An operating system process, as it reports itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Process {
-    /// Its number on its machine.
+    /// Its PID.
     pub id: u32,
     /// When it started.
     pub started: Millis,
 }
 
 impl Service {
-    /// Has anybody said how it is to be treated? If not, it goes with its last instance.
+    /// Whether the service has settings. One without settings is removed with its last instance.
     pub fn is_told(&self) -> bool {
         self.check.is_some() || self.protect > 0
     }
@@ -118,13 +118,13 @@ impl Service {
         }
     }
 
-    /// Are so few healthy that the others should be used as well? Who is not checked yet does not count.
+    /// Whether the healthy share is below the protection threshold. Instances of undetermined health are ignored.
     pub fn is_protecting(&self) -> bool {
         let known = u64::from(self.healthy) + u64::from(self.unhealthy);
         u64::from(self.healthy) * 100 < u64::from(self.protect) * known
     }
 
-    /// Health of an instance of which nothing is known yet.
+    /// Health of a newly registered instance.
     pub(crate) fn first_health(&self, address: &str) -> Health {
         match self.check {
             Some(_) if !address.is_empty() => Health::Initial,
@@ -132,7 +132,7 @@ impl Service {
         }
     }
 
-    /// The number of instances of a health, to be changed. Those that are not known yet are not counted.
+    /// The counter for instances of this health; `None` for `Initial`, which is not counted.
     pub(crate) fn tally(&mut self, health: Health) -> Option<&mut u32> {
         match health {
             Health::Initial => None,

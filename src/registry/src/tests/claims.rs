@@ -5,7 +5,7 @@ use crate::entity::*;
 use crate::{Bid, Command, Refusal, Reply};
 
 #[test]
-fn a_second_owner_is_told_who_has_it() {
+fn failed_acquire_returns_current_holder() {
     let mut fixture = Fixture::new();
     let (first, second) = (fixture.node(1), Owner::Lease(1));
     let (acquired, claim) = fixture.bid(first, false);
@@ -14,14 +14,14 @@ fn a_second_owner_is_told_who_has_it() {
     assert_eq!((acquired, &told), (false, &claim));
     assert!(
         told.waiting.is_empty(),
-        "who does not wait is not in the queue"
+        "a non-waiting caller is not queued"
     );
     let again = fixture.apply(lock(first, false));
-    assert_eq!(again.events, [], "asked again, nothing changes");
+    assert_eq!(again.events, [], "a retry changes nothing");
 }
 
 #[test]
-fn who_waits_has_it_in_order_with_a_greater_token() {
+fn waiters_acquire_in_order_with_increasing_tokens() {
     let mut fixture = Fixture::new();
     let owners = [
         fixture.node(1),
@@ -43,7 +43,7 @@ fn who_waits_has_it_in_order_with_a_greater_token() {
     );
     let (acquired, second) = fixture.bid(owners[1], true);
     assert!(acquired && second.token > first.token);
-    // The next one gives up waiting, and the holder dies: it is the last one's turn.
+    // The next waiter leaves the queue and the holder's lease ends, so the last waiter acquires the lock.
     assert!(!fixture.bid(owners[2], false).0);
     fixture.end_lease(1);
     let (acquired, third) = fixture.bid(owners[3], true);
@@ -55,7 +55,7 @@ fn who_waits_has_it_in_order_with_a_greater_token() {
 }
 
 #[test]
-fn what_a_dead_owner_had_is_free_in_the_same_turn() {
+fn claim_is_released_atomically_when_owner_ends() {
     let mut fixture = Fixture::new();
     let old = fixture.node(1);
     let (_, first) = fixture.bid(old, false);
@@ -87,7 +87,7 @@ fn what_a_dead_owner_had_is_free_in_the_same_turn() {
 }
 
 #[test]
-fn a_hold_ends_at_its_time_and_not_before() {
+fn hold_expires_exactly_at_its_deadline() {
     let mut fixture = Fixture::new();
     let (slow, next) = (fixture.node(1), fixture.node(2));
     let bid = |owner, hold| {
@@ -107,13 +107,13 @@ fn a_hold_ends_at_its_time_and_not_before() {
     fixture.now = start + 99;
     assert_eq!(fixture.apply(Command::Expire).events, []);
     fixture.now = start + 100;
-    // Who comes at that very moment finds it passed on already.
+    // A request at the deadline finds the lock already passed on.
     let (acquired, claim) = fixture.bid(slow, false);
     assert!(!acquired && claim.holder.is(&holder(next)));
     assert_eq!(
         claim.until,
         Some(start + 150),
-        "reckoned from when it got the lock"
+        "counted from when it got the lock"
     );
     fixture.now = start + 150;
     fixture.apply(Command::Expire);
@@ -128,7 +128,7 @@ fn a_hold_ends_at_its_time_and_not_before() {
 }
 
 #[test]
-fn those_who_share_an_owner_keep_each_other_out() {
+fn holders_sharing_an_owner_exclude_each_other() {
     let mut fixture = Fixture::new();
     let owner = fixture.node(1);
     assert!(fixture.bid(owner, false).0);
@@ -146,7 +146,7 @@ fn those_who_share_an_owner_keep_each_other_out() {
 }
 
 #[test]
-fn a_counter_counts_once_for_each_who_knows_it() {
+fn counter_add_checks_expected_value_and_overflow() {
     let mut fixture = Fixture::new();
     let add = |add, expected| Command::Add {
         cluster: CLUSTER,

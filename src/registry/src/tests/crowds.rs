@@ -1,4 +1,4 @@
-//! Long queues, many who end at the same time, and registries without room.
+//! Long queues, many owners ending at once, and exhausted quotas.
 
 use super::fixture::*;
 use crate::entity::*;
@@ -25,7 +25,7 @@ fn at(key: Key) -> Place {
     Place { cluster, key }
 }
 
-/// A lock that the first of some leases has, and the others wait for.
+/// A lock held by the first lease, with the others waiting.
 fn queue(name: &str, leases: &[i64]) -> (Place, Entry) {
     let mut waiting = leases.iter().map(|lease| Waiter {
         holder: holder(Owner::Lease(*lease)),
@@ -42,7 +42,7 @@ fn queue(name: &str, leases: &[i64]) -> (Place, Entry) {
 }
 
 #[test]
-fn leases_that_end_together_leave_the_same_as_one_after_the_other() {
+fn ending_leases_together_equals_ending_them_in_sequence() {
     let digits = |number: i64| [number / 125, number / 25 % 5, number / 5 % 5, number % 5];
     let orders = (0..625).map(digits);
     let orders = orders.filter(|order| order.iter().collect::<BTreeSet<_>>().len() == 4);
@@ -52,18 +52,18 @@ fn leases_that_end_together_leave_the_same_as_one_after_the_other() {
     let member = registration("s", "i", Some(Owner::Lease(1)));
     together.apply(&TURN, Command::Register(member));
     let mut one_by_one = together.clone();
-    // The last owns nothing, and the lease 0 lives on.
+    // The last lease owns nothing, and lease 0 stays alive.
     let ended = [3, 1, 2, 4, 9];
     for lease in ended {
         one_by_one.end_leases(&TURN, &[lease]);
     }
     let events = together.end_leases(&TURN, &ended);
     assert_eq!(together, one_by_one);
-    assert_eq!(events.len(), queues + 2, "each thing is told once");
+    assert_eq!(events.len(), queues + 2, "one event per entry");
 }
 
 #[test]
-fn who_is_told_no_changes_nothing_in_a_queue() {
+fn failed_try_lock_does_not_rewrite_the_claim() {
     let (place, entry) = queue("a", &[1, 2, 3]);
     let mut state = state([(place.clone(), entry)]);
     let known = |state: &State| Arc::clone(state.get(&place).expect("it is there"));
@@ -75,12 +75,12 @@ fn who_is_told_no_changes_nothing_in_a_queue() {
     );
     assert!(
         Arc::ptr_eq(&before, &known(&state)),
-        "nothing is put in its place"
+        "the entry is not replaced"
     );
 }
 
 #[test]
-fn who_waits_can_leave_when_nothing_has_room() {
+fn waiter_can_leave_when_quota_is_exhausted() {
     let (full, mut entry) = queue("b", &[1]);
     if let Entry::Claim(claim) = &mut entry {
         claim.holder.value = "x".repeat(65 * 1024 * 1024);
@@ -105,7 +105,7 @@ fn who_waits_can_leave_when_nothing_has_room() {
 }
 
 #[test]
-fn names_and_what_checks_ask_for_take_room() {
+fn names_and_check_paths_count_toward_quota() {
     let name = || "x".repeat(250);
     let size = |key, entry| state([(at(key), entry)]).size(CLUSTER);
     assert!(size(Key::Counter(name()), Entry::Counter(1)) > 250);

@@ -1,4 +1,4 @@
-//! A registry of one cluster with brokers and leases, every step of which is held against the invariants.
+//! A one-cluster registry with brokers and leases that checks the invariants after every step.
 
 use crate::entity::*;
 use crate::invariants::Previous;
@@ -16,7 +16,7 @@ pub struct Fixture {
 }
 
 impl Fixture {
-    /// Brokers 1, 2 and 3 serve, leases 1 and 2 live.
+    /// Brokers 1, 2 and 3 are serving; leases 1 and 2 are alive.
     pub fn new() -> Fixture {
         let mut fixture = Fixture {
             state: State::default(),
@@ -71,7 +71,7 @@ impl Fixture {
         }
     }
 
-    /// Applies a command that must be refused.
+    /// Applies a command that must be rejected.
     pub fn refused(&mut self, command: Command) -> Refusal {
         let text = format!("{command:?}");
         match self.apply(command).reply {
@@ -87,7 +87,7 @@ impl Fixture {
         self.turn(see, |events| events)
     }
 
-    /// Another run of a broker serves.
+    /// Starts a new incarnation of a broker.
     pub fn start(&mut self, node: u32) -> Owner {
         let epoch = self.index + 1;
         self.see(node, Some(present(epoch)));
@@ -128,7 +128,7 @@ impl Fixture {
         self.leases.insert(lease);
     }
 
-    /// Somebody asks for the lock "a".
+    /// Tries to acquire the lock "a".
     pub fn bid(&mut self, owner: Owner, waits: bool) -> (bool, Claim) {
         match self.done(lock(owner, waits)) {
             Reply::Claim { acquired, claim } => (acquired, claim),
@@ -152,7 +152,7 @@ pub fn holder(owner: Owner) -> Holder {
     }
 }
 
-/// A broker that serves.
+/// The presence of a serving broker.
 pub fn present(epoch: u64) -> Presence {
     Presence {
         epoch,

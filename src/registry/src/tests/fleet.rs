@@ -1,4 +1,4 @@
-//! What concerns all brokers of a cluster: broadcasts and restarts.
+//! Broadcasts and rolling restarts.
 
 use super::fixture::*;
 use crate::entity::*;
@@ -13,7 +13,7 @@ fn publish(patience: Millis) -> Command {
     }
 }
 
-fn answer(owner: Owner, broadcast: u64, word: Word) -> Command {
+fn acknowledge(owner: Owner, broadcast: u64, word: Word) -> Command {
     let Owner::Node(node, epoch) = owner else {
         panic!("brokers answer");
     };
@@ -68,20 +68,20 @@ impl Fixture {
 }
 
 #[test]
-fn a_broadcast_says_who_has_not_answered_in_time() {
+fn broadcast_shows_missing_acknowledgements_after_deadline() {
     let mut fixture = Fixture::new();
     let owners = [fixture.node(1), fixture.node(2), fixture.node(3)];
     fixture.fence(3);
     let id = fixture.made(publish(100));
-    fixture.done(answer(owners[0], id, Word::Applied));
+    fixture.done(acknowledge(owners[0], id, Word::Applied));
     let failed = Word::Failed("no such file".to_owned());
-    fixture.done(answer(owners[1], id, failed.clone()));
-    fixture.done(answer(owners[1], id, Word::Applied));
+    fixture.done(acknowledge(owners[1], id, failed.clone()));
+    fixture.done(acknowledge(owners[1], id, Word::Applied));
     assert!(!fixture.broadcast(id).closed);
     fixture.now += 100;
     let late = fixture.start(3);
     assert_eq!(
-        fixture.refused(answer(late, id, Word::Applied)),
+        fixture.refused(acknowledge(late, id, Word::Applied)),
         Refusal::Ended
     );
     let words = fixture
@@ -97,12 +97,12 @@ fn a_broadcast_says_who_has_not_answered_in_time() {
 }
 
 #[test]
-fn a_broadcast_is_closed_by_the_last_answer_and_the_newest_are_kept() {
+fn broadcast_closes_on_last_ack_and_oldest_is_evicted() {
     let mut fixture = Fixture::new();
     let id = fixture.made(publish(100));
     for node in 1..=3 {
         let owner = fixture.node(node);
-        fixture.done(answer(owner, id, Word::Applied));
+        fixture.done(acknowledge(owner, id, Word::Applied));
     }
     assert!(fixture.broadcast(id).closed);
     for _ in 0..100 {
@@ -113,7 +113,7 @@ fn a_broadcast_is_closed_by_the_last_answer_and_the_newest_are_kept() {
 }
 
 #[test]
-fn a_restart_goes_on_when_the_node_is_back_under_another_registration() {
+fn restart_advances_when_broker_returns_with_new_epoch() {
     let mut fixture = Fixture::new();
     let id = fixture.restart(&[2, 1]);
     assert_eq!(
@@ -130,7 +130,7 @@ fn a_restart_goes_on_when_the_node_is_back_under_another_registration() {
     assert_eq!(
         fixture.proceed(id, 2),
         Reply::Refused(Refusal::Ended),
-        "it was its turn"
+        "the broker is already done"
     );
     let start = Command::StartRestart {
         cluster: CLUSTER,
@@ -144,7 +144,7 @@ fn a_restart_goes_on_when_the_node_is_back_under_another_registration() {
 }
 
 #[test]
-fn a_restart_stops_by_itself() {
+fn restart_stops_on_failure_or_timeout() {
     let mut fixture = Fixture::new();
     let id = fixture.restart(&[]);
     fixture.fence(3);

@@ -1,4 +1,4 @@
-//! Random histories keep every rule, and each planted bug breaks one.
+//! Random histories preserve every invariant, and each mutant violates one.
 
 use super::fixture::*;
 use crate::entity::*;
@@ -9,12 +9,12 @@ use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// Histories of one run of the suite; `PROPTEST_CASES` asks for another number.
+/// Histories per test run; override with `PROPTEST_CASES`.
 const CASES: u32 = 1_000;
-/// Histories within which every planted bug shows.
+/// Every mutant must be caught within this many histories.
 const CAUGHT_WITHIN: u32 = 3_000;
 
-/// Who acts: a broker by number, under its registration or an earlier one, or a lease.
+/// The acting owner: a broker at its current or a stale epoch, or a lease.
 #[derive(Clone, Copy, Debug)]
 enum Actor {
     Node(u32),
@@ -75,14 +75,14 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..60)
 }
 
-/// The latest of those that a history refers to.
+/// Ids of the latest broadcast and restart, which later steps refer to.
 #[derive(Default)]
 struct Made {
     broadcast: u64,
     restart: u64,
 }
 
-/// Runs a history. The fixture holds every step against the rules.
+/// Runs a history. The fixture checks the invariants after every step.
 fn run(history: &[Step]) {
     let mut fixture = Fixture::new();
     let mut made = Made::default();
@@ -98,7 +98,7 @@ fn run(history: &[Step]) {
     }
 }
 
-/// The command of a step; steps that are none happen here.
+/// Returns the command for a step, or performs the step directly if it is not a command.
 fn command(fixture: &mut Fixture, step: Step, made: &Made) -> Option<Command> {
     let owner = |fixture: &Fixture, actor| match actor {
         Actor::Lease(lease) => Some(Owner::Lease(lease)),
@@ -223,7 +223,7 @@ fn runner(cases: u32) -> TestRunner {
 }
 
 #[test]
-fn random_histories_keep_the_rules() {
+fn random_histories_preserve_invariants() {
     let asked = std::env::var("PROPTEST_CASES").ok();
     let cases = asked.and_then(|cases| cases.parse().ok()).unwrap_or(CASES);
     let outcome = runner(cases).run(&steps(), |history| {
@@ -235,7 +235,7 @@ fn random_histories_keep_the_rules() {
     }
 }
 
-/// After how many histories a planted bug shows.
+/// The number of histories needed to catch a mutant.
 fn caught(mutation: Mutation) -> Option<u32> {
     let mut runner = runner(1);
     (1..=CAUGHT_WITHIN).find(|_| {
@@ -251,7 +251,7 @@ fn caught(mutation: Mutation) -> Option<u32> {
 }
 
 #[test]
-fn every_planted_bug_is_caught() {
+fn every_mutant_is_caught() {
     std::panic::set_hook(Box::new(|_| {}));
     let found = Mutation::ALL.map(|mutation| (mutation, caught(mutation)));
     drop(std::panic::take_hook());

@@ -1,4 +1,4 @@
-//! Who is behind a registration, and those who may own nothing.
+//! Process identities behind claims and instances, and hidden brokers.
 
 use super::fixture::*;
 use crate::entity::*;
@@ -12,7 +12,7 @@ fn run(incarnation: u128) -> Identity {
     }
 }
 
-/// A process asks for the lock "a" under the lease 1.
+/// Acquires the lock "a" under lease 1 as the given process.
 fn ask(fixture: &mut Fixture, identity: Identity) -> Claim {
     let Command::Acquire(mut bid) = lock(Owner::Lease(1), false) else {
         panic!("a lock is acquired");
@@ -28,22 +28,22 @@ fn ask(fixture: &mut Fixture, identity: Identity) -> Claim {
 }
 
 #[test]
-fn a_process_in_the_place_of_another_has_a_token_of_its_own() {
+fn successor_process_gets_a_new_token() {
     let mut fixture = Fixture::new();
     let first = ask(&mut fixture, run(1));
     assert_eq!(ask(&mut fixture, run(1)), first, "asked again");
     let unsaid = ask(&mut fixture, Identity::default());
-    assert_eq!(unsaid, first, "what says nothing changes nothing");
+    assert_eq!(unsaid, first, "an empty identity changes nothing");
     let vague = ask(&mut fixture, run(0));
-    assert_eq!(vague, first, "nor does what does not say which run it is");
-    // The same address, number and start: a machine that was set up again.
+    assert_eq!(vague, first, "nor does one without an incarnation");
+    // Same address, PID and start time, as on a reimaged machine.
     let second = ask(&mut fixture, run(2));
     assert!(second.token > first.token);
     assert_eq!(second.holder.identity, run(2));
 }
 
 #[test]
-fn a_process_that_lost_its_place_gives_up_nothing_of_its_successor() {
+fn superseded_process_cannot_release_the_claim() {
     let mut fixture = Fixture::new();
     ask(&mut fixture, run(1));
     let claim = ask(&mut fixture, run(2));
@@ -60,7 +60,7 @@ fn a_process_that_lost_its_place_gives_up_nothing_of_its_successor() {
 }
 
 #[test]
-fn who_gives_up_waiting_takes_no_place_from_its_successor() {
+fn superseded_process_cannot_dequeue_its_successor() {
     let mut fixture = Fixture::new();
     let owner = fixture.node(1);
     fixture.bid(owner, false);
@@ -82,7 +82,7 @@ fn who_gives_up_waiting_takes_no_place_from_its_successor() {
 }
 
 #[test]
-fn an_instance_of_another_run_is_another_instance() {
+fn new_incarnation_gets_a_new_instance_epoch() {
     let mut fixture = Fixture::new();
     let mut register = |incarnation| {
         let mut wanted = registration("s", "i", Some(Owner::Lease(1)));
@@ -98,7 +98,7 @@ fn an_instance_of_another_run_is_another_instance() {
 }
 
 #[test]
-fn a_hidden_node_looks_and_owns_nothing() {
+fn hidden_broker_owns_nothing_and_gets_no_receipt() {
     let mut fixture = Fixture::new();
     let presence = Presence {
         up: false,
@@ -124,5 +124,5 @@ fn a_hidden_node_looks_and_owns_nothing() {
         panic!("it is there");
     };
     let told = broadcast.receipts.iter().map(|receipt| receipt.node.0);
-    assert_eq!(told.collect::<Vec<_>>(), [1, 2, 3], "nobody waits for it");
+    assert_eq!(told.collect::<Vec<_>>(), [1, 2, 3], "no receipt for the hidden broker");
 }

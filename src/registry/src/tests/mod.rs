@@ -1,4 +1,4 @@
-//! Tests of the whole model: single rules by hand, and random histories held against the invariants.
+//! Registry tests: examples for single rules, and random histories checked against the invariants.
 
 mod claims;
 mod crowds;

@@ -1,4 +1,4 @@
-//! Services, instances, and how their health comes about.
+//! Services, instances and health checks.
 
 use super::fixture::*;
 use crate::entity::*;
@@ -50,7 +50,7 @@ impl Fixture {
 }
 
 #[test]
-fn instances_go_with_their_owner_and_services_with_their_instances() {
+fn instances_end_with_owner_and_service_with_last_instance() {
     let mut fixture = Fixture::new();
     let owner = fixture.node(1);
     let epoch = fixture.add("i", Some(owner));
@@ -68,7 +68,7 @@ fn instances_go_with_their_owner_and_services_with_their_instances() {
 }
 
 #[test]
-fn another_process_at_the_same_address_is_another_instance() {
+fn new_process_at_same_address_gets_a_new_epoch() {
     let mut fixture = Fixture::new();
     let owner = Some(fixture.node(1));
     let epoch = fixture.add("i", owner);
@@ -88,7 +88,7 @@ fn another_process_at_the_same_address_is_another_instance() {
 }
 
 #[test]
-fn all_are_to_be_used_when_too_few_are_healthy() {
+fn protection_starts_below_the_healthy_threshold() {
     let mut fixture = Fixture::new();
     fixture.done(set(Some(check(2, 2)), 50));
     for id in ["i", "j", "k", "l"] {
@@ -108,7 +108,7 @@ fn all_are_to_be_used_when_too_few_are_healthy() {
     fixture.find("k", false);
     assert!(fixture.service().is_protecting());
     fixture.done(set(None, 50));
-    assert_eq!(fixture.service().healthy, 4, "without checks they are well");
+    assert_eq!(fixture.service().healthy, 4, "without checks all are healthy");
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn thresholds_are_exact() {
         let check = check(threshold, threshold);
         let trials = |instance: &Instance, is_good: bool| {
             let mut streak = Streak::default();
-            // The last trial before that says the opposite, so that only those in a row count.
+            // Break the streak one probe short of the threshold: only consecutive results count.
             for _ in 1..threshold {
                 assert_eq!(streak.see(&check, instance, is_good), None);
             }
@@ -147,7 +147,7 @@ fn thresholds_are_exact() {
 }
 
 #[test]
-fn who_falls_soon_again_has_to_prove_more() {
+fn flapping_instance_needs_more_successes() {
     let mut fixture = Fixture::new();
     fixture.done(set(Some(check(2, 2)), 0));
     fixture.add("i", None);
@@ -162,7 +162,7 @@ fn who_falls_soon_again_has_to_prove_more() {
 }
 
 #[test]
-fn who_has_gathered_is_told_even_if_some_leave_at_once() {
+fn barrier_stays_reached_when_instances_leave() {
     let mut fixture = Fixture::new();
     let owners = [fixture.node(1), fixture.node(2)];
     let join = |id: &str, owner| {
@@ -180,7 +180,7 @@ fn who_has_gathered_is_told_even_if_some_leave_at_once() {
 }
 
 #[test]
-fn nonsense_is_refused() {
+fn invalid_checks_and_addresses_are_rejected() {
     let mut fixture = Fixture::new();
     let good = check(2, 10);
     let page = |path: &str, status| Probe::Http {

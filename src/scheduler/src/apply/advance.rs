@@ -1,4 +1,4 @@
-//! Plans under way, a few moves at a time: each begins when the limits, its shard and the moves before it allow it.
+//! Executes active plans a few moves at a time, as the cluster's limits, the shards and earlier moves allow.
 
 use super::{Answer, Edit};
 use crate::command::MoveRequest;
@@ -8,29 +8,29 @@ use crate::reply::{Obstacle, Refusal, Reply};
 use crate::state::State;
 use std::collections::BTreeSet;
 
-/// Moves of a plan that one command looks at.
+/// Moves of a plan that one command considers.
 const WINDOW: usize = 256;
 
 impl State {
-    /// Whether a plan under way has a move that can begin, or has come to its end.
+    /// Whether an active plan has a move that can start, or is ready to be marked done.
     pub(crate) fn is_ripe(&self, plan: &Plan) -> bool {
-        let moving = self.is_moving(plan.id);
+        let moving = self.has_running_moves(plan.id);
         if plan.moves.is_empty() {
             return !moving;
         }
         let usage = Usage::of(self, plan.cluster);
         let mut seen = BTreeSet::new();
         let mut window = plan.moves.iter().take(WINDOW);
-        window.any(|part| seen.insert(part.shard()) && !self.has_to_wait(part, &usage, moving))
+        window.any(|part| seen.insert(part.shard()) && !self.must_wait(part, &usage, moving))
     }
 
-    fn is_moving(&self, plan: PlanId) -> bool {
+    fn has_running_moves(&self, plan: PlanId) -> bool {
         self.running().any(|operator| operator.plan == Some(plan))
     }
 
-    /// Whether a move has to wait for its shard, for the limits of the cluster, or, while others of its plan are
-    /// `moving`, for the room that they make.
-    fn has_to_wait(&self, part: &Move, usage: &Usage, moving: bool) -> bool {
+    /// Whether a move must wait for its shard or for the cluster's limits. While other moves of its plan are running
+    /// (`moving`), it also waits for the capacity that they may free.
+    fn must_wait(&self, part: &Move, usage: &Usage, moving: bool) -> bool {
         let id = part.shard();
         let Some((group, shard)) = self.group(id.group).zip(self.shard(id)) else {
             return false;
@@ -59,7 +59,7 @@ impl State {
         moving && obstacle.is_some_and(passes)
     }
 
-    /// Why a copy leaves a node.
+    /// Classifies a replica move by the reason that the replica leaves `from`.
     fn kind_of_move(&self, id: ShardId, from: NodeId) -> Kind {
         let Some((group, shard)) = self.group(id.group).zip(self.shard(id)) else {
             return Kind::Balance;
@@ -79,28 +79,27 @@ impl State {
 }
 
 impl Edit<'_> {
-    /// Starts the moves that can start. Those that must wait keep their place; those that have become
-    /// impossible are left out.
+    /// Starts the moves that can start. Moves that must wait keep their position; impossible ones are dropped.
     pub(super) fn advance_plan(&mut self, id: PlanId) -> Answer {
         let mut plan = self.plan(id)?.clone();
         if !plan.is_under_way() {
             return Err(Refusal::Ended);
         }
-        let mut moving = self.state.is_moving(id);
+        let mut moving = self.state.has_running_moves(id);
         let mut usage = Usage::of(self.state, plan.cluster);
         let later = plan.moves.split_off(plan.moves.len().min(WINDOW));
         let before = plan.moves.len();
-        // One change of a shard at a time, and in the order of the plan.
+        // One change per shard at a time, in plan order.
         let mut shards = BTreeSet::new();
         plan.moves.retain(|part| {
-            if !shards.insert(part.shard()) || self.state.has_to_wait(part, &usage, moving) {
+            if !shards.insert(part.shard()) || self.state.must_wait(part, &usage, moving) {
                 return true;
             }
             let shard = self.state.shard(part.shard());
             let leader = shard
                 .and_then(|shard| shard.leader)
                 .map(|leader| leader.node);
-            if self.begin(*part, id).is_err() {
+            if self.start_plan_move(*part, id).is_err() {
                 return false;
             }
             let part = *part;
@@ -122,8 +121,8 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    /// Begins a move. A refusal says that there is no longer a point in it.
-    fn begin(&mut self, part: Move, plan: PlanId) -> Result<(), Refusal> {
+    /// Starts a move. A rejection means that the move is obsolete.
+    fn start_plan_move(&mut self, part: Move, plan: PlanId) -> Result<(), Refusal> {
         let expected = self.shard(part.shard())?.shard_epoch;
         match part {
             Move::Replica { shard, from, to } => {

@@ -1,4 +1,4 @@
-//! Clusters: their names, their limits, and what their brokers are told.
+//! Cluster commands: creation, deletion, limits and broker configuration.
 
 use super::{Answer, Edit};
 use crate::command::ConfigChange;
@@ -6,16 +6,16 @@ use crate::entity::*;
 use crate::record::Key;
 use crate::reply::{Refusal, Reply};
 
-/// Longest name of anything, in bytes.
+/// Maximum length of a name, in bytes.
 pub(super) const NAME_MAX: usize = 255;
-/// Longest value of a setting, in bytes.
+/// Maximum length of a setting's value, in bytes.
 const VALUE_MAX: usize = 64 * 1024;
-/// Most settings of one scope.
+/// Maximum number of settings per scope.
 const VALUES_MAX: usize = 1_000;
-/// Most bytes that they have together with their names: brokers are told all of them in one message.
+/// Maximum total size of a scope's names and values, because brokers receive them in one message.
 const SETTINGS_BYTES_MAX: usize = 1024 * 1024;
 
-/// A name that people and keys can carry.
+/// Checks that a name is non-empty, short and printable.
 pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     let printable = name.chars().all(|character| !character.is_control());
     if name.is_empty() || name.len() > NAME_MAX || !printable {
@@ -159,7 +159,7 @@ impl Edit<'_> {
         if config.values.len() > VALUES_MAX {
             return Err(Refusal::Limit(format!("{VALUES_MAX} settings")));
         }
-        // Whoever has more from earlier may still make it less.
+        // A scope that is already over the limit may still shrink.
         if bytes(&config) > SETTINGS_BYTES_MAX.max(bytes(&old)) {
             let limit = format!("{SETTINGS_BYTES_MAX} bytes of settings");
             return Err(Refusal::Limit(limit));

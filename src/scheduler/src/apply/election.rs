@@ -1,5 +1,5 @@
-//! Elections, many at a time: a fenced node costs one command at once, and what follows from it comes in
-//! batches that each keep the log moving.
+//! Batched leader elections and ISR shrinks. Fencing a broker is one cheap command; the failover follows in small
+//! batches, so that other commands are not delayed.
 
 use super::{Answer, Edit};
 use crate::command::{BATCH_MAX, Cursor, Session};
@@ -7,7 +7,7 @@ use crate::entity::*;
 use crate::reply::{Refusal, Reply};
 use crate::state::{Debt, Debtor};
 
-/// Most shards that one command looks at.
+/// Most shards that one command scans.
 pub(crate) const SCAN_MAX: usize = 100_000;
 
 impl Edit<'_> {
@@ -35,7 +35,7 @@ impl Edit<'_> {
         }
         let (mut changed, mut unavailable) = (0, 0);
         for id in wanted {
-            // Decided one after the other, for each election changes who leads least.
+            // Elect one shard at a time, because each election changes which broker leads the fewest.
             let shard = self.state.shard(id);
             if let Some(after) = shard.and_then(|shard| debtor.settled(self.state, id, shard)) {
                 changed += 1;

@@ -1,4 +1,4 @@
-//! Groups: made with their shards placed, changed, removed.
+//! Group commands: creation with shard placement, updates and deletion.
 
 use super::cluster::check_name;
 use super::{Answer, Edit};
@@ -11,7 +11,7 @@ use crate::reply::{Obstacle, Refusal, Reply};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-/// Most copies of a shard.
+/// Maximum replicas per shard.
 const REPLICAS_MAX: u8 = 32;
 
 impl Edit<'_> {
@@ -80,7 +80,7 @@ impl Edit<'_> {
                 )));
             }
         };
-        // Without new shards, it does not matter that there would be no place for them.
+        // Without new shards, the update must not fail for lack of capacity.
         let assignment = match more {
             0 => Vec::new(),
             more => placement::place(self.state, old.cluster, &policy, has, more)?,
@@ -91,12 +91,12 @@ impl Edit<'_> {
             self.relaid.insert(old.cluster);
         }
         match policy.min_isr.cmp(&old.policy.min_isr) {
-            Ordering::Less => self.settle(id, &policy),
-            Ordering::Greater if !planted!(LeadersAskedUnheard) => self.ask_leaders(id),
+            Ordering::Less => self.clear_group_elr(id, &policy),
+            Ordering::Greater if !planted!(LeadersAskedUnheard) => self.fence_stale_proposals(id),
             Ordering::Equal | Ordering::Greater => {}
         }
         if more > 0 {
-            // Where a key belongs depends on how many shards there are, and that is told with the group.
+            // Key routing depends on the shard count, which watchers receive with the group.
             self.touched.push(Key::Group(id));
             self.relaid.insert(old.cluster);
             self.add_shards(old.cluster, id, assignment);
@@ -120,20 +120,20 @@ impl Edit<'_> {
         self.update_group(group, policy, shards)
     }
 
-    /// Fewer copies are enough for a commit from now on: the others cease to be eligible.
-    fn settle(&mut self, id: GroupId, policy: &Policy) {
+    /// After `min_isr` is lowered, clears the eligible leader replicas of shards whose ISR is now large enough.
+    fn clear_group_elr(&mut self, id: GroupId, policy: &Policy) {
         let shards = (0..).zip(self.state.shards(id));
         let led =
             shards.filter(|(_, shard)| shard.leader.is_some() && shard.elr().next().is_some());
         let numbers: Vec<u32> = led.map(|(number, _)| number).collect();
         for number in numbers {
-            self.edit_shard(ShardId { group: id, number }, |shard| shard.settle(policy));
+            self.edit_shard(ShardId { group: id, number }, |shard| shard.clear_group_elr(policy));
         }
     }
 
-    /// More copies are asked for a commit from now on. A leader that has not heard of it would commit with fewer, while
-    /// those that it did without count as complete: what it proposes on an older shard epoch is refused.
-    fn ask_leaders(&mut self, id: GroupId) {
+    /// After `min_isr` is raised, bumps the shard epochs so that ISR proposals based on the old value are rejected. A
+    /// leader unaware of the change would commit with fewer replicas while the dropped ones stayed eligible.
+    fn fence_stale_proposals(&mut self, id: GroupId) {
         let led = self.state.begin_shard_epochs(id).into_iter();
         self.touched
             .extend(led.map(|number| Key::Shard(ShardId { group: id, number })));
@@ -159,9 +159,9 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    /// New shards: every copy is in sync, for there is nothing to have.
+    /// Adds empty shards, whose replicas all start in sync.
     fn add_shards(&mut self, cluster: ClusterId, group: GroupId, assignment: Vec<Vec<NodeId>>) {
-        // The revision is greater than any epoch so far, also than those of a group of this name before.
+        // The revision exceeds every earlier epoch, including those of a deleted group with the same name.
         let epoch = if planted!(EpochsBeginAgain) {
             1
         } else {

@@ -22,7 +22,7 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    /// Whether a new run of a broker has every record that the previous run acknowledged.
+    /// Whether a restarted broker still has every record that its previous incarnation acknowledged.
     pub(super) fn is_intact(
         &self,
         previous: &Node,
@@ -39,7 +39,7 @@ impl Edit<'_> {
         (is_same || planted!(DirectoryUnchecked)) && (stopped_cleanly || known.durable)
     }
 
-    /// Records what the run that has just registered declared.
+    /// Records the identity that a broker presented when it registered.
     pub(super) fn record_claim(&mut self, key: NodeKey, claim: Option<IdentityClaim>) {
         let Some(claim) = claim else {
             return self.set_identity(key, None);
@@ -65,7 +65,7 @@ impl Edit<'_> {
         self.set_identity(key, Some(identity));
     }
 
-    /// The registration `epoch` begins to serve, and so to change the directory.
+    /// Records that `epoch` starts serving, and so writing to the data directory.
     pub(super) fn record_serving(&mut self, key: NodeKey, epoch: NodeEpoch) {
         let identity = self.state.node_identity(key).map(|known| NodeIdentity {
             served_epoch: epoch,

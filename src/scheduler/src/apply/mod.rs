@@ -1,5 +1,5 @@
-//! The one way in which the model changes. Every decision is taken here, on the state as it is when the
-//! command's turn comes, so that nothing decided on an older one can undo what happened since.
+//! Applies commands, the only way the placement state changes. Every decision is made here, against the state at the
+//! command's position in the log, so a command built from an older state cannot undo newer changes.
 
 mod advance;
 mod cluster;
@@ -24,8 +24,8 @@ use std::collections::BTreeSet;
 type Answer = Result<Reply, Refusal>;
 
 impl State {
-    /// Applies a command. `index` is the place of the command in the log, `time` what the leader of the center
-    /// stamped on it; neither may be a local value. Time that goes back stands still here.
+    /// Applies a command. `index` is its log index and `time` the timestamp set by the Raft leader; neither may be a
+    /// local value. If `time` goes backwards, placement time stands still.
     pub fn apply(&mut self, index: u64, time: Millis, command: Command) -> Outcome {
         let mut edit = Edit {
             revision: index.max(self.counters.revision + 1),
@@ -46,19 +46,19 @@ impl State {
     }
 }
 
-/// The state while one command is applied, and what the command has changed so far.
+/// The state during one command, with the changes made so far.
 struct Edit<'a> {
     state: &'a mut State,
-    /// Of this command, if it changes anything.
+    /// Revision that the command gets if it changes anything.
     revision: u64,
     now: Millis,
-    /// In any order, and perhaps more than once.
+    /// Keys of the changed records; unsorted, with duplicates.
     touched: Vec<Key>,
     /// See [`Outcome::parted`].
     parted: Vec<(ShardId, NodeId)>,
-    /// Clusters of which a plan made before is no longer right.
+    /// Clusters whose layout changed, which makes earlier plans stale.
     relaid: BTreeSet<ClusterId>,
-    /// Clusters of which a node has changed: what the center was doing about the load there is thought over.
+    /// Clusters in which a broker changed, which cancels their automatic rebalance.
     manned: BTreeSet<ClusterId>,
 }
 
@@ -128,7 +128,7 @@ impl Edit<'_> {
         }
     }
 
-    /// Counts what was changed; returns it.
+    /// Returns the changed keys, and advances the revision if there are any.
     fn finish(mut self) -> Vec<Key> {
         if self.touched.is_empty() {
             return Vec::new();
@@ -151,7 +151,7 @@ impl Edit<'_> {
         self.touched
     }
 
-    /// Changes a shard, and its epochs if that makes a difference.
+    /// Modifies a shard, and bumps its epochs if it changed.
     fn edit_shard(&mut self, id: ShardId, change: impl FnOnce(&mut Shard)) -> Reply {
         let Some(shard) = self.state.shard(id) else {
             return Reply::Refused(Refusal::Unknown(Missing::Shard(id)));
@@ -162,8 +162,8 @@ impl Edit<'_> {
         self.epochs(id)
     }
 
-    /// Puts a shard as it shall be in the place of what it is. Once per command and shard, so that no epoch outruns
-    /// the revision: that is what keeps those of a shard made later greater.
+    /// Stores a new version of a shard and bumps its epochs. Call it at most once per command and shard, so that no
+    /// epoch overtakes the revision; the epochs of later shards rely on that to be greater.
     fn put_shard(&mut self, id: ShardId, mut shard: Shard) {
         let Some((group, old)) = self.state.group(id.group).zip(self.state.shard(id)) else {
             return;
@@ -191,7 +191,7 @@ impl Edit<'_> {
         self.state.replace_shard(id, shard);
     }
 
-    /// Whom the next leader of a shard has to wait for. Who was fenced leads no more: its lease was over before.
+    /// The handover that a shard's next leader must wait for. A fenced leader needs none: its lease has expired.
     fn handover(
         &self,
         cluster: ClusterId,
@@ -224,7 +224,7 @@ impl Edit<'_> {
         }
     }
 
-    /// Changes a node, if that makes a difference.
+    /// Modifies a broker, and records the change if there is one.
     fn edit_node(&mut self, key: NodeKey, change: impl FnOnce(&mut Node)) {
         let Some(carrier) = self.state.nodes.get_mut(&key) else {
             return;
@@ -261,7 +261,7 @@ impl Edit<'_> {
             .ok_or(Refusal::Unknown(Missing::Shard(id)))
     }
 
-    /// The node of a session, if the session is its latest.
+    /// Returns the broker of a session, or rejects the command if the epoch is not current.
     fn session(&self, session: Session) -> Result<&Node, Refusal> {
         let node = self.node(session.node)?;
         if session.epoch > node.epoch {

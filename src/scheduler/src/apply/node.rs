@@ -1,4 +1,4 @@
-//! The life of a broker: registered, serving, fenced, gone; and what administrators say about it.
+//! Broker lifecycle (registered, serving, fenced, removed) and administrative commands on brokers.
 
 use super::cluster::check_name;
 use super::{Answer, Edit};
@@ -10,7 +10,7 @@ use crate::reply::{Refusal, Reply};
 use crate::state::{Carrier, Tally};
 use std::collections::BTreeSet;
 
-/// Greatest weight, so that products of weights and loads fit.
+/// Maximum weight, chosen so that products of weights and loads cannot overflow.
 pub(crate) const WEIGHT_MAX: u32 = 1_000_000;
 const ADDRESSES_MAX: usize = 8;
 const ADDRESS_BYTES_MAX: usize = 256;
@@ -31,7 +31,7 @@ impl Edit<'_> {
         let tally = self.state.tally(key);
         let known = self.state.node(key).cloned();
         let node = match known {
-            None => self.newcomer(registration),
+            None => self.new_node(registration),
             Some(node) if node.incarnation == registration.incarnation => {
                 if node.liveness == Liveness::Removed {
                     return Err(Refusal::NotServing {
@@ -59,21 +59,21 @@ impl Edit<'_> {
                     return Err(Refusal::AlreadyAlive(node.id));
                 }
                 let intact = self.is_intact(&node, &registration, claim.as_ref());
-                let newcomer = self.newcomer(registration);
+                let new_node = self.new_node(registration);
                 Node {
                     weight: node.weight,
                     caps: node.caps,
                     cordoned: node.cordoned,
                     draining: node.draining,
                     maintenance: node.maintenance,
-                    // What an earlier run lost stays lost until every shard has taken note.
+                    // An earlier incarnation's data loss stays flagged until every shard reflects it.
                     unclean: (node.unclean || !intact) && !planted!(UncleanKeepsLogs),
-                    ..newcomer
+                    ..new_node
                 }
             }
         };
         let node = match self.state.node(key) {
-            Some(before) => node.labelled_as(before),
+            Some(before) => node.with_label_overrides(before),
             None => node,
         };
         let (epoch, liveness) = (node.epoch, node.liveness);
@@ -86,7 +86,7 @@ impl Edit<'_> {
         Ok(Reply::Registered { epoch, liveness })
     }
 
-    fn newcomer(&self, registration: Registration) -> Node {
+    fn new_node(&self, registration: Registration) -> Node {
         Node {
             id: registration.node.node,
             alias: registration.alias,
@@ -130,7 +130,7 @@ impl Edit<'_> {
                 shards: owed,
             });
         }
-        self.turn(session.node, Liveness::Serving);
+        self.set_liveness(session.node, Liveness::Serving);
         self.edit_node(session.node, |node| node.unclean = false);
         self.record_serving(session.node, session.epoch);
         Ok(Reply::Done)
@@ -139,7 +139,7 @@ impl Edit<'_> {
     pub(super) fn fence(&mut self, session: Session) -> Answer {
         let node = self.session(session)?;
         if matches!(node.liveness, Liveness::Registered | Liveness::Serving) {
-            self.turn(session.node, Liveness::Fenced);
+            self.set_liveness(session.node, Liveness::Fenced);
         }
         Ok(Reply::Done)
     }
@@ -150,7 +150,7 @@ impl Edit<'_> {
         let Tally {
             leaders, in_sync, ..
         } = self.state.tally(session.node);
-        // Who comes next would wait for its lease if it stopped before it has heard of what was taken from it.
+        // Count pending handovers: if the broker stopped now, the new leaders would have to wait out its lease.
         let waiting = self.state.waiting_for(session, u64::MAX).count();
         let leaders = leaders.saturating_add(u32::try_from(waiting).unwrap_or(u32::MAX));
         Ok(Reply::Shutdown { leaders, in_sync })
@@ -163,7 +163,7 @@ impl Edit<'_> {
         if replicas == 0 && !is_awaited {
             self.drop_node(key);
         } else if force || replicas == 0 {
-            self.turn(key, Liveness::Removed);
+            self.set_liveness(key, Liveness::Removed);
         } else {
             return Err(Refusal::NotEmpty {
                 node: key.node,
@@ -244,13 +244,13 @@ impl Edit<'_> {
             node.weight = weight.unwrap_or(node.weight);
             node.caps = caps.unwrap_or(node.caps);
             if let Some(labels) = labels {
-                let said = node.said().clone();
-                node.label(labels, said);
+                let reported_labels = node.reported_labels().clone();
+                node.set_labels(labels, reported_labels);
             }
         })
     }
 
-    fn turn(&mut self, key: NodeKey, liveness: Liveness) {
+    fn set_liveness(&mut self, key: NodeKey, liveness: Liveness) {
         let now = self.now;
         if self
             .state
@@ -263,31 +263,32 @@ impl Edit<'_> {
 }
 
 impl Node {
-    /// The labels that its broker gave it.
-    fn said(&self) -> &Labels {
+    /// The labels that the broker itself reported.
+    fn reported_labels(&self) -> &Labels {
         self.run.labels.as_deref().unwrap_or(&self.labels)
     }
 
-    /// Gives it labels, while its broker has `said` others.
-    fn label(&mut self, labels: Labels, said: Labels) {
-        self.run.labels = (labels != said).then(|| Box::new(said));
+    /// Sets the effective labels, and keeps the broker's own if they differ.
+    fn set_labels(&mut self, labels: Labels, reported_labels: Labels) {
+        self.run.labels = (labels != reported_labels).then(|| Box::new(reported_labels));
         self.labels = labels;
     }
 
-    /// A node that its broker has just given its labels, with those that an administrator had changed `before`.
-    fn labelled_as(mut self, before: &Node) -> Node {
-        let said = std::mem::take(&mut self.labels);
-        self.label(before.labels.merged(before.said(), &said), said);
+    /// Reapplies an administrator's label overrides from `before` to a broker that has just registered.
+    fn with_label_overrides(mut self, before: &Node) -> Node {
+        let reported_labels = std::mem::take(&mut self.labels);
+        self.set_labels(before.labels.merged(before.reported_labels(), &reported_labels), reported_labels);
         self
     }
 }
 
 impl Labels {
-    /// These labels where they differ from what a broker said `before`, and what it says `now` where they do not.
+    /// Three-way merge: keeps the labels that differ from what the broker reported `before`, and takes the rest from
+    /// what it reports `now`.
     fn merged(&self, before: &Labels, now: &Labels) -> Labels {
-        let chosen = |label: fn(&Labels) -> &String| {
-            let is_own = label(self) == label(before);
-            label(if is_own { now } else { self }).clone()
+        let chosen = |set_labels: fn(&Labels) -> &String| {
+            let is_own = set_labels(self) == set_labels(before);
+            set_labels(if is_own { now } else { self }).clone()
         };
         let names: BTreeSet<&String> = self.others.keys().chain(now.others.keys()).collect();
         let others = names.into_iter().filter_map(|name| {
@@ -305,7 +306,7 @@ impl Labels {
 }
 
 impl Tally {
-    /// Shards that still count on a run of the node that ended.
+    /// Number of shards that must fail over before the broker may serve again.
     pub(crate) fn owed(self, unclean: bool) -> u32 {
         if planted!(ServesBeforeElections) {
             return 0;
@@ -349,6 +350,6 @@ fn check_labels(labels: &Labels) -> Result<(), Refusal> {
     let mut given = own
         .into_iter()
         .chain(others)
-        .filter(|label| !label.is_empty());
-    given.try_for_each(|label| check_name(label))
+        .filter(|set_labels| !set_labels.is_empty());
+    given.try_for_each(|set_labels| check_name(set_labels))
 }

@@ -1,5 +1,5 @@
-//! Operators: a copy is made, catches up, takes over, and only then does the old one go. Each step looks at
-//! the shard as it is.
+//! Operators move a replica in steps: add the new replica, let it catch up, transfer leadership, then remove the old
+//! one. Each step is validated against the current shard.
 
 use super::{Answer, Edit};
 use crate::command::MoveRequest;
@@ -10,12 +10,12 @@ use crate::record::Key;
 use crate::reply::{Missing, Obstacle, Refusal};
 use crate::state::State;
 
-/// Ended operators that are remembered.
+/// Finished operators retained.
 const ENDED_MAX: usize = 1_000;
 
 impl Edit<'_> {
     pub(super) fn start(&mut self, wish: &MoveRequest) -> Result<OperatorId, Refusal> {
-        self.check_wish(wish)?;
+        self.check_move(wish)?;
         let MoveRequest {
             shard: id,
             kind,
@@ -60,7 +60,7 @@ impl Edit<'_> {
         Ok(id)
     }
 
-    fn check_wish(&self, wish: &MoveRequest) -> Result<(), Refusal> {
+    fn check_move(&self, wish: &MoveRequest) -> Result<(), Refusal> {
         let MoveRequest {
             shard: id,
             expected,
@@ -140,7 +140,7 @@ impl Edit<'_> {
         self.end(operator, Progress::Expired)
     }
 
-    /// Ends an operator before its time: the copy it was making goes, unless it is needed by now.
+    /// Ends an operator early and removes its new replica, unless the shard already depends on it.
     fn end(&mut self, mut operator: Operator, progress: Progress) -> Answer {
         let policy = self.group(operator.shard.group)?.policy.clone();
         let reply = self.edit_shard(operator.shard, |shard| {
@@ -162,7 +162,7 @@ impl Edit<'_> {
                     slot.role = Role::Member;
                 }
             } else {
-                shard.discard(to, None);
+                shard.remove_replica(to, None);
             }
         });
         operator.progress = progress;
@@ -170,7 +170,7 @@ impl Edit<'_> {
         Ok(reply)
     }
 
-    /// Stores an operator; of those that have ended, the oldest make room.
+    /// Stores an operator, and evicts the oldest finished ones.
     pub(super) fn keep(&mut self, operator: Operator) {
         self.touched.push(Key::Operator(operator.id));
         self.state.put_operator(operator);
@@ -181,8 +181,8 @@ impl Edit<'_> {
 }
 
 impl State {
-    /// An operator and its shard after what can be done now: steps that are fulfilled already, and the first
-    /// that changes the shard.
+    /// Returns the operator and its shard after all remaining steps, or up to a leadership transfer. Fails if one of
+    /// those steps has to wait.
     pub(crate) fn advanced(&self, operator: &Operator) -> Result<(Operator, Shard), Refusal> {
         let id = operator.shard;
         let missing = || Refusal::Unknown(Missing::Shard(id));
@@ -211,7 +211,7 @@ impl State {
         Ok((operator, after))
     }
 
-    /// One step on a copy of the shard.
+    /// Applies one step to a clone of the shard.
     fn take_step(
         &self,
         step: Step,
@@ -228,7 +228,7 @@ impl State {
             (Step::TransferLeader, Some(from), _) if shard.is_led_by(from) => {
                 let heir = || self.successor(group.cluster, shard, InSync::Yes, Some(from));
                 let heir = self
-                    .planned_heir(operator, shard, group.cluster)
+                    .planned_leader(operator, shard, group.cluster)
                     .or_else(|| heir().map(|heir| heir.leader));
                 let Some(heir) = heir else {
                     return waiting("nobody else can lead");
@@ -241,15 +241,15 @@ impl State {
                     return waiting("the copy that goes has to be led by another");
                 }
                 check_removal(shard, from, &group.policy)?;
-                shard.discard(from, to);
+                shard.remove_replica(from, to);
                 Ok(())
             }
             _ => Ok(()),
         }
     }
 
-    /// In a plan the lead goes where the copy goes: the plan has evened out both.
-    fn planned_heir(
+    /// Within a plan, leadership follows the moved replica, because the planner balanced both together.
+    fn planned_leader(
         &self,
         operator: &Operator,
         shard: &Shard,
@@ -272,7 +272,7 @@ fn steps(from: Option<NodeId>, to: Option<NodeId>) -> Vec<Step> {
     steps
 }
 
-/// A copy may go if enough complete ones stay.
+/// A replica may be removed only if enough in-sync replicas remain.
 fn check_removal(shard: &Shard, node: NodeId, policy: &Policy) -> Result<(), Refusal> {
     let before = shard.isr().count();
     let left = shard.isr().filter(|member| *member != node).count();
@@ -288,8 +288,8 @@ fn check_removal(shard: &Shard, node: NodeId, policy: &Policy) -> Result<(), Ref
 }
 
 impl Shard {
-    /// Removes a copy; the one that replaces it takes its place in the order of preference.
-    fn discard(&mut self, node: NodeId, replacement: Option<NodeId>) {
+    /// Removes a replica; its replacement takes its position in the preference order.
+    fn remove_replica(&mut self, node: NodeId, replacement: Option<NodeId>) {
         let Some(at) = self.slots.iter().position(|slot| slot.node == node) else {
             return;
         };

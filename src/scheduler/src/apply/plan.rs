@@ -1,5 +1,5 @@
-//! Plans: kept until somebody approves them, or carried out at once where the center evens out the load by itself.
-//! Of a cluster one is under way at a time, so that no two pull at the same nodes.
+//! Plan commands. A manual plan is stored until it is approved; an automatic rebalance starts at once. A cluster has at
+//! most one active plan, so plans cannot conflict.
 
 use super::{Answer, Edit};
 use crate::command::{MOVES_MAX, NewPlan};
@@ -7,7 +7,7 @@ use crate::entity::*;
 use crate::record::Key;
 use crate::reply::{Missing, Refusal, Reply};
 
-/// Plans that are remembered, whatever became of them.
+/// Plans retained, in any state.
 const PLANS_MAX: usize = 64;
 
 impl Edit<'_> {
@@ -26,13 +26,13 @@ impl Edit<'_> {
         self.add_plan(plan, PlanState::Proposed)
     }
 
-    /// Carries out what the center has planned by itself.
+    /// Starts an automatic rebalance.
     pub(super) fn rebalance(&mut self, plan: NewPlan) -> Answer {
         if self.state.balance(plan.cluster) == Balance::Manual {
             let manual = "the balance of the cluster is manual";
             return Err(Refusal::Waiting(manual.to_owned()));
         }
-        self.check_alone(plan.cluster)?;
+        self.check_no_active_plan(plan.cluster)?;
         self.add_plan(plan, PlanState::Automatic)
     }
 
@@ -82,8 +82,8 @@ impl Edit<'_> {
         Ok(Reply::Plan(id))
     }
 
-    /// Refuses to begin another plan than the one that is under way.
-    fn check_alone(&self, cluster: ClusterId) -> Result<(), Refusal> {
+    /// Rejects the command if the cluster already has an active plan.
+    fn check_no_active_plan(&self, cluster: ClusterId) -> Result<(), Refusal> {
         match self.state.plan_under_way(cluster) {
             None => Ok(()),
             Some(plan) => Err(Refusal::Waiting(format!(
@@ -93,7 +93,7 @@ impl Edit<'_> {
         }
     }
 
-    /// Refuses what was computed on another layout.
+    /// Rejects a plan that was computed on an older layout.
     fn check_base(&self, cluster: ClusterId, base: u64) -> Result<(), Refusal> {
         let layout = self.cluster(cluster)?.layout;
         if base == layout {
@@ -109,7 +109,7 @@ impl Edit<'_> {
             PlanState::Approved | PlanState::Automatic => return Ok(Reply::Done),
             PlanState::Done | PlanState::Cancelled => return Err(Refusal::Ended),
             PlanState::Proposed => {
-                self.check_alone(plan.cluster)?;
+                self.check_no_active_plan(plan.cluster)?;
                 self.check_base(plan.cluster, plan.base)?;
             }
         }
@@ -124,7 +124,7 @@ impl Edit<'_> {
         let plan = self.plan(id)?.clone();
         match plan.state {
             PlanState::Done | PlanState::Cancelled => return Err(Refusal::Ended),
-            // There would be another one at once.
+            // The balancer would immediately create another one.
             PlanState::Automatic => return Err(Refusal::Automatic),
             PlanState::Proposed | PlanState::Approved => {}
         }
@@ -135,7 +135,7 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    /// Ends what the center has planned by itself for a cluster; moves under way are finished.
+    /// Cancels a cluster's automatic plan. Moves that have started run to completion.
     pub(super) fn call_off(&mut self, cluster: ClusterId) {
         let plan = self.state.plan_under_way(cluster);
         if let Some(plan) = plan.filter(|plan| plan.state == PlanState::Automatic) {

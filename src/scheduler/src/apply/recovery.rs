@@ -1,5 +1,5 @@
-//! Going on with a copy that may lack acknowledged records, when no complete one is left. The copies say
-//! what they have; the center chooses.
+//! Unclean leader election: when no in-sync or eligible replica is left, the replicas report their log ends and the
+//! center elects the most complete one, possibly losing acknowledged records.
 
 use super::{Answer, Edit};
 use crate::command::{LogReport, Recovery};
@@ -13,7 +13,7 @@ impl Edit<'_> {
         let id = recovery.shard;
         let shard = self.check_shard_epoch(id, recovery.expected)?;
         let group = self.group(id.group)?;
-        let leader = self.state.chosen(group, shard, recovery)?;
+        let leader = self.state.choose_unclean_leader(group, shard, recovery)?;
         let policy = group.policy.clone();
         Ok(self.edit_shard(id, |shard| {
             for slot in &mut shard.slots {
@@ -26,9 +26,9 @@ impl Edit<'_> {
 }
 
 impl State {
-    /// What to ask for when copies of a shard without leader have said how far their logs go, and the policy of its
-    /// group leaves the choice to the center. Reports that do not count, or not any more, are left out. `waited`: those
-    /// who may know more had their time to answer. `None`: nothing is to be done, or not yet.
+    /// Returns the unclean election to propose for a leaderless shard, if one is due and the group's policy allows it
+    /// without approval. Invalid and stale reports are ignored. `waited` means that the wait for missing reports has
+    /// timed out.
     pub fn recovery(&self, id: ShardId, reports: &[LogReport], waited: bool) -> Option<Recovery> {
         let (group, shard) = self.group(id.group).zip(self.shard(id))?;
         let recovery = Recovery {
@@ -38,9 +38,9 @@ impl State {
             waited,
             approved: false,
         };
-        // Who had everything last may have lost it since, and one that lagged behind have the most now.
+        // Wait for all replicas: the last in-sync one may have lost data, leaving a lagging one the most complete.
         let all_answered = waited || self.silent_copy(id, reports).is_none();
-        let is_due = all_answered && self.chosen(group, shard, &recovery).is_ok();
+        let is_due = all_answered && self.choose_unclean_leader(group, shard, &recovery).is_ok();
         is_due.then_some(recovery)
     }
 
@@ -58,10 +58,10 @@ impl State {
             waited: true,
             approved: true,
         };
-        Ok(self.chosen(group, shard, &recovery)?.node)
+        Ok(self.choose_unclean_leader(group, shard, &recovery)?.node)
     }
 
-    /// The reports of copies that could lead now.
+    /// Filters the reports to those from replicas that could lead now.
     pub fn that_count(&self, id: ShardId, reports: &[LogReport]) -> Vec<LogReport> {
         let Some((group, shard)) = self.group(id.group).zip(self.shard(id)) else {
             return Vec::new();
@@ -70,7 +70,7 @@ impl State {
         reports.iter().filter(counts).copied().collect()
     }
 
-    /// A copy that could lead now and has not said how far it goes.
+    /// Finds a replica that could lead now but has not reported its log end.
     pub fn silent_copy(&self, id: ShardId, reports: &[LogReport]) -> Option<NodeId> {
         let (group, shard) = self.group(id.group).zip(self.shard(id))?;
         let cluster = group.cluster;
@@ -92,15 +92,15 @@ impl State {
         copies.find(|node| could_lead(*node).is_some() && !has_answered(*node))
     }
 
-    /// Who leads by what the copies say.
-    fn chosen(&self, group: &Group, shard: &Shard, recovery: &Recovery) -> Result<Leader, Refusal> {
+    /// Picks the leader from the reports, or rejects the recovery.
+    fn choose_unclean_leader(&self, group: &Group, shard: &Shard, recovery: &Recovery) -> Result<Leader, Refusal> {
         if shard.leader.is_some() || self.revived(recovery.shard, shard).is_some() {
             return Err(Refusal::NotLost);
         }
         let has_answered =
             |node: &NodeId| recovery.reports.iter().any(|report| report.node == *node);
         let allowed = match group.policy.unclean {
-            // No replica can have more than the best of all.
+            // Every replica has reported, so electing the best one loses nothing.
             _ if shard.is_unverified() && shard.replicas().all(|it| has_answered(&it)) => true,
             Unclean::Never => false,
             Unclean::Ask => recovery.approved,
@@ -118,7 +118,7 @@ impl State {
         {
             return Err(Refusal::ReportMissing(missing));
         }
-        // In order of preference; of equals, the first.
+        // Reversed because `max_by_key` returns the last maximum: ties go to the preferred replica.
         let best = shard.slots().iter().rev();
         let best = best.filter_map(|slot| {
             recovery
@@ -135,7 +135,7 @@ impl State {
         })
     }
 
-    /// Whether a copy can lead that says how far it goes.
+    /// Checks that the reporting replica could lead.
     fn check_log(
         &self,
         cluster: ClusterId,
@@ -163,7 +163,7 @@ impl State {
     }
 }
 
-/// What decides between logs: a later epoch overrules any number of older records.
+/// Orders logs by last epoch, then by length: a later epoch beats any number of older records.
 fn rank(report: &LogReport) -> (u64, u64) {
     if planted!(LongestLogWins) {
         return (report.end, report.last_epoch);

@@ -1,4 +1,4 @@
-//! What leaders report about the copies of their shards, and handing the lead over on purpose.
+//! ISR and learner reports from shard leaders, and explicit leadership transfers.
 
 use super::{Answer, Edit};
 use crate::command::{IsrReport, ReplicaReport, Session};
@@ -84,7 +84,7 @@ impl Edit<'_> {
             });
         }
         for (node, epoch) in &report.isr {
-            // Who stops may stay where it is until it is taken out, but joins nothing.
+            // A stopping broker may stay in the ISR until it is removed, but may not join.
             let joins = shard
                 .slot(*node)
                 .is_some_and(|slot| slot.sync != InSync::Yes);
@@ -110,7 +110,7 @@ impl Edit<'_> {
         }))
     }
 
-    /// Checks that a node may be counted as in sync.
+    /// Checks that a broker may be in the ISR.
     fn check_follower(&self, key: NodeKey, epoch: NodeEpoch, joins: bool) -> Result<(), Refusal> {
         let node = self.node(key)?;
         let obstacle = if node.epoch != epoch && !planted!(NodeEpochUnchecked) {
@@ -128,7 +128,7 @@ impl Edit<'_> {
         })
     }
 
-    /// A learner has all that the leader has: it counts as a copy from now on, and may join the in-sync set.
+    /// Promotes a learner that has caught up: it now counts as a replica and may join the ISR.
     pub(super) fn report_replica(&mut self, report: &ReplicaReport) -> Answer {
         let ReplicaReport {
             leader,

@@ -76,7 +76,7 @@ impl Edit<'_> {
             }
             None => self.create_group(wanted, Some(id))?,
         };
-        // Not `edit_shard`: nobody has seen these shards, so there is no leader to relieve.
+        // Not `edit_shard`: no broker has seen these shards, so no handover is needed.
         let added = (0..).zip(self.state.shards(id)).skip(first);
         let added: Vec<_> = added.map(|(number, it)| (number, it.clone())).collect();
         for (number, mut shard) in added {

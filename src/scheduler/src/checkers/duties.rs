@@ -1,5 +1,4 @@
-//! What time or progress has made due: ended maintenance, steps and deadlines of operators, plans, nodes to
-//! forget.
+//! Proposes routine work: expiring maintenance, purging removed brokers, and advancing operators and plans.
 
 use crate::command::{Command, Session};
 use crate::entity::*;
@@ -23,11 +22,11 @@ pub(super) fn due(state: &State, now: Millis, commands: &mut Vec<Command>) {
     commands.extend(
         state
             .running()
-            .filter_map(|operator| next(state, operator, now)),
+            .filter_map(|operator| operator_command(state, operator, now)),
     );
 }
 
-/// Plans under way that can go on.
+/// Advances the active plans that can make progress.
 pub(super) fn plans(state: &State, commands: &mut Vec<Command>) {
     let ripe = state
         .plans()
@@ -35,8 +34,8 @@ pub(super) fn plans(state: &State, commands: &mut Vec<Command>) {
     commands.extend(ripe.map(|plan| Command::AdvancePlan { plan: plan.id }));
 }
 
-/// What an operator needs now.
-fn next(state: &State, operator: &Operator, now: Millis) -> Option<Command> {
+/// The command that an operator needs next, if any.
+fn operator_command(state: &State, operator: &Operator, now: Millis) -> Option<Command> {
     let id = operator.id;
     if operator.deadline <= now {
         return Some(Command::ExpireOperator { operator: id });

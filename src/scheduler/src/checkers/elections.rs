@@ -1,4 +1,5 @@
-//! Elections and removals from in-sync sets that a broker's state still asks for.
+//! Proposes the failover work that the state still requires, in order of urgency: new leaders for brokers that may not
+//! lead, leaders for leaderless shards, then ISR shrinks.
 
 use super::Soft;
 use crate::apply::election::SCAN_MAX;
@@ -7,7 +8,7 @@ use crate::entity::*;
 use crate::mutation::planted;
 use crate::state::{Debt, Debtor, State};
 
-/// Most batches of one call: what comes after is asked for by the next.
+/// Most batches per call; the next call proposes the rest.
 const BATCHES_MAX: usize = 256;
 
 pub(super) fn owed(state: &State, soft: &Soft, commands: &mut Vec<Command>) {
@@ -23,7 +24,7 @@ pub(super) fn owed(state: &State, soft: &Soft, commands: &mut Vec<Command>) {
     let left = |commands: &Vec<Command>| BATCHES_MAX.saturating_sub(commands.len() - first);
     for (key, carrier) in state.nodes.iter() {
         if carrier.tally.leaders > 0 && !carrier.node.may_lead() {
-            let starts = batches(state, *key, Debt::Leaderships).take(left(commands));
+            let starts = batch_starts(state, *key, Debt::Leaderships).take(left(commands));
             commands.extend(starts.map(|after| Command::ElectBatch { node: *key, after }));
         }
     }
@@ -36,16 +37,16 @@ pub(super) fn owed(state: &State, soft: &Soft, commands: &mut Vec<Command>) {
         shards: shards.to_vec(),
     }));
     for (key, carrier) in state.nodes.iter() {
-        // A leader is in sync, too: with all that it leads to be elected anew, there may be nothing to look for.
+        // `in_sync` includes the shards that it leads, which the elections above handle; scan only if there are others.
         let follows = carrier.tally.in_sync > carrier.tally.leaders && !carrier.node.may_follow();
         if follows || carrier.tally.eligible > 0 && carrier.node.unclean {
-            let starts = batches(state, *key, Debt::Places).take(left(commands));
+            let starts = batch_starts(state, *key, Debt::Places).take(left(commands));
             commands.extend(starts.map(|after| Command::ShrinkBatch { node: *key, after }));
         }
     }
 }
 
-/// Shards whose next leader has waited long enough.
+/// Finishes the handovers whose deposed leader has stepped down.
 pub(super) fn handed_over(state: &State, soft: &Soft, commands: &mut Vec<Command>) {
     for (from, revision) in &soft.ceased {
         let waiting = state
@@ -60,8 +61,8 @@ pub(super) fn handed_over(state: &State, soft: &Soft, commands: &mut Vec<Command
     }
 }
 
-/// Where each batch that a node still needs begins.
-fn batches(state: &State, key: NodeKey, debt: Debt) -> impl Iterator<Item = Option<Cursor>> {
+/// The start cursor of each batch that is needed to evacuate a broker.
+fn batch_starts(state: &State, key: NodeKey, debt: Debt) -> impl Iterator<Item = Option<Cursor>> {
     let debtor = Debtor::new(state, key, debt);
     let (mut last, mut counted, mut looked) = (None, 0, 0);
     state

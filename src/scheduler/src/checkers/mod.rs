@@ -1,5 +1,8 @@
-//! What the leader of the center should ask for next, derived from the state alone. Nothing is remembered
-//! between two calls: what a lost message, a crash or a change of leader left undone is found again.
+//! Derives the commands that the placement controller should propose next. The checkers keep no state between calls, so
+//! work lost to a dropped proposal, a crash or a change of Raft leader is found again.
+//!
+//! A failover takes several passes: the first fences the broker whose lease expired, and later ones elect new leaders
+//! and shrink the ISRs (`elections`). If the broker stays down, its replicas are replaced (`moves`).
 
 mod duties;
 mod elections;
@@ -10,24 +13,23 @@ use crate::entity::*;
 use crate::state::State;
 use std::collections::BTreeMap;
 
-/// What the leader of the center has observed and nobody has to agree on.
+/// What the Raft leader has concluded from heartbeats. Not replicated.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Soft {
-    /// Brokers whose lease ended.
+    /// Brokers whose lease has expired.
     pub lapsed: Vec<Session>,
-    /// Brokers that are not serving, send heartbeats, and know what they have to: that they registered, or all that
-    /// they lost when they were fenced.
+    /// Brokers ready to serve: they send heartbeats and have applied their registration or, if fenced, their failover.
     pub caught_up: Vec<Session>,
-    /// Relieved leaders that have ceased to lead what was taken from them up to a revision.
+    /// Deposed leaders, each with the revision up to which it is known to have stepped down.
     pub ceased: Vec<(Session, u64)>,
-    /// For how long brokers have not been serving. Time in the log tells that, too, but runs slower for as long as it
-    /// is ahead of the clock.
+    /// How long each broker has been out of service, on the monotonic clock. Log time alone is not enough, because it
+    /// runs slow while it is ahead of the clock.
     pub away: BTreeMap<NodeKey, Millis>,
 }
 
-/// Commands to propose now, the most urgent first. Each is checked again when it is applied, so that old,
-/// doubled or lost ones do no harm. To be called at every tick, and again at once when all that it returned
-/// was applied and it returned elections. `now` is the time that commands would be stamped with.
+/// Returns the commands to propose now, most urgent first. Each is validated again when it is applied, so stale,
+/// duplicate or lost proposals are harmless. Call this on every tick, and again immediately after a result with
+/// elections has been applied. `now` is the current log time.
 pub fn checkers(state: &State, soft: &Soft, now: Millis) -> Vec<Command> {
     let mut commands = Vec::new();
     commands.extend(
@@ -49,7 +51,7 @@ pub fn checkers(state: &State, soft: &Soft, now: Millis) -> Vec<Command> {
     for cluster in state.clusters() {
         moves::wanted(state, cluster, soft, now, &mut commands);
     }
-    // Last, for lost copies and nodes to be emptied go first where the limits leave little room.
+    // Plans come last, so that repairs and drains get the cluster's move budget first.
     duties::plans(state, &mut commands);
     commands
 }

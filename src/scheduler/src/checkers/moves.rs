@@ -1,5 +1,4 @@
-//! Copies that have to be made, replaced or removed: lost ones first, then those on nodes that are being
-//! emptied. As many as the limits of the cluster allow.
+//! Proposes replica moves within the cluster's limits: repairs first, then drains.
 
 use super::Soft;
 use crate::command::{Command, MoveRequest};
@@ -9,10 +8,10 @@ use crate::state::{Carrier, State};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// Shards to be repaired, and shards of nodes to be emptied, that one call tries to find a place for. Each costs the
-/// more the more nodes there are, and whoever changes the model waits meanwhile.
+/// Most shards that one call tries to place, for repairs and for drains each. An attempt costs time proportional to the
+/// number of brokers, and blocks the apply thread.
 const ATTEMPTS_MAX: usize = 256;
-/// After this time a call begins elsewhere among them: about as often as there are calls.
+/// Interval at which the candidate list rotates; about the interval between calls.
 const TURN: Millis = 100;
 
 pub(crate) fn wanted(
@@ -44,13 +43,13 @@ struct Moves<'a> {
 }
 
 impl Moves<'_> {
-    /// Shards with copies missing, lost or too many; those with the fewest complete copies first.
+    /// Repairs shards with missing, lost or surplus replicas, smallest ISR first.
     fn repair(&mut self) {
         let state = self.state;
         let lost = state
             .carriers(self.cluster.id)
             .any(|carrier| carrier.tally.replicas > 0 && self.is_lost(carrier.node.id));
-        // As long as every node may return with its copies, only numbers can be wrong.
+        // While no broker counts as lost, only a wrong replica count needs repair.
         let all = lost.then(|| state.ailing());
         let pressing = (!lost).then(|| state.pressing());
         let ailing: Vec<_> = all
@@ -60,7 +59,7 @@ impl Moves<'_> {
             .filter_map(|id| {
                 let (group, shard) = state.group(id.group).zip(state.shard(id))?;
                 let idle = shard.leader.is_some() && state.operator_of(id).is_none();
-                let (from, adds) = self.defect(group, shard).filter(|_| idle)?;
+                let (from, adds) = self.needed_repair(group, shard).filter(|_| idle)?;
                 Some((
                     shard.isr().count(),
                     Reverse(group.policy.priority),
@@ -75,8 +74,8 @@ impl Moves<'_> {
         }
     }
 
-    /// Which copy has to go, and whether another has to come.
-    fn defect(&self, group: &Group, shard: &Shard) -> Option<(Option<NodeId>, bool)> {
+    /// Returns the replica to remove, if any, and whether to add one. `None` if the shard needs no repair.
+    fn needed_repair(&self, group: &Group, shard: &Shard) -> Option<(Option<NodeId>, bool)> {
         if group.cluster != self.cluster.id {
             return None;
         }
@@ -113,7 +112,7 @@ impl Moves<'_> {
         }
     }
 
-    /// Which of too many copies is missed least.
+    /// Picks the surplus replica that is cheapest to drop.
     fn surplus(&self, group: &Group, shard: &Shard) -> Option<NodeId> {
         let near = spread(self.state, group, shard, None);
         let dispensable = |slot: &&Slot| {
@@ -141,7 +140,7 @@ impl Moves<'_> {
             .map(|slot| slot.node)
     }
 
-    /// Copies on nodes that are being emptied.
+    /// Moves replicas off draining brokers.
     fn drain(&mut self) {
         let (state, cluster) = (self.state, self.cluster.id);
         let gives = |carrier: &&Carrier| {
@@ -167,10 +166,10 @@ impl Moves<'_> {
                 }
             }
         }
-        // All of them together get no more attempts than one would.
+        // The draining brokers share one budget of attempts.
         let attempts = (ATTEMPTS_MAX / here.len()).max(1);
         for (node, mut shards) in here {
-            begin_elsewhere(&mut shards, self.now, attempts);
+            rotate_by_time(&mut shards, self.now, attempts);
             for id in shards.into_iter().take(attempts) {
                 if self.usage.spent(state, cluster, Some(node)).is_some() {
                     break;
@@ -182,7 +181,7 @@ impl Moves<'_> {
         }
     }
 
-    /// Asks for a move if the limits and the other nodes allow it.
+    /// Proposes a move if the limits allow it and a target exists.
     fn start(&mut self, shard: ShardId, kind: Kind, from: Option<NodeId>, adds: bool) {
         let (state, cluster) = (self.state, self.cluster.id);
         let Some(expected) = state.shard(shard).map(|shard| shard.shard_epoch) else {
@@ -214,20 +213,20 @@ impl Moves<'_> {
     }
 }
 
-/// The most urgent of many, which are the least, and as many of the others. Who these are changes with time, so that
-/// shards that cannot be helped do not hold up all behind them.
+/// Selects the most urgent (smallest) items and as many of the others. The others rotate over time, so that shards that
+/// cannot be repaired do not starve the rest.
 fn urgent_and_others<T: Ord>(mut all: Vec<T>, now: Millis) -> impl Iterator<Item = T> {
     let urgent = all.len().min(ATTEMPTS_MAX / 2);
     if urgent < all.len() {
         all.select_nth_unstable(urgent);
-        begin_elsewhere(&mut all[urgent..], now, ATTEMPTS_MAX / 2);
+        rotate_by_time(&mut all[urgent..], now, ATTEMPTS_MAX / 2);
     }
     all[..urgent].sort_unstable();
     all.into_iter().take(ATTEMPTS_MAX)
 }
 
-/// Turns a list so that it begins `step` further each time that a [`TURN`] has passed.
-fn begin_elsewhere<T>(list: &mut [T], now: Millis, step: usize) {
+/// Rotates the list by `step` more for each elapsed [`TURN`].
+fn rotate_by_time<T>(list: &mut [T], now: Millis, step: usize) {
     let turn = usize::try_from(now / TURN).unwrap_or_default();
     let first = turn.wrapping_mul(step) % list.len().max(1);
     list.rotate_left(first);

@@ -1,4 +1,4 @@
-//! A broker cluster: its name, its limits, and the configuration its brokers are told.
+//! Broker clusters, their limits and their broker configuration.
 
 use super::{ClusterId, Millis, NodeId};
 use serde::{Deserialize, Serialize};
@@ -12,30 +12,30 @@ pub struct Cluster {
     pub id: ClusterId,
     /// Unique among the clusters of its kind.
     pub name: String,
-    /// What the brokers are, such as `mqtt`. The center attaches no meaning to it.
+    /// The type of its brokers, such as `mqtt`. Opaque to the center.
     pub kind: String,
-    /// What the scheduler may do at once.
+    /// Limits on replica moves.
     pub limits: Limits,
-    /// Revision of the last change of what a plan is made from: nodes, weights, groups, replicas.
+    /// Revision of the last change to a planner input: brokers, weights, groups or replicas.
     pub layout: u64,
 }
 
-/// What the scheduler may do at once in one cluster.
+/// Limits on concurrent replica moves in one cluster, and their timeouts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Limits {
-    /// Replicas being copied to one node.
+    /// Maximum concurrent moves to one broker.
     pub node_in: u32,
-    /// Replicas being moved away from one node.
+    /// Maximum concurrent moves away from one broker.
     pub node_out: u32,
-    /// Replicas being copied into one rack.
+    /// Maximum concurrent moves into one rack.
     pub rack_in: u32,
-    /// Replicas being copied in the whole cluster.
+    /// Maximum concurrent moves in the whole cluster.
     pub cluster: u32,
-    /// How long the replicas of a lost node wait for its return before others replace them.
+    /// How long a broker may be down before its replicas are replaced, in milliseconds.
     #[serde(rename = "replace_after_ms")]
     pub replace_after: Millis,
-    /// How long an operator may take before it is given up.
+    /// How long an operator may run before it expires, in milliseconds.
     #[serde(rename = "operator_timeout_ms")]
     pub operator_timeout: Millis,
 }
@@ -53,27 +53,27 @@ impl Default for Limits {
     }
 }
 
-/// Who evens out the load of a cluster. Lost copies are replaced and nodes emptied in any case.
+/// The rebalancing mode of a cluster. Repairs and drains run in either mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Balance {
-    /// The center, with plans that it makes and carries out by itself.
+    /// The center computes and executes rebalance plans.
     #[default]
     Automatic,
-    /// Administrators, with plans that they approve.
+    /// Administrators create and approve plans.
     Manual,
 }
 
-/// Whom a configuration is for.
+/// The brokers that a configuration applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ConfigScope {
     /// The cluster.
     pub cluster: ClusterId,
-    /// One node of it, whose values stand above those of the cluster; or all.
+    /// One broker, whose values override the cluster's; `None` means all brokers.
     pub node: Option<NodeId>,
 }
 
-/// Settings that the brokers of a scope are told.
+/// The settings sent to the brokers of a scope.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Config {
     /// Revision of the last change. 0: never set.

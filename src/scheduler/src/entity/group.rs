@@ -4,33 +4,33 @@ use super::{ClusterId, GroupId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Shards that belong together.
+/// A set of shards that share a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
     /// See [`GroupId`].
     pub id: GroupId,
-    /// Where it lives.
+    /// Its cluster.
     pub cluster: ClusterId,
     /// Unique in its cluster.
     pub name: String,
-    /// How its shards are kept.
+    /// Its replication policy.
     pub policy: Policy,
 }
 
-/// How the shards of a group are kept.
+/// The replication and placement policy of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Policy {
-    /// Copies of each shard. At least 1.
+    /// Replicas per shard. At least 1.
     pub replicas: u8,
-    /// Copies that must have a record before it counts as committed. From 1 to `replicas`.
+    /// Minimum in-sync replicas needed to commit a record. From 1 to `replicas`.
     pub min_isr: u8,
-    /// What the copies of a shard are spread over.
+    /// The failure domain that a shard's replicas are spread over.
     pub spread: Domain,
-    /// What happens where the spread is impossible.
+    /// Whether the spread is required or only preferred.
     pub strictness: Strictness,
-    /// What happens when every copy that surely has all records is gone.
+    /// Whether an unclean election is allowed when no in-sync or eligible replica is left.
     pub unclean: Unclean,
-    /// Greater ones get their new leaders first.
+    /// Groups with a higher priority fail over first.
     pub priority: u8,
 }
 
@@ -47,7 +47,7 @@ impl Default for Policy {
     }
 }
 
-/// What fails together. A shard with r copies over R domains has at most ceil(r / R) in each.
+/// A kind of failure domain. A shard with r replicas over R domains has at most ceil(r / R) in each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Domain {
@@ -59,24 +59,24 @@ pub enum Domain {
     Zone,
 }
 
-/// Whether the spread is a condition or a wish.
+/// Whether the spread over failure domains is required or only preferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Strictness {
-    /// What cannot be spread is refused.
+    /// Placements that violate the spread are rejected.
     Strict,
-    /// What cannot be spread is placed all the same, and repaired when it can be.
+    /// Placements may violate the spread, and are repaired when possible.
     Preferred,
 }
 
-/// May a copy lead that perhaps lacks acknowledged records?
+/// Unclean election policy: whether a replica that may lack acknowledged records can become leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Unclean {
-    /// No: the shard waits for a complete copy.
+    /// Never: the shard waits for a complete replica.
     Never,
-    /// When an administrator approves.
+    /// Only with an administrator's approval.
     Ask,
-    /// Yes, once those who might know more have answered or had their time.
+    /// Automatically, once the replicas have reported their logs or the wait has timed out.
     Allow,
 }

@@ -1,5 +1,5 @@
-//! What ties the data on brokers' disks to a cluster and a node. These are records of their own, because version 0.1.0
-//! cannot decode them: none is written before every member of the center can.
+//! Identities that tie the data on a broker's disk to a cluster and a broker id. They are separate records because
+//! version 0.1.0 cannot decode them; none is written until every member can.
 
 use super::NodeEpoch;
 use serde::{Deserialize, Serialize};
@@ -9,19 +9,19 @@ use serde::{Deserialize, Serialize};
 pub struct ClusterIdentity {
     /// Random, and kept through backup and restore.
     pub uuid: String,
-    /// The revision at which the state last continued after changes were lost; 0: never. Leader epochs below it may
-    /// belong to the lost history.
+    /// The revision of the last restore from a backup; 0 if none. Leader epochs below it may belong to the lost
+    /// history.
     pub restored_at: u64,
 }
 
-/// What the latest run of a broker declared when it registered.
+/// What the broker's latest incarnation presented when it registered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeIdentity {
     /// The id of its data directory; empty if it presented none.
     pub directory: String,
     /// It syncs every record before it acknowledges it.
     pub durable: bool,
-    /// The last registration that served. A directory that names an earlier one is an outdated copy.
+    /// The last epoch that served. A directory with an earlier epoch is an outdated copy.
     pub served_epoch: NodeEpoch,
     /// The user that it logs in as; empty if it presented no login.
     pub user: String,
@@ -34,7 +34,7 @@ pub struct IdentityClaim {
     pub directory: String,
     /// The cluster that the directory belongs to; empty for a new directory.
     pub cluster_uuid: String,
-    /// The last registration that used the directory.
+    /// The last broker epoch that used the directory.
     pub last_epoch: NodeEpoch,
     /// The directory holds replicas.
     pub has_replicas: bool,

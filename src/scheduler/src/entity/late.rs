@@ -40,7 +40,7 @@ impl<'de, T: Deserialize<'de> + Default> Visitor<'de> for Trailing<T> {
     }
 }
 
-/// Whether a late field says nothing.
+/// Whether a trailing field has its default value, and so is omitted.
 pub fn is_unsaid<T: Default + PartialEq>(field: &T) -> bool {
     *field == T::default()
 }

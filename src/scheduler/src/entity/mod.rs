@@ -1,8 +1,7 @@
-//! The things of a broker cluster as the center knows them: plain data with the questions one can ask
-//! of a single one. Changes happen in `apply` alone.
+//! Placement entities: plain data with read-only helpers. Only `apply` changes them.
 //!
-//! The names that serde is given are those of the HTTP API. The log and the store know fields and variants by their
-//! order, so that a name may change and the order may not.
+//! Serde names are part of the REST API. The log and the state store encode fields and variants by position, so their
+//! order must not change.
 
 mod cluster;
 mod group;
@@ -26,28 +25,28 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use utoipa::ToSchema;
 
-/// A broker cluster. Given by the center, never reused.
+/// Cluster id. Assigned by the center and never reused.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
 )]
 pub struct ClusterId(pub u32);
 
-/// A broker within its cluster. Chosen by the broker's administrator.
+/// Broker id, unique within its cluster. Chosen by the broker's administrator.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
 )]
 pub struct NodeId(pub u32);
 
-/// A broker of any cluster.
+/// Identifies a broker across clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeKey {
     /// Its cluster.
     pub cluster: ClusterId,
-    /// Its id there.
+    /// Its id within the cluster.
     pub node: NodeId,
 }
 
-/// A group. Given by the center, never reused: a group created again under its old name is another one.
+/// Group id. Assigned by the center and never reused: a group recreated under the same name gets a new id.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
 )]
@@ -58,29 +57,29 @@ pub struct GroupId(pub u32);
 pub struct ShardId {
     /// Its group.
     pub group: GroupId,
-    /// Its place there, from 0 without gaps.
+    /// Its index in the group, from 0 without gaps.
     pub number: u32,
 }
 
-/// An operator. Given by the center in order of creation, never reused.
+/// Operator id. Assigned by the center in creation order and never reused.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
 )]
 pub struct OperatorId(pub u64);
 
-/// A plan. Given by the center in order of creation, never reused.
+/// Plan id. Assigned by the center in creation order and never reused.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
 )]
 pub struct PlanId(pub u64);
 
-/// Which registration of a node: later ones are greater, also after the node was removed.
+/// Broker epoch: identifies one registration. Later ones are greater, even after the broker was removed.
 pub type NodeEpoch = u64;
 
-/// What tells one run of a broker process from the next: random, drawn by the broker when it starts.
+/// Identifies one run of a broker process. Chosen at random by the broker when it starts.
 pub type Incarnation = u128;
 
-/// Milliseconds since 1970 as the leader of the center stamped them into the log. Never a local clock.
+/// Log time: Unix milliseconds as stamped into the log by the Raft leader. Never read from a local clock.
 pub type Millis = u64;
 
 impl fmt::Display for NodeId {

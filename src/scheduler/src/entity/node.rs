@@ -1,4 +1,4 @@
-//! A broker: who it is, where it stands, what it can carry, whether it may serve.
+//! Brokers: identity, labels, caps and liveness.
 
 use super::{Domain, Incarnation, Millis, NodeEpoch, NodeId, is_unsaid, late};
 use serde::{Deserialize, Serialize};
@@ -10,108 +10,108 @@ use utoipa::ToSchema;
 pub struct Node {
     /// See [`NodeId`].
     pub id: NodeId,
-    /// A name for people. May be empty.
+    /// Human-readable name. May be empty.
     pub alias: String,
-    /// The run of the process that registered last.
+    /// The incarnation that registered last.
     pub incarnation: Incarnation,
-    /// The registration of that run. Everything the node asks for carries it.
+    /// The epoch of that registration. Every request from the broker carries it.
     pub epoch: NodeEpoch,
     /// Where clients and other brokers reach it.
     pub addresses: Vec<String>,
-    /// Where it stands.
+    /// Its location and other labels.
     pub labels: Labels,
-    /// Its share of the load against that of the others. At least 1; usually 100.
+    /// Its share of the load relative to other brokers. At least 1; typically 100.
     pub weight: u32,
-    /// What it may carry at most.
+    /// Limits on its replicas and leaderships.
     pub caps: Caps,
-    /// Whether it may serve at all.
+    /// Its lifecycle state.
     pub liveness: Liveness,
     /// When `liveness` last changed.
     pub since: Millis,
     /// Gets no new replicas.
     pub cordoned: bool,
-    /// Is being emptied for good.
+    /// Its replicas are being moved away.
     pub draining: bool,
-    /// Has asked to shut down: gives its leaderships and its places in the in-sync sets away.
+    /// In controlled shutdown: gives up its leaderships and leaves the ISRs.
     pub stopping: bool,
-    /// Its last run did not end cleanly: what it had in its logs may be gone in part.
+    /// Its previous incarnation did not shut down cleanly, so its logs may have lost records.
     pub unclean: bool,
-    /// Under maintenance until then: leads nothing, and its replicas are not replaced meanwhile.
+    /// Under maintenance until this time: it leads nothing, and its replicas are not replaced.
     pub maintenance: Option<Millis>,
-    /// What its run says of itself beside that.
+    /// Further details of the process.
     #[serde(default, deserialize_with = "late", skip_serializing_if = "is_unsaid")]
     pub run: Run,
 }
 
-/// What the run of a broker says of itself, beside its incarnation.
+/// What a broker process reports about itself in addition to its incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Run {
-    /// Number of its process on its machine; 0: it does not say.
+    /// Its PID; 0 if not reported.
     pub process_id: u32,
-    /// When that started.
+    /// When the process started.
     pub started: Millis,
-    /// It looks and watches, and nothing else: it never serves, and so never leads, follows or owns anything.
+    /// Whether it is an observer: it only reads and watches, and never serves, leads, follows or owns anything.
     pub hidden: bool,
-    /// The labels that it gave, if an administrator has changed some of them: what he has not changed follows it.
+    /// The labels that the broker reported, kept if an administrator has overridden some. The others follow the broker.
     #[serde(default, deserialize_with = "late", skip_serializing_if = "is_unsaid")]
     pub labels: Option<Box<Labels>>,
 }
 
-/// Whether a node may serve.
+/// The lifecycle state of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Liveness {
-    /// Registered, has not caught up with the state of the cluster yet.
+    /// Registered, but not caught up with the cluster's state yet.
     Registered,
     /// May lead and follow.
     Serving,
-    /// Its lease ended. May not lead, may not be counted as in sync.
+    /// Its lease has expired. It may not lead or be in an ISR.
     Fenced,
-    /// Gone for good; remembered until its last replica is replaced.
+    /// Removed permanently; the record stays until its last replica is replaced.
     Removed,
 }
 
-/// How a node stands, in one word for people.
+/// The state of a broker, as shown to users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NodeState {
-    /// See [`Liveness::Registered`].
+    /// Registered, but not caught up with the cluster's state yet.
     Registered,
-    /// See [`Liveness::Serving`].
+    /// May lead and follow.
     Serving,
-    /// Serves, and gives away what it has.
+    /// Serving, but draining or shutting down.
     Draining,
-    /// See [`Liveness::Fenced`].
+    /// Its lease has expired. It may not lead or be in an ISR.
     Fenced,
-    /// See [`Liveness::Removed`].
+    /// Removed permanently; listed until its last replica is replaced.
     Removed,
 }
 
-/// Where a node stands. Empty labels say nothing: such a node is a domain of its own.
+/// The location of a broker. A broker with an empty label is a failure domain of its own.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Labels {
-    /// What fails together with a switch or a power supply.
+    /// The rack: brokers that share a switch or power supply.
     pub rack: String,
-    /// What fails together with a building.
+    /// The zone: brokers that share a building or availability zone.
     pub zone: String,
     /// The machine, if several brokers share one.
     pub host: String,
-    /// Any others.
+    /// Additional labels.
     pub others: BTreeMap<String, String>,
 }
 
-/// What a node may carry at most. `None`: no limit.
+/// Limits on what a broker may hold. An unset cap is unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Caps {
-    /// Replicas, those being copied included.
+    /// Maximum replicas, including those being copied.
     pub replicas: Option<u32>,
-    /// Leaderships.
+    /// Maximum shards led.
     pub leaders: Option<u32>,
 }
 
 impl Node {
-    /// How it stands, in one word.
+    /// The state shown to users.
     pub fn state(&self) -> NodeState {
         match self.liveness {
             Liveness::Registered => NodeState::Registered,
@@ -122,7 +122,7 @@ impl Node {
         }
     }
 
-    /// May it lead what it does not lead yet?
+    /// Whether it may take on leaderships.
     pub fn may_lead(&self) -> bool {
         self.liveness == Liveness::Serving
             && !self.draining
@@ -130,17 +130,17 @@ impl Node {
             && self.maintenance.is_none()
     }
 
-    /// May it be counted as in sync?
+    /// Whether it may be in an ISR.
     pub fn may_follow(&self) -> bool {
         self.liveness == Liveness::Serving && !self.stopping
     }
 
-    /// May it get new replicas, its caps aside?
+    /// Whether it may receive new replicas, ignoring its caps.
     pub fn may_receive(&self) -> bool {
         self.may_lead() && !self.cordoned
     }
 
-    /// What it fails together with. `None`: with nothing but itself.
+    /// Its label for a kind of failure domain; `None` if it is a domain of its own.
     pub fn domain(&self, domain: Domain) -> Option<&str> {
         let label = match domain {
             Domain::Host => &self.labels.host,

@@ -1,73 +1,73 @@
-//! An operator: one intended change of one shard, in steps that can each be refused, with one end.
+//! Operators: multi-step changes to the replicas of one shard.
 
 use super::{Millis, NodeId, OperatorId, PlanId, ShardId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A change of one shard under way, or how it ended.
+/// A running or finished replica change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operator {
     /// See [`OperatorId`].
     pub id: OperatorId,
-    /// What it changes. A shard has at most one operator that runs.
+    /// The shard. It has at most one running operator.
     pub shard: ShardId,
-    /// Why it was made.
+    /// Why the operator was created.
     pub kind: Kind,
     /// The plan that it belongs to.
     pub plan: Option<PlanId>,
-    /// The copy that goes, if one goes.
+    /// The replica to remove, if any.
     pub from: Option<NodeId>,
-    /// The copy that comes, if one comes.
+    /// The replica to add, if any.
     pub to: Option<NodeId>,
-    /// What is left to do, the next first.
+    /// The remaining steps, in order.
     pub steps: Vec<Step>,
-    /// When it was made.
+    /// When it was created.
     pub created: Millis,
-    /// When it is given up.
+    /// When it expires.
     pub deadline: Millis,
-    /// Whether it runs, or how it ended.
+    /// Whether it is running, or how it ended.
     pub progress: Progress,
 }
 
-/// Why an operator was made.
+/// Why an operator was created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// A lost copy is replaced, or a missing one is added.
+    /// Replaces a lost replica, or corrects the replica count.
     Repair,
-    /// The copies stand closer together than the policy wants.
+    /// Restores the spread over failure domains.
     Spread,
-    /// The node is being emptied.
+    /// Moves a replica off a draining broker.
     Drain,
-    /// The load is evened out.
+    /// Rebalances the load.
     Balance,
-    /// An administrator asked for it.
+    /// Requested by an administrator.
     Manual,
 }
 
-/// A step of an operator. Each is one command that names the shard epoch it was decided on.
+/// A step of an operator, validated against the shard epoch when it is applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Step {
-    /// The new copy has to be in sync.
+    /// Wait until the new replica is in sync.
     CatchUp,
-    /// The leader has to be another than the copy that goes.
+    /// Move leadership off the old replica.
     TransferLeader,
-    /// The old copy is removed.
+    /// Remove the old replica.
     RemoveReplica,
 }
 
-/// Whether an operator runs. The last four are ends; none is ever left.
+/// The state of an operator. All but `Running` are final.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Progress {
     /// Steps are left.
     Running,
     /// All steps are done.
     Done,
-    /// Someone cancelled it, and said why.
+    /// Cancelled, for this reason.
     Cancelled(String),
     /// The deadline passed.
     Expired,
-    /// What it was made for is no longer possible or no longer needed.
+    /// No longer possible or needed, for this reason.
     Obsolete(String),
 }

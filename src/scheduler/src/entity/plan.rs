@@ -1,4 +1,4 @@
-//! A plan: moves that were computed together, to be looked at before they are made.
+//! Plans: lists of moves that are computed together and can be reviewed before they run.
 
 use super::{ClusterId, Millis, NodeId, PlanId, ShardId, is_unsaid, late};
 use serde::{Deserialize, Serialize};
@@ -9,78 +9,78 @@ use utoipa::ToSchema;
 pub struct Plan {
     /// See [`PlanId`].
     pub id: PlanId,
-    /// What it changes.
+    /// The cluster.
     pub cluster: ClusterId,
-    /// [`Cluster::layout`](super::Cluster::layout) that it was computed on. Approved on no other.
+    /// The [`Cluster::layout`](super::Cluster::layout) that it was computed on. Approval requires the same layout.
     pub base: u64,
-    /// What is left to do, in this order.
+    /// The remaining moves, in order.
     pub moves: Vec<Move>,
-    /// Moves that no plan could do without.
+    /// Minimum number of replica copies that any plan would need.
     pub lower_bound: u64,
     /// When it was stored.
     pub created: Millis,
-    /// What became of it.
+    /// Its state.
     pub state: PlanState,
-    /// What was begun, in this order: the way back.
+    /// The moves started so far, in order; needed to revert the plan.
     #[serde(default, deserialize_with = "late", skip_serializing_if = "is_unsaid")]
     pub begun: Vec<Begun>,
 }
 
-/// A part of a plan that was begun.
+/// A move that has been started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Begun {
-    /// The part.
+    /// The move.
     pub part: Move,
-    /// Who led the shard before.
+    /// The shard's leader before the move.
     pub leader: Option<NodeId>,
 }
 
-/// A part of a plan.
+/// One move of a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Move {
-    /// A copy goes from one node to another.
+    /// Moves a replica between brokers.
     Replica {
         /// The shard.
         shard: ShardId,
-        /// Who has the copy.
+        /// The source broker.
         from: NodeId,
-        /// Who gets it.
+        /// The target broker.
         to: NodeId,
     },
-    /// A member of the in-sync set takes over the lead.
+    /// Transfers leadership to an in-sync replica.
     Leader {
         /// The shard.
         shard: ShardId,
-        /// Who is to lead.
+        /// The new leader.
         to: NodeId,
     },
 }
 
-/// What became of a plan.
+/// The state of a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PlanState {
-    /// Waits for approval.
+    /// Waiting for approval.
     Proposed,
-    /// Its moves are made as the limits allow.
+    /// Approved; its moves run as the limits allow.
     Approved,
-    /// Every move was made or had become pointless.
+    /// Every move has completed or become obsolete.
     Done,
-    /// Someone cancelled it, or the nodes that it was made for have changed.
+    /// Cancelled by an administrator, or because the cluster's brokers changed.
     Cancelled,
-    /// The center made it by itself, and its moves are made as the limits allow.
+    /// Created by automatic rebalancing; its moves run as the limits allow.
     Automatic,
 }
 
 impl Plan {
-    /// Are its moves being made?
+    /// Whether the plan is being executed.
     pub fn is_under_way(&self) -> bool {
         matches!(self.state, PlanState::Approved | PlanState::Automatic)
     }
 }
 
 impl Move {
-    /// What it changes.
+    /// The shard that the move changes.
     pub fn shard(&self) -> ShardId {
         let (Move::Replica { shard, .. } | Move::Leader { shard, .. }) = *self;
         shard

@@ -1,88 +1,88 @@
-//! A shard: which nodes have copies, which of these are complete, and who leads. A million of them are
-//! held in memory, so one copy is eight bytes and usual numbers of copies lie within the shard.
+//! Shards: replicas, ISR and leader. A million shards are held in memory, so a replica takes eight bytes and up to four
+//! are stored inline.
 
 use super::{NodeEpoch, NodeId, is_unsaid, late};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use utoipa::ToSchema;
 
-/// The copies of a shard and their leader.
+/// The replicas and the leader of a shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shard {
-    /// One for each node with a copy, the order is that of preference.
+    /// One per replica, in preference order.
     pub(crate) slots: SmallVec<[Slot; 4]>,
     /// See [`Leader`].
     pub leader: Option<Leader>,
-    /// Grows with each change of leader and each removal of a copy: whoever acts on an older one is refused.
+    /// Increases with each leader change and each replica removal. Requests with an older one are rejected.
     pub leader_epoch: u64,
-    /// Grows with each change: who changes the shard names the one that it has seen.
+    /// Increases with every change; used for optimistic concurrency control.
     pub shard_epoch: u64,
-    /// Who leads when there is a choice.
+    /// The preferred leader.
     pub preferred: NodeId,
-    /// The leader was chosen although records may be missing, and has not finished cutting its log.
+    /// The leader came from an unclean election and has not finished truncating its log.
     pub recovering: bool,
-    /// Whom the leader waits for before it begins.
+    /// The deposed leader that must step down before `leader` starts.
     #[serde(default, deserialize_with = "late", skip_serializing_if = "is_unsaid")]
     pub handover: Option<Box<Handover>>,
 }
 
-/// Who leads a shard.
+/// The leader of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leader {
-    /// The node.
+    /// The broker.
     pub node: NodeId,
-    /// Its registration: a later run of the same node does not lead.
+    /// Its broker epoch; a later incarnation does not inherit the leadership.
     pub epoch: NodeEpoch,
 }
 
-/// A leader that was relieved while it may have been alive. Until it has heard of that, or its lease is over, nobody
-/// leads: two would believe to.
+/// A leader that was deposed while it may still hold a lease. The shard has no acting leader until the old one applies
+/// the change or its lease expires, so two brokers never lead at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Handover {
-    /// Who led.
+    /// The deposed leader.
     pub from: Leader,
-    /// The revision that says so.
+    /// The revision that deposed it.
     pub revision: u64,
 }
 
-/// A copy of a shard.
+/// A replica of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slot {
-    /// Who has it.
+    /// The broker that hosts it.
     pub node: NodeId,
-    /// What it is there for.
+    /// Its role in the replica set.
     pub role: Role,
-    /// How complete it is.
+    /// Its ISR status.
     pub sync: InSync,
 }
 
-/// What a copy is there for.
+/// The role of a replica in its shard's replica set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// One of the copies that the policy asks for.
+    /// A regular replica, leader or follower.
     Member,
-    /// A copy being made, that cannot be in sync yet.
+    /// A new replica that is still copying and cannot join the ISR yet.
     Learner,
-    /// A copy that was made, about to take the place of another.
+    /// A new replica that has caught up and is about to become a regular one.
     Adding,
-    /// A copy that goes once its successor is in sync.
+    /// A replica that is removed once its replacement is in sync.
     Removing,
 }
 
-/// How complete a copy is.
+/// The ISR status of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum InSync {
     /// May lack committed records.
     No,
-    /// In the in-sync set: a record is committed only when this copy has it.
+    /// In the ISR: a record is committed only once this replica has it.
     Yes,
-    /// Left the in-sync set when nothing could be committed without it: may lead if no member can. Kafka
-    /// calls these eligible leader replicas.
+    /// An eligible leader replica (ELR), as in Kafka: it left an ISR that became too small to commit, so it has all
+    /// committed records and may lead if no ISR member can.
     Eligible,
-    /// Was in sync or eligible when the shard lost its leader, and may have lost records since. Asked
-    /// first when a leader has to be chosen among incomplete copies.
+    /// In the last known ISR or ELR of a leaderless shard, but may have lost records since. An unclean election waits
+    /// for its log report.
     Formerly,
     /// The center was restored from a backup and does not know how complete the replica is. The shard has no leader
     /// until every replica has reported its log.
@@ -90,50 +90,50 @@ pub enum InSync {
 }
 
 impl Shard {
-    /// Every copy, learners included, in order of preference.
+    /// All replicas including learners, in preference order.
     pub fn slots(&self) -> &[Slot] {
         &self.slots
     }
 
-    /// The copy on a node.
+    /// The replica on a broker.
     pub fn slot(&self, node: NodeId) -> Option<&Slot> {
         self.slots.iter().find(|slot| slot.node == node)
     }
 
-    /// The copies that count: all but learners.
+    /// All replicas except learners.
     pub fn replicas(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.having(|slot| slot.role != Role::Learner)
+        self.nodes_where(|slot| slot.role != Role::Learner)
     }
 
-    /// Copies that are being made or about to replace another.
+    /// Replicas that are being added.
     pub fn adding(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.having(|slot| matches!(slot.role, Role::Learner | Role::Adding))
+        self.nodes_where(|slot| matches!(slot.role, Role::Learner | Role::Adding))
     }
 
-    /// Copies about to go.
+    /// Replicas that are being removed.
     pub fn removing(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.having(|slot| slot.role == Role::Removing)
+        self.nodes_where(|slot| slot.role == Role::Removing)
     }
 
-    /// Copies being made.
+    /// New replicas that have not caught up yet.
     pub fn learners(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.having(|slot| slot.role == Role::Learner)
+        self.nodes_where(|slot| slot.role == Role::Learner)
     }
 
-    /// The in-sync set.
+    /// The in-sync replicas.
     pub fn isr(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.having(|slot| slot.sync == InSync::Yes)
+        self.nodes_where(|slot| slot.sync == InSync::Yes)
     }
 
-    /// See [`InSync::Eligible`].
+    /// The eligible leader replicas; see [`InSync::Eligible`].
     pub fn elr(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.having(|slot| slot.sync == InSync::Eligible)
+        self.nodes_where(|slot| slot.sync == InSync::Eligible)
     }
 
-    /// Who was in sync or eligible when the shard lost its leader. Empty while it has one.
+    /// The replicas that were in sync or eligible when the shard lost its leader. Empty while it has one.
     pub fn last_known_isr(&self) -> impl Iterator<Item = NodeId> + '_ {
         let lost = self.leader.is_none();
-        self.having(move |slot| lost && !matches!(slot.sync, InSync::No | InSync::Yes))
+        self.nodes_where(move |slot| lost && !matches!(slot.sync, InSync::No | InSync::Yes))
     }
 
     /// Whether it waits for the logs of its replicas after a restore.
@@ -142,17 +142,17 @@ impl Shard {
         self.leader.is_none() && slots.any(|slot| slot.sync == InSync::Unverified)
     }
 
-    /// Who may lead now: none while whoever comes next waits for a handover.
+    /// The leader that may act now; `None` during a handover.
     pub fn acting_leader(&self) -> Option<Leader> {
         self.leader.filter(|_| self.handover.is_none())
     }
 
-    /// Does this node lead, or will it when the handover is over?
+    /// Whether this broker is the leader, possibly pending a handover.
     pub fn is_led_by(&self, node: NodeId) -> bool {
         self.leader.is_some_and(|leader| leader.node == node)
     }
 
-    fn having(&self, wanted: impl Fn(&Slot) -> bool) -> impl Iterator<Item = NodeId> {
+    fn nodes_where(&self, wanted: impl Fn(&Slot) -> bool) -> impl Iterator<Item = NodeId> {
         self.slots
             .iter()
             .filter(move |slot| wanted(slot))

@@ -1,14 +1,14 @@
-//! Rules on what a command may make of the state before it, and on what earlier states have fixed for ever.
+//! Invariants on state transitions and on the whole history, such as monotonic epochs.
 
 use super::{Rule, Violation};
 use crate::entity::*;
 use crate::state::State;
 use std::collections::BTreeMap;
 
-/// A shard as brokers know it: a group made again under its name is the same to them.
+/// A shard's identity as brokers see it: a group recreated under the same name looks the same to them.
 type Name = (ClusterId, String, u32);
 
-/// A state, and what it and those before it have fixed.
+/// The previous state, and the epochs and leaders seen so far.
 #[derive(Clone, Debug, Default)]
 pub struct Previous {
     state: State,
@@ -18,12 +18,12 @@ pub struct Previous {
 }
 
 impl Previous {
-    /// The state itself.
+    /// The previous state.
     pub fn state(&self) -> &State {
         &self.state
     }
 
-    /// Goes on to a later state. Called once after each command, after [`check`](super::check).
+    /// Advances to the next state. Call it once per command, after [`check`](super::check).
     pub fn advance(&mut self, state: &State) {
         for cluster in state.clusters() {
             let nodes = state.nodes(cluster.id);
@@ -140,7 +140,7 @@ fn named(state: &State) -> impl Iterator<Item = (Name, ShardId, &Shard)> {
     })
 }
 
-/// One shard before and after a command.
+/// Checks the transition of one shard.
 fn compare(
     state: &State,
     id: ShardId,
@@ -193,7 +193,7 @@ fn compare(
             format!("shard {id}: node {node} joined"),
         );
     }
-    last_copies(state, group, id, (old, new), require);
+    elr_preserved(state, group, id, (old, new), require);
     let before = old.isr().count();
     let left = old.isr().filter(|node| new.slot(*node).is_some()).count();
     let enough = left >= before.min(usize::from(group.policy.min_isr));
@@ -204,8 +204,8 @@ fn compare(
     );
 }
 
-/// Whoever had every record is remembered when the leader is gone.
-fn last_copies(
+/// Checks that a shard that loses its leader keeps every complete replica eligible.
+fn elr_preserved(
     state: &State,
     group: &Group,
     id: ShardId,
@@ -235,7 +235,7 @@ fn last_copies(
     }
 }
 
-/// The limits when an operator begins: counted anew, not as the scheduler counts.
+/// Checks the move limits when an operator starts, counting independently of the scheduler.
 fn limits(state: &State, begun: &Operator, require: &mut impl FnMut(Rule, bool, String)) {
     let Some((group, to)) = state.group(begun.shard.group).zip(begun.to) else {
         return;

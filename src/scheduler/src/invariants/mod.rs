@@ -1,5 +1,4 @@
-//! What must hold after every command, as a function that looks for what does not. Knows the rules, not the
-//! code that keeps them.
+//! Checks the invariants that must hold after every command, independently of the code that maintains them.
 
 mod history;
 mod structure;
@@ -8,59 +7,59 @@ pub use history::Previous;
 
 use crate::state::State;
 
-/// A rule that does not hold.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Which rule.
+    /// The invariant.
     pub rule: Rule,
-    /// Where, and how it is broken.
+    /// Details of the violation.
     pub found: String,
 }
 
-/// The rules.
+/// The invariants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
-    /// The copies of a shard are on different nodes, and as many as the policy says unless that is being
-    /// worked on or known to be owed.
+    /// A shard's replicas are on distinct brokers, and their number matches the policy unless the shard is marked
+    /// unhealthy.
     Copies,
-    /// Only copies are in sync, nobody is both in sync and eligible, and the leader is in sync. While enough
-    /// are in sync nobody else is eligible, and without a leader nobody is in sync.
+    /// The leader is in the ISR, and learners are not. The ELR is empty while the ISR has at least `min_isr` members,
+    /// and the ISR is empty while there is no leader.
     InSyncSet,
-    /// While a process of a node may be alive, no other takes its place.
+    /// A broker process that may be alive is never replaced by another.
     OneProcess,
-    /// Who becomes leader serves, under its latest registration.
+    /// A new leader is serving under its current epoch.
     LeaderAlive,
-    /// The lead passes from one node that may be alive to another by way of a time in which nobody has it.
+    /// Leadership passes from a possibly live broker to another only through a period without an acting leader.
     HandsOver,
-    /// Who joins the in-sync set serves.
+    /// A broker that joins an ISR is serving.
     JoinsAlive,
-    /// Epochs of nodes and shards never go back, whatever was deleted in between.
+    /// Broker and shard epochs never decrease, even across deletions.
     EpochsGrow,
-    /// A change of leader and the loss of a copy begin a leader epoch; every change begins a shard epoch.
+    /// A leader change or a replica removal bumps the leader epoch; every change bumps the shard epoch.
     EpochsCount,
-    /// A leader epoch of a shard has one leader.
+    /// Each leader epoch of a shard has at most one leader.
     OneLeader,
-    /// A shard without leader remembers everyone who has all of its records.
+    /// A leaderless shard keeps every complete replica eligible.
     LastCopies,
-    /// Removing a copy leaves as many in sync as a commit needs, or as there were.
+    /// Removing a replica leaves at least `min_isr` replicas in sync, or as many as before.
     EnoughInSync,
-    /// What is in motion stays within the limits of the cluster.
+    /// Running moves stay within the cluster's limits.
     Limits,
-    /// Of a cluster one plan is under way at most.
+    /// A cluster has at most one active plan.
     OnePlan,
-    /// An operator that has ended stays as it ended.
+    /// A finished operator never changes.
     EndsOnce,
-    /// The records of a state make the same state again.
+    /// Restoring from the records gives the same state.
     Restorable,
 }
 
-/// Every rule that does not hold in a state that came out of `previous` by one command.
+/// Returns the violations in `state`, which one command produced from `previous`.
 pub fn check(state: &State, previous: &Previous) -> Vec<Violation> {
     let mut violations = Vec::new();
     structure::check(state, &mut violations);
     previous.check(state, &mut violations);
     if State::restore(state.records()).as_ref() != Ok(state) {
-        let found = "the records make another state".to_owned();
+        let found = "restoring the records gives a different state".to_owned();
         violations.push(Violation {
             rule: Rule::Restorable,
             found,

@@ -1,4 +1,4 @@
-//! Rules on a single state.
+//! Invariants on a single state.
 
 use super::{Rule, Violation};
 use crate::entity::*;
@@ -45,15 +45,15 @@ fn copies(
     require(
         Rule::Copies,
         nodes.len() == shard.slots().len(),
-        "two copies on one node",
+        "two replicas on one broker",
     );
-    require(Rule::Copies, !nodes.is_empty(), "no copy");
+    require(Rule::Copies, !nodes.is_empty(), "no replicas");
     let owed = state.is_ailing(id);
     let complete = nodes.len() == usize::from(group.policy.replicas);
     require(
         Rule::Copies,
         complete || owed,
-        "copies are missing and nobody knows",
+        "wrong replica count, but not marked unhealthy",
     );
     let works = |slot: &Slot| match (state.operator_of(id), slot.role) {
         (_, Role::Member) => true,
@@ -64,7 +64,7 @@ fn copies(
     require(
         Rule::Copies,
         shard.slots().iter().all(works),
-        "a copy comes or goes without operator",
+        "a replica is added or removed without an operator",
     );
 }
 
@@ -84,7 +84,7 @@ fn in_sync(group: &Group, shard: &Shard, require: &mut impl FnMut(Rule, bool, &s
             require(
                 Rule::InSyncSet,
                 settled,
-                "somebody is eligible although enough are in sync",
+                "the ELR is not empty although the ISR meets min_isr",
             );
             let alone = !shard.recovering || count == 1;
             require(Rule::InSyncSet, alone, "a recovering leader is not alone");
@@ -92,7 +92,7 @@ fn in_sync(group: &Group, shard: &Shard, require: &mut impl FnMut(Rule, bool, &s
         None => require(
             Rule::InSyncSet,
             count == 0,
-            "somebody is in sync with no leader",
+            "a leaderless shard has a non-empty ISR",
         ),
     }
 }

@@ -1,4 +1,4 @@
-//! Where a copy may go: what speaks against a node, what is in motion already, and which node suits best.
+//! Placement constraints: which brokers may host or lead a replica, failure domain spread, and limits on moves.
 
 mod obstacle;
 mod place;
@@ -14,17 +14,17 @@ use crate::entity::*;
 use crate::state::State;
 use std::collections::BTreeMap;
 
-/// How many copies of one shard the domains of a cluster may each hold.
+/// How many replicas of one shard each failure domain may hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Allowance {
-    /// Racks, zones or hosts with a node that is there to stay.
+    /// Number of racks, zones or hosts with a broker that is not removed, draining or hidden.
     pub(crate) domains: u32,
-    /// Copies that one of them may hold.
+    /// Maximum replicas per domain.
     pub(crate) copies: u32,
 }
 
 impl Allowance {
-    /// The copies of a policy, spread evenly.
+    /// Spreads the policy's replicas evenly over the cluster's domains.
     pub(crate) fn of(state: &State, cluster: ClusterId, policy: &Policy) -> Allowance {
         let staying =
             |node: &&Node| node.liveness != Liveness::Removed && !node.draining && !node.run.hidden;
@@ -41,12 +41,12 @@ impl Allowance {
     }
 }
 
-/// A domain: named by a label, or a node without one, which stands for itself.
+/// The failure domain of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Place<'a> {
-    /// All nodes with this label.
+    /// All brokers with this label.
     Named(&'a str),
-    /// This node alone.
+    /// A broker without the label, which is a domain of its own.
     Alone(NodeId),
 }
 
@@ -57,7 +57,7 @@ impl Place<'_> {
     }
 }
 
-/// Copies of a shard in each domain, but for the one that goes.
+/// Counts a shard's replicas per domain, excluding `from` and any that is being removed.
 pub(crate) fn spread<'a>(
     state: &'a State,
     group: &Group,

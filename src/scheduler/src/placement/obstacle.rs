@@ -1,5 +1,4 @@
-//! What speaks against a node: as the home of a copy, as a leader. The first reason found is the one that
-//! people are told.
+//! The constraints that rule out a broker as a replica target or as a leader. The first one found is reported.
 
 use super::{Allowance, Place, spread};
 use crate::entity::*;
@@ -9,8 +8,8 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 impl Node {
-    /// Why the node gets nothing that it does not have.
-    fn unwilling(&self) -> Option<Obstacle> {
+    /// Why the broker takes no new replicas or leaderships at all.
+    fn state_constraint(&self) -> Option<Obstacle> {
         let reasons = [
             (self.run.hidden, Obstacle::Hidden),
             (self.liveness != Liveness::Serving, Obstacle::NotServing),
@@ -24,15 +23,15 @@ impl Node {
             .map(|(_, obstacle)| obstacle)
     }
 
-    /// Why the node gets no new copy, whichever it is.
+    /// Why the broker takes no new replicas, ignoring its caps.
     pub(crate) fn home_obstacle(&self) -> Option<Obstacle> {
-        self.unwilling()
+        self.state_constraint()
             .or(self.cordoned.then_some(Obstacle::Cordoned))
     }
 }
 
 impl Carrier {
-    /// Why the node gets no new copy, its caps included.
+    /// Why the broker takes no new replicas, including its caps.
     pub(crate) fn home_obstacle(&self) -> Option<Obstacle> {
         let Carrier { node, tally } = self;
         let full = node.caps.replicas.is_some_and(|cap| tally.replicas >= cap);
@@ -42,7 +41,7 @@ impl Carrier {
 }
 
 impl State {
-    /// Why a node cannot take over the lead of a shard; none: it can.
+    /// Why a broker cannot become the leader of a shard; `None` if it can.
     pub fn lead_obstacle(&self, shard: &Shard, key: NodeKey) -> Option<Obstacle> {
         let Some(node) = self.node(key) else {
             return Some(Obstacle::Unknown);
@@ -63,17 +62,17 @@ impl State {
             .caps
             .leaders
             .is_some_and(|cap| self.tally(key).leaders >= cap);
-        node.unwilling().or(full.then_some(Obstacle::LeaderCap))
+        node.state_constraint().or(full.then_some(Obstacle::LeaderCap))
     }
 
-    /// Why a node cannot get a copy of a shard in place of the one on `from`; none: it can.
+    /// Why `to` cannot receive a replica of a shard to replace the one on `from`; `None` if it can.
     pub fn copy_obstacle(&self, id: ShardId, from: Option<NodeId>, to: NodeId) -> Option<Obstacle> {
         Homes::of(self, id, from)?.obstacle(to)
     }
 
-    /// The node that suits a new copy of a shard best: where the fewest copies stand close by, then the least loaded
-    /// for its weight. Those that `fits` refuses now are waited for if all others stand closer to a copy: it would have
-    /// to move again.
+    /// Picks the target for a new replica: a broker in the domain with the fewest replicas of the shard, then the least
+    /// loaded for its weight. If `fits` rejects all brokers in the best domains, returns `None` rather than a worse
+    /// target, from which the replica would have to move again.
     pub(crate) fn best_home(
         &self,
         id: ShardId,
@@ -100,19 +99,19 @@ impl State {
     }
 }
 
-/// Where a copy of a shard could go. What is the same for all nodes is found out once.
+/// Evaluates brokers as targets for a replica of one shard, computing the shared inputs once.
 pub(crate) struct Homes<'a> {
     state: &'a State,
     group: &'a Group,
     shard: &'a Shard,
-    /// Copies in each domain, but for the one that goes.
+    /// Replicas per domain, excluding the one that leaves.
     copies: BTreeMap<Place<'a>, u32>,
-    /// Copies that a domain has to take at most, once somebody has asked: every node is looked at for that.
+    /// Maximum replicas per domain. Computed lazily, because it visits every broker.
     allowed: OnceCell<u32>,
 }
 
 impl<'a> Homes<'a> {
-    /// For a copy in place of the one on `from`. `None`: there is no such shard.
+    /// Prepares to replace the replica on `from`. `None` if the shard does not exist.
     pub(crate) fn of(state: &'a State, id: ShardId, from: Option<NodeId>) -> Option<Homes<'a>> {
         let (group, shard) = state.group(id.group).zip(state.shard(id))?;
         Some(Homes {
@@ -124,7 +123,7 @@ impl<'a> Homes<'a> {
         })
     }
 
-    /// Why a node cannot get the copy; none: it can.
+    /// Why a broker cannot receive the replica; `None` if it can.
     pub(crate) fn obstacle(&self, to: NodeId) -> Option<Obstacle> {
         let cluster = self.group.cluster;
         let Some(carrier) = self.state.nodes.get(&NodeKey { cluster, node: to }) else {
@@ -142,13 +141,13 @@ impl<'a> Homes<'a> {
         (strict && self.near(node) >= self.allowed()).then_some(Obstacle::Domain)
     }
 
-    /// Copies that stand where a node does.
+    /// Number of the shard's replicas in a broker's domain.
     pub(crate) fn near(&self, node: &Node) -> u32 {
         let place = Place::of(node, self.group.policy.spread);
         self.copies.get(&place).copied().unwrap_or_default()
     }
 
-    /// Copies that a domain holds when they stand as far apart as they can.
+    /// Maximum replicas per domain when they are spread as evenly as possible.
     pub(crate) fn allowed(&self) -> u32 {
         let allowance = || Allowance::of(self.state, self.group.cluster, &self.group.policy);
         *self.allowed.get_or_init(|| allowance().copies)

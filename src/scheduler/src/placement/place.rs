@@ -1,5 +1,4 @@
-//! Where the shards of a new group go. Says whether the policy can be kept; which nodes are best is the
-//! planner's business.
+//! Initial placement of new shards. Checks that the policy can be satisfied; the planner chooses the brokers.
 
 use super::{Allowance, Place};
 use crate::entity::*;
@@ -9,11 +8,10 @@ use crate::reply::Refusal;
 use crate::state::{Carrier, State};
 use std::collections::BTreeMap;
 
-/// Chooses nodes for `count` new shards of a policy; `first` is the number of the first of them. The leader
-/// comes first. The same state gives the same nodes.
+/// Chooses brokers for `count` new shards numbered from `first`, the leader first for each. Deterministic.
 ///
 /// # Errors
-/// When the policy cannot be kept: what is missing.
+/// When the policy cannot be satisfied.
 pub fn place(
     state: &State,
     cluster: ClusterId,
@@ -46,7 +44,7 @@ pub fn place(
     Ok(ids.collect())
 }
 
-/// The planner's refusal with the number of the first shard that has no place.
+/// Converts the planner's error, adding the number of the first shard that does not fit.
 fn refuse(refusal: planner::Refusal, group: NewGroup, first: u32) -> Refusal {
     match refusal {
         planner::Refusal::Invalid(invalid) => Refusal::Invalid(invalid.to_string()),
@@ -62,7 +60,7 @@ fn refuse(refusal: planner::Refusal, group: NewGroup, first: u32) -> Refusal {
     }
 }
 
-/// Whether the domains are enough for a strict policy.
+/// Checks that there are enough brokers and, for a strict policy, enough failure domains.
 fn check_domains(
     state: &State,
     cluster: ClusterId,

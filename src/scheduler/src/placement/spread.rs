@@ -1,10 +1,10 @@
-//! Whether the copies of shards stand apart as they could.
+//! Detects shards whose replicas are not spread over failure domains as evenly as possible.
 
 use super::{Allowance, spread};
 use crate::entity::*;
 use crate::state::State;
 
-/// How the copies of a group's shards may stand together, as long as no node comes or goes.
+/// Checks the spread of a group's shards. Valid while the set of brokers is unchanged.
 #[derive(Clone, Debug)]
 pub struct Spread<'a> {
     state: &'a State,
@@ -13,7 +13,7 @@ pub struct Spread<'a> {
 }
 
 impl<'a> Spread<'a> {
-    /// Looks at the nodes once, for all shards of the group.
+    /// Computes the per-domain limit once for all shards of the group.
     pub fn of(state: &'a State, group: &'a Group) -> Spread<'a> {
         Spread {
             state,
@@ -22,7 +22,7 @@ impl<'a> Spread<'a> {
         }
     }
 
-    /// Does one rack, zone or host hold more copies of a shard of the group than necessary?
+    /// Whether a rack, zone or host holds more of the shard's replicas than necessary.
     pub fn is_crowded(&self, shard: &Shard) -> bool {
         let counts = spread(self.state, self.group, shard, None);
         counts.values().any(|count| *count > self.allowance.copies)

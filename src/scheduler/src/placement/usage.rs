@@ -1,12 +1,12 @@
-//! What is in motion in a cluster, held against its limits. Counted from the operators that run, so that a
-//! new leader of the center counts the same.
+//! Counts running moves against a cluster's limits. Derived from the running operators, so a new Raft leader gets the
+//! same counts.
 
 use crate::entity::*;
 use crate::mutation::planted;
 use crate::state::State;
 use std::collections::BTreeMap;
 
-/// Copies in motion.
+/// Running moves by target, source and rack.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Usage {
     into: BTreeMap<NodeId, u32>,
@@ -16,7 +16,7 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    /// What the running operators of a cluster move.
+    /// Counts the running operators of a cluster.
     pub(crate) fn of(state: &State, cluster: ClusterId) -> Usage {
         let mut usage = Usage::default();
         for operator in state.running() {
@@ -51,7 +51,7 @@ impl Usage {
         }
     }
 
-    /// The limit that one more move would pass.
+    /// Describes the limit that one more move would exceed, if any.
     pub(crate) fn exceeded(
         &self,
         state: &State,
@@ -59,7 +59,7 @@ impl Usage {
         from: Option<NodeId>,
         to: Option<NodeId>,
     ) -> Option<String> {
-        // Removing a copy moves no data.
+        // Removing a replica copies no data.
         let to = to.filter(|_| !planted!(LimitsForgotten))?;
         let limits = &state.cluster(cluster)?.limits;
         if self
@@ -80,7 +80,7 @@ impl Usage {
         self.spent(state, cluster, from)
     }
 
-    /// The limit that one more move would pass, wherever it went.
+    /// Describes the limit that one more move from `from` would exceed, whatever its target.
     pub(crate) fn spent(
         &self,
         state: &State,
@@ -91,7 +91,7 @@ impl Usage {
         if self.total >= limits.cluster {
             return Some(format!("{} moves in the cluster", limits.cluster));
         }
-        // A copy on a dead node is copied from others.
+        // A replica on a dead broker is copied from other brokers.
         let alive = |node: &NodeId| {
             let node = state.node(NodeKey {
                 cluster,
@@ -105,7 +105,7 @@ impl Usage {
             .then(|| format!("{} moves away from node {from}", limits.node_out))
     }
 
-    /// Whether some node can get one more copy.
+    /// Whether any broker can receive one more replica.
     pub(crate) fn leaves_room(&self, state: &State, cluster: ClusterId) -> bool {
         state.carriers(cluster).any(|carrier| {
             let to = Some(carrier.node.id);

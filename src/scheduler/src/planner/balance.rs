@@ -1,5 +1,5 @@
-//! Evens out the replicas: nodes above their share give to nodes below theirs, each move one that has to be
-//! made anyway, so that their number is the least possible wherever direct ways exist.
+//! Rebalances replicas by moving them from nodes above their share to nodes below it. Every move is a necessary one, so
+//! the number of moves is minimal wherever direct moves are possible.
 
 use super::chain::Search;
 use super::obstacle::Seeker;
@@ -7,7 +7,7 @@ use super::pass::Pass;
 use super::problem::Hold;
 use super::run::{Run, mix};
 
-/// Replicas that are compared before one is chosen. More spread groups better and take longer.
+/// Replicas compared per move. More candidates spread groups better but take longer.
 const CANDIDATES: usize = 16;
 
 impl Run<'_> {
@@ -22,13 +22,13 @@ impl Run<'_> {
             for pass in Pass::ALL {
                 while self.round(pass) {}
             }
-            if !self.detour(Pass::OverToRoom) && !self.detour(Pass::SpareToUnder) {
+            if !self.balance_by_chain(Pass::OverToRoom) && !self.balance_by_chain(Pass::SpareToUnder) {
                 return;
             }
         }
     }
 
-    /// Whether some node is too far from its share to be left alone.
+    /// Whether any node is further from its share than the tolerance allows.
     pub(super) fn is_uneven(&self) -> bool {
         let tolerance = self.board.problem.policy.tolerance;
         let mut nodes = 0..self.targets.len();
@@ -45,7 +45,7 @@ impl Run<'_> {
         takes && pass.takes(&self.targets[node], self.board.load(node))
     }
 
-    /// Every node that gives parts with one replica, the fullest first. False when nothing moved.
+    /// Moves one replica off each source node, fullest first. Returns whether anything moved.
     fn round(&mut self, pass: Pass) -> bool {
         let nodes = 0..self.targets.len();
         let mut givers: Vec<usize> = nodes.clone().filter(|it| self.gives(pass, *it)).collect();
@@ -67,8 +67,8 @@ impl Run<'_> {
         moved
     }
 
-    /// The replica that had best move between two nodes: one that leads while leaders are to move too, and
-    /// of a group that the giver holds much of and the taker little.
+    /// Picks the replica to move between two nodes. Prefers a leader exactly when leaderships should move too, then a
+    /// group that has many replicas on the source and few on the target.
     fn choose(&self, from: usize, to: usize) -> Option<usize> {
         let rack = self.board.problem.nodes[to].rack;
         let same_rack = rack == self.board.problem.nodes[from].rack;
@@ -98,8 +98,8 @@ impl Run<'_> {
         })
     }
 
-    /// Balances along a chain where no direct way is left.
-    fn detour(&mut self, pass: Pass) -> bool {
+    /// Rebalances through a chain of moves when no direct move is left.
+    fn balance_by_chain(&mut self, pass: Pass) -> bool {
         let nodes = 0..self.targets.len();
         let starts: Vec<u32> = nodes
             .clone()

@@ -1,5 +1,5 @@
-//! What a plan could not put right, and the constraint in the way. Never a list of shards: a limit that binds
-//! binds for many, so they are counted, with one of them named as an example.
+//! Reports what a plan could not repair. One constraint usually blocks many shards, so they are counted, with one
+//! example, instead of listed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,32 +9,32 @@ use super::obstacle::{Obstacle, Seeker};
 use super::problem::Hold;
 use super::run::Run;
 
-/// A constraint in the way, and for how many.
+/// A constraint and the shards that it blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Blocked {
-    /// What is in the way.
+    /// The constraint.
     pub constraint: Constraint,
-    /// Shards for which it is.
+    /// Number of blocked shards.
     pub shards: u64,
     /// The first of them.
     pub example: u32,
 }
 
-/// What can be in the way of a complete and well spread shard.
+/// Why a shard cannot be fully replicated and spread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Constraint {
-    /// No serving node holds a replica that has everything, so there is nothing to copy from or to lead.
+    /// No live node has an in-sync replica to copy from or to elect.
     NoSource,
-    /// The group asks for more replicas than there are nodes for them.
+    /// The group needs more replicas than there are nodes.
     Nodes {
         /// Replicas wanted.
         wanted: u32,
         /// Nodes that can hold replicas.
         nodes: u32,
     },
-    /// Nodes of other racks could take a replica but are at their limits.
+    /// The nodes that could take a replica are at their caps.
     Full,
-    /// Only nodes of racks that hold enough of the shard are left, and the group is strict about racks.
+    /// The group is strict about racks, and every remaining node is in a rack that has its share of the shard.
     Racks,
     /// The nodes that could take a replica are down or cordoned.
     Closed,
@@ -71,7 +71,7 @@ impl fmt::Display for Constraint {
     }
 }
 
-/// Looks for what is left undone.
+/// Collects the shards that still need repair after planning.
 pub(super) fn blocked(run: &Run<'_>) -> Vec<Blocked> {
     let mut found: BTreeMap<Constraint, Blocked> = BTreeMap::new();
     for shard in run.troubled.iter().copied() {
@@ -101,7 +101,7 @@ fn constraint(run: &Run<'_>, shard: usize) -> Option<Constraint> {
     if board.holders(shard).next().is_some() && board.successors(shard).next().is_none() {
         return Some(Constraint::NoSource);
     }
-    // A change is under way; it is judged when it is done.
+    // A change is in progress; evaluate the shard when it is done.
     if board.hold(shard) == Hold::Busy {
         return None;
     }

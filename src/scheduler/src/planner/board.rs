@@ -1,5 +1,5 @@
-//! Where everything stands while a plan is made: which node holds which replica, who leads, and the counts
-//! that make each question cheap. Changes nothing on its own account.
+//! The planner's working assignment of replicas and leaders to nodes, with the counts that make queries cheap. Makes no
+//! decisions itself.
 
 use std::ops::Range;
 
@@ -10,12 +10,12 @@ use super::tally::Tally;
 /// No node.
 pub(super) const NONE: u32 = u32::MAX;
 
-/// The state of a plan in the making. What is looked at together lies together: with a million shards nearly every look
-/// is one at memory that was not used for long.
+/// The assignment being planned. Data that is read together is stored together, because with a million shards nearly
+/// every access is a cache miss.
 pub(super) struct Board<'a> {
     pub(super) problem: &'a Problem,
     pub(super) limits: RackLimits,
-    /// One for each shard, and one more for the end of the last.
+    /// One per shard, plus a sentinel that ends the last shard's slots.
     rows: Vec<Row>,
     slots: Vec<Slot>,
     /// Node -> slots on it.
@@ -24,7 +24,7 @@ pub(super) struct Board<'a> {
     pub(super) leads: Vec<u32>,
     /// Node and rack -> replicas on the node whose shard has no room in the rack.
     closed: Tally,
-    /// Group and node -> replicas.
+    /// Group and node -> replica count.
     pub(super) spread: Tally,
 }
 
@@ -35,25 +35,25 @@ struct Row {
     start: u32,
     group: u32,
     leader: u32,
-    /// Replicas that it should have.
+    /// Target replica count.
     wanted: u8,
-    /// What may be done.
+    /// Which moves are allowed.
     hold: Hold,
 }
 
-/// A place for one replica of one shard.
+/// One replica of one shard, or room for a missing one.
 #[derive(Clone, Copy)]
 struct Slot {
     node: u32,
     shard: u32,
-    /// Where it stands in `hosted`.
+    /// Its index in `hosted`.
     position: u32,
     /// Whether the replica may lead.
     in_sync: bool,
 }
 
 impl<'a> Board<'a> {
-    /// Takes stock of a problem that was checked.
+    /// Builds the assignment of a validated problem.
     pub(super) fn new(problem: &'a Problem) -> Board<'a> {
         let shards = problem.shards.len();
         let nodes = problem.nodes.len();
@@ -110,8 +110,8 @@ impl<'a> Board<'a> {
         if leader != NONE {
             self.leads[leader as usize] += 1;
         }
-        // Without a live copy that holds everything there is nothing to copy from: the replicas that are
-        // down may be the only ones with the data, so none of them is given up.
+        // Without a live in-sync replica there is nothing to copy from. The replicas that are down may hold the only
+        // data, so none of them is dropped.
         let nodes = &self.problem.nodes;
         let source = |node: u32| nodes[node as usize].live;
         let copies = row.replicas.iter();
@@ -142,7 +142,7 @@ impl<'a> Board<'a> {
         self.slots[slot].node
     }
 
-    /// Whether the replica of a slot has everything.
+    /// Whether the replica in a slot is in sync.
     pub(super) fn in_sync(&self, slot: usize) -> bool {
         self.slots[slot].in_sync
     }
@@ -151,12 +151,12 @@ impl<'a> Board<'a> {
         self.slots[slot].shard as usize
     }
 
-    /// Slots of the replicas on a node, in no order that means anything.
+    /// The slots of the replicas on a node, in arbitrary order.
     pub(super) fn hosted(&self, node: usize) -> &[u32] {
         &self.hosted[node]
     }
 
-    /// Replicas on a node.
+    /// Number of replicas on a node.
     pub(super) fn load(&self, node: usize) -> u32 {
         self.hosted[node].len() as u32
     }
@@ -167,7 +167,7 @@ impl<'a> Board<'a> {
         slots.map(|slot| slot.node).filter(|node| *node != NONE)
     }
 
-    /// Nodes that could lead a shard at once.
+    /// The live in-sync replicas of a shard, which could lead at once.
     pub(super) fn successors(&self, shard: usize) -> impl Iterator<Item = u32> {
         let slots = self.slots[self.slots(shard)].iter();
         slots
@@ -196,14 +196,14 @@ impl<'a> Board<'a> {
         self.problem.groups[self.group(shard)].racks == Racks::Strict
     }
 
-    /// Replicas of a shard in a rack, less those that have to leave anyway.
+    /// Number of a shard's replicas in a rack, excluding those on leaving nodes.
     pub(super) fn in_rack(&self, shard: usize, rack: u32) -> u32 {
         let here = self.holders(shard).map(|node| self.node(node));
         here.filter(|node| node.rack == rack && !node.leaves)
             .count() as u32
     }
 
-    /// Whether something about a shard has to be repaired.
+    /// Whether a shard needs repair.
     pub(super) fn is_troubled(&self, shard: usize) -> bool {
         let leader = self.leader(shard);
         let mut held = 0;
@@ -219,8 +219,7 @@ impl<'a> Board<'a> {
             || self.crowded(shard) > 0
     }
 
-    /// Replicas that share a rack with more of their shard than the racks make necessary. A shard that is
-    /// being changed is judged when that is done.
+    /// Number of a shard's replicas above the per-rack limit. 0 while a change is in progress.
     pub(super) fn crowded(&self, shard: usize) -> u32 {
         if self.rows[shard].hold == Hold::Busy {
             return 0;
@@ -239,15 +238,15 @@ impl<'a> Board<'a> {
         extra
     }
 
-    /// Whether no replica on `node` could go to `rack`, for want of room of its shard there.
+    /// Whether every replica on `node` belongs to a shard that has no room in `rack`.
     pub(super) fn is_closed(&self, node: usize, rack: u32) -> bool {
         self.closed
             .get(node, rack as usize)
             .is_some_and(|closed| closed >= self.load(node))
     }
 
-    /// Puts a slot's replica on another node, takes it away, or makes a new one. A new copy counts as in
-    /// sync: no step ends before it is.
+    /// Moves, removes or creates the replica of a slot. A new replica counts as in sync, because a move does not finish
+    /// before it is.
     pub(super) fn put(&mut self, slot: usize, to: u32) {
         let shard = self.owner(slot);
         let group = self.group(shard);
@@ -284,7 +283,7 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// Counts a shard in or out of `closed`.
+    /// Adds a shard to `closed`, or subtracts it.
     fn count_closed(&mut self, shard: usize, add: bool) {
         let most = self.limits.most(self.wanted(shard));
         let slots = self.slots(shard);

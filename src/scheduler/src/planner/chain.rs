@@ -1,19 +1,18 @@
-//! Chains of moves for replicas that have no direct way: one node passes a replica on to make room for
-//! another. A search in breadth, so that a chain is as short as possible; of a shortest chain all moves are
-//! allowed at once, and if there is any chain it is found.
+//! Finds chains of moves for a replica that has no direct target: one node passes a replica on to make room for
+//! another. Breadth-first search finds a chain if one exists, and the moves of a shortest chain never conflict.
 
 use super::board::NONE;
 use super::obstacle::Seeker;
 use super::reason::Reason;
 use super::run::Run;
 
-/// What a search is for.
+/// The parameters of a search.
 pub(super) struct Search<'s> {
-    /// Nodes that have one replica too many, or would have.
+    /// Nodes that have, or would have, one replica too many.
     pub(super) starts: &'s [u32],
     /// Nodes that can take one more.
     pub(super) goals: &'s [bool],
-    /// Whether it serves the balance only.
+    /// Whether the search is for rebalancing rather than repair.
     pub(super) balance: bool,
 }
 
@@ -24,11 +23,11 @@ struct Step {
     slot: u32,
 }
 
-/// The moves of a chain, in the order in which they can be made: slot and new node.
+/// The moves of a chain in execution order, as slot and target node.
 pub(super) type Chain = Vec<(usize, u32)>;
 
 impl Run<'_> {
-    /// The shortest chain from a start to a goal, and the start.
+    /// The shortest chain from a start to a goal, with its start node.
     pub(super) fn chain(&self, search: &Search<'_>) -> Option<(u32, Chain)> {
         let nodes = self.board.problem.nodes.len();
         let mut steps = vec![None; nodes];
@@ -41,7 +40,7 @@ impl Run<'_> {
         while let Some(from) = queue.get(head).copied() {
             head += 1;
             let seen = queue.len();
-            self.spread_out(from, search.balance, &mut unseen, |to, slot| {
+            self.expand(from, search.balance, &mut unseen, |to, slot| {
                 steps[to as usize] = Some(Step { from, slot });
                 queue.push(to);
             });
@@ -53,8 +52,8 @@ impl Run<'_> {
         None
     }
 
-    /// Finds the unseen nodes that can take some replica of a node.
-    fn spread_out(
+    /// Visits the unseen nodes that can take some replica of `from`.
+    fn expand(
         &self,
         from: u32,
         balance: bool,
@@ -90,14 +89,14 @@ impl Run<'_> {
         }
     }
 
-    /// Makes the moves of a chain, which pay off with the move after them.
-    pub(super) fn follow(&mut self, chain: Chain) {
+    /// Applies the moves of a chain, which make room for the move that follows.
+    pub(super) fn apply_chain(&mut self, chain: Chain) {
         for (slot, to) in chain {
             self.relocate(slot, to, Reason::Room);
         }
     }
 
-    /// Makes room on one of the nodes that are nothing but full, and says which.
+    /// Makes room on a node that is ruled out only by its cap, and returns that node.
     pub(super) fn make_room(&mut self, seeker: Seeker) -> Option<u32> {
         let nodes = self.board.problem.nodes.len() as u32;
         let starts: Vec<u32> = (0..nodes)
@@ -110,12 +109,12 @@ impl Run<'_> {
             balance: false,
         };
         let (start, chain) = self.chain(&search)?;
-        self.follow(chain);
+        self.apply_chain(chain);
         Some(start)
     }
 }
 
-/// Follows the steps back from a goal. The last move comes first: it makes the room for the one before it.
+/// Traces the steps back from a goal. The last hop comes first, because it makes room for the one before it.
 fn trace(steps: &[Option<Step>], goal: u32) -> (u32, Chain) {
     let mut chain = Chain::new();
     let mut at = goal;

@@ -1,14 +1,14 @@
-//! Deals the replicas of a new group out: each node gets its quota, no shard gets a node twice, and no rack gets more
-//! of a shard than it must. Looks at each replica a few times, however many nodes there are.
+//! Distributes the replicas of a new group like dealing cards: each node gets its quota, no shard gets a node twice,
+//! and no rack gets more of a shard than necessary. Linear in the number of replicas, regardless of the number of
+//! nodes.
 
 use std::ops::Range;
 
 use super::place::{NewGroup, Seat};
 use super::run::mix;
 
-/// Chooses the nodes of each shard, `replicas` for the first one, then as many for the second, and so on. No quota is
-/// greater than the number of shards, and together they are what the shards want. A rack holds at most `most` of a
-/// shard where the quotas allow it.
+/// Returns `replicas` nodes per shard, concatenated. No quota may exceed the number of shards, and the quotas must add
+/// up to the total number of replicas. A rack gets at most `most` replicas of a shard where the quotas allow it.
 pub(super) fn deal(seats: &[Seat], quotas: &[u32], group: NewGroup, most: u32) -> Vec<u32> {
     let (shards, replicas) = (group.shards as usize, group.replicas as usize);
     let mut deal = Deal {
@@ -18,9 +18,9 @@ pub(super) fn deal(seats: &[Seat], quotas: &[u32], group: NewGroup, most: u32) -
         most: most as usize,
         placed: vec![0; shards * replicas],
     };
-    let racks = deal.lay(quotas);
-    // Any two nodes should meet in about as many shards: then many take over from one that fails. First those of a
-    // rack change places, then all.
+    let racks = deal.deal_round_robin(quotas);
+    // Shuffle, first within each rack and then globally, so that all pairs of nodes share about equally many shards and
+    // a failed node's load spreads over many others.
     for rack in racks {
         for card in rack.clone() {
             let chance = mix(group.seed, card as u64) as usize;
@@ -45,9 +45,9 @@ struct Deal<'s> {
 }
 
 impl Deal<'_> {
-    /// Goes round the shards, node by node and rack by rack: whoever has as many cards as there are shards, or fewer,
-    /// meets none of them twice. Returns the cards of each rack.
-    fn lay(&mut self, quotas: &[u32]) -> Vec<Range<usize>> {
+    /// Deals round-robin over the shards, node by node and rack by rack, so a node or rack with at most one card per
+    /// shard never gets a shard twice. Returns each rack's range of cards.
+    fn deal_round_robin(&mut self, quotas: &[u32]) -> Vec<Range<usize>> {
         let rack = |node: &usize| self.seats[*node].node.rack;
         let mut order: Vec<usize> = (0..quotas.len()).collect();
         order.sort_by_key(rack);
@@ -67,21 +67,21 @@ impl Deal<'_> {
         racks
     }
 
-    /// Where a card lies.
+    /// The index of a card in `placed`.
     fn place(&self, card: usize) -> usize {
         card % self.shards * self.replicas + card / self.shards
     }
 
-    /// Has the nodes of two cards change places, if both shards are as well off with that.
+    /// Swaps the nodes of two cards, unless that makes either shard worse.
     fn swap(&mut self, one: usize, other: usize) {
         let (one, other) = (self.place(one), self.place(other));
-        if self.suits(one, self.placed[other]) && self.suits(other, self.placed[one]) {
+        if self.can_replace(one, self.placed[other]) && self.can_replace(other, self.placed[one]) {
             self.placed.swap(one, other);
         }
     }
 
-    /// Whether a node can take the place of the one that is there.
-    fn suits(&self, place: usize, node: u32) -> bool {
+    /// Whether `node` may replace the node at this index.
+    fn can_replace(&self, place: usize, node: u32) -> bool {
         let rack = |node: u32| self.seats[node as usize].node.rack;
         let first = place - place % self.replicas;
         let others = (first..first + self.replicas).filter(|at| *at != place);

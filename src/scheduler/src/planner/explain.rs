@@ -1,4 +1,4 @@
-//! Why a move goes where it goes: what speaks for the chosen node and against each of the others.
+//! Explains the target of a move: why each other node was not chosen.
 
 use std::fmt;
 
@@ -7,18 +7,18 @@ use super::obstacle::{Obstacle, Seeker};
 use super::plan::{Change, Plan, Stale};
 use super::problem::Problem;
 
-/// What became of a node when a place was sought.
+/// How a node was evaluated as the target of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It was taken.
+    /// It was chosen.
     Chosen,
-    /// It could not be.
+    /// A constraint rules it out.
     Excluded(Obstacle),
-    /// It could not lead: it holds no replica of the shard that has everything.
+    /// It cannot lead, because it has no in-sync replica of the shard.
     NotInSync,
-    /// It could have been taken. Another was emptier, or stood to gain more.
+    /// It was eligible, but another node was less loaded or a better fit.
     Possible {
-        /// What it had: replicas, or leaders where a leader was sought.
+        /// Its replica count, or its leader count for a leadership move.
         load: u32,
     },
 }
@@ -38,8 +38,8 @@ impl fmt::Display for Verdict {
 }
 
 impl Plan {
-    /// The verdict on every node for one move, as things stood when it was its turn. Empty for a move that
-    /// only drops a replica, and for one that does not exist.
+    /// Evaluates every node as the target of move `at`, in the state just before that move. Empty if the move only
+    /// removes a replica or does not exist.
     ///
     /// # Errors
     /// When the plan was not made for this problem.

@@ -1,17 +1,17 @@
-//! What would happen if: nodes fail, racks fail, nodes are added, weights change.
+//! What-if forecasts for node failures, rack failures, added nodes and weight changes.
 
 use super::plan::{Plan, plan};
 use super::problem::{Invalid, Node, Problem};
 use super::strain::{Losses, Strain};
 
-/// Something that might happen.
+/// A hypothetical event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A node is lost for good.
+    /// A node is lost permanently.
     LoseNode(u32),
-    /// All nodes of a rack are lost for good.
+    /// All nodes of a rack are lost permanently.
     LoseRack(u32),
-    /// A node is added; it gets the next number.
+    /// A node is added under the next index.
     AddNode(Node),
     /// The weight of a node changes.
     Weigh {
@@ -22,30 +22,30 @@ pub enum Event {
     },
 }
 
-/// What a node carries.
+/// The load of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
-    /// Replicas on it.
+    /// Replicas hosted.
     pub replicas: u32,
-    /// Shards it leads.
+    /// Shards led.
     pub leaders: u32,
 }
 
-/// The answer to a question that begins with "what if".
+/// The predicted result of some events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forecast {
-    /// What would be done about it.
+    /// The plan that responds to the events.
     pub plan: Plan,
-    /// What each node carries when that is done.
+    /// The load of each node after the plan.
     pub loads: Vec<Load>,
-    /// What the loss of one more node would mean then.
+    /// The effect of losing one more node after the plan.
     pub strain: Strain,
 }
 
-/// Plans for a problem to which things have happened.
+/// Applies `events` to a problem and plans for the result.
 ///
 /// # Errors
-/// When the problem makes no sense, or an event names what does not exist.
+/// When the problem is invalid, or an event names an unknown node or rack.
 pub fn forecast(problem: &Problem, events: &[Event]) -> Result<Forecast, Invalid> {
     let mut changed = problem.clone();
     for event in events {
@@ -63,10 +63,10 @@ pub fn forecast(problem: &Problem, events: &[Event]) -> Result<Forecast, Invalid
 }
 
 impl Problem {
-    /// Lets something happen.
+    /// Applies an event.
     ///
     /// # Errors
-    /// When it names what does not exist. What makes no sense otherwise is found by [`Problem::check`].
+    /// When it names an unknown node or rack. Other invalid input is left to [`Problem::check`].
     pub fn happen(&mut self, event: Event) -> Result<(), Invalid> {
         let lose = |node: &mut Node| {
             node.live = false;
@@ -92,7 +92,7 @@ impl Problem {
     }
 }
 
-/// What each node of a problem that makes sense carries.
+/// The load of each node. The problem must be valid.
 pub fn loads(problem: &Problem) -> Vec<Load> {
     let mut loads = vec![Load::default(); problem.nodes.len()];
     for shard in problem.shards.iter() {
@@ -106,8 +106,8 @@ pub fn loads(problem: &Problem) -> Vec<Load> {
     loads
 }
 
-/// What the loss of any one node would mean at once, with the least loaded replica of each of its shards as
-/// the new leader. The problem has to make sense.
+/// The worst immediate effect of losing any one node, if each of its shards fails over to the least loaded in-sync
+/// replica. The problem must be valid.
 pub fn strain(problem: &Problem) -> Strain {
     let loads = loads(problem);
     let nodes = problem.nodes.iter().zip(&loads);

@@ -1,5 +1,5 @@
-//! Spreads the leaders of each group, so that one busy topic does not rest on few nodes. Leaderships are
-//! exchanged in pairs, which leaves the number of each node as it is.
+//! Spreads the leaders within each group, so that a busy topic is not concentrated on a few nodes. Leaderships are
+//! swapped in pairs, which keeps each node's total unchanged.
 
 use std::collections::BTreeSet;
 
@@ -9,12 +9,12 @@ use super::reason::Reason;
 use super::run::Run;
 use super::tally::Tally;
 
-/// A leadership that its group would like to see elsewhere.
+/// A leadership transfer that would improve its group's spread.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Wish {
-    /// The two nodes, the smaller one first.
+    /// The two nodes, the smaller index first.
     nodes: (u32, u32),
-    /// Whether it goes from the second to the first.
+    /// Whether the transfer goes from the second to the first.
     back: bool,
     shard: u32,
 }
@@ -38,7 +38,7 @@ impl Wish {
 }
 
 impl Run<'_> {
-    /// Exchanges leaderships as long as that evens out some group and makes none worse.
+    /// Swaps leaderships as long as that improves some group and worsens none.
     pub(super) fn spread_groups(&mut self) {
         let problem = self.board.problem;
         if !problem.policy.spread_groups {
@@ -56,19 +56,19 @@ impl Run<'_> {
         let mut wishes: Vec<Wish> = Vec::new();
         let mut changed: BTreeSet<usize> = (0..members.len()).collect();
         while !changed.is_empty() {
-            // What a shard wishes depends on its own group alone: the others wish what they did before.
+            // A shard's candidate transfers depend only on its own group, so keep those of unchanged groups.
             wishes.retain(|wish| !changed.contains(&self.board.group(wish.shard as usize)));
             for shard in changed.iter().flat_map(|group| &members[*group]) {
-                self.wish(&counts, *shard, &mut wishes);
+                self.collect_transfers(&counts, *shard, &mut wishes);
             }
             wishes.sort();
-            changed = self.grant(&mut counts, &wishes);
+            changed = self.apply_transfers(&mut counts, &wishes);
         }
     }
 
-    /// Whether the leaders of a shard's group are more even once `to` leads it. The sum of squares over
-    /// weights falls, so that no exchange is ever taken back.
-    fn gains(&self, counts: &Tally, shard: usize, to: u32) -> bool {
+    /// Whether moving a shard's leadership to `to` improves its group's spread. The weighted sum of squares strictly
+    /// decreases, so no transfer is ever undone.
+    fn improves_spread(&self, counts: &Tally, shard: usize, to: u32) -> bool {
         let group = self.board.group(shard);
         let from = self.board.leader(shard);
         let count = |node: u32| counts.get(group, node as usize).map(u64::from);
@@ -79,23 +79,23 @@ impl Run<'_> {
         more > 0 && (2 * less + 1) * weight(from) < (2 * more - 1) * weight(to)
     }
 
-    /// Grants all wishes that can be granted now; returns the groups that were changed.
-    fn grant(&mut self, counts: &mut Tally, wishes: &[Wish]) -> BTreeSet<usize> {
+    /// Applies all transfers that are possible now; returns the changed groups.
+    fn apply_transfers(&mut self, counts: &mut Tally, wishes: &[Wish]) -> BTreeSet<usize> {
         let before = self.moves.len();
         for pair in wishes.chunk_by(|one, other| one.nodes == other.nodes) {
             let (there, back) = pair.split_at(pair.partition_point(|wish| !wish.back));
             let (mut there, mut back) = (there.iter(), back.iter());
             loop {
-                // Earlier exchanges may have fulfilled a wish.
-                let one = there.find(|wish| self.holds(counts, wish));
-                let other = back.find(|wish| self.holds(counts, wish));
+                // Earlier swaps may have made a transfer obsolete.
+                let one = there.find(|wish| self.is_still_useful(counts, wish));
+                let other = back.find(|wish| self.is_still_useful(counts, wish));
                 match (one, other) {
                     (Some(one), Some(other)) => {
-                        self.exchange(counts, one);
-                        self.exchange(counts, other);
+                        self.apply_transfer(counts, one);
+                        self.apply_transfer(counts, other);
                     }
-                    (Some(wish), None) | (None, Some(wish)) if self.is_spare(wish) => {
-                        self.exchange(counts, wish);
+                    (Some(wish), None) | (None, Some(wish)) if self.needs_no_swap(wish) => {
+                        self.apply_transfer(counts, wish);
                     }
                     _ => break,
                 }
@@ -107,37 +107,37 @@ impl Run<'_> {
             .collect()
     }
 
-    /// Where the group of a shard would like to see its leader.
-    fn wish(&self, counts: &Tally, shard: usize, wishes: &mut Vec<Wish>) {
+    /// Collects the transfers of a shard's leadership that would improve its group's spread.
+    fn collect_transfers(&self, counts: &Tally, shard: usize, wishes: &mut Vec<Wish>) {
         let from = self.board.leader(shard);
         if self.board.hold(shard) != Hold::Free || !self.board.node(from).may_lead() {
             return;
         }
         let others = self.board.successors(shard).filter(|to| *to != from);
         let others = others.filter(|to| self.board.node(*to).may_lead());
-        let gaining = others.filter(|to| self.gains(counts, shard, *to));
+        let gaining = others.filter(|to| self.improves_spread(counts, shard, *to));
         wishes.extend(gaining.map(|to| Wish::new(shard, from, to)));
     }
 
-    fn holds(&self, counts: &Tally, wish: &Wish) -> bool {
+    fn is_still_useful(&self, counts: &Tally, wish: &Wish) -> bool {
         let from = if wish.back {
             wish.nodes.1
         } else {
             wish.nodes.0
         };
         let shard = wish.shard as usize;
-        self.board.leader(shard) == from && self.gains(counts, shard, wish.to())
+        self.board.leader(shard) == from && self.improves_spread(counts, shard, wish.to())
     }
 
-    /// Whether both nodes stay within their share of leaders without a return.
-    fn is_spare(&self, wish: &Wish) -> bool {
+    /// Whether both nodes stay within their leader share without a transfer in the other direction.
+    fn needs_no_swap(&self, wish: &Wish) -> bool {
         let to = wish.to() as usize;
         let from = self.board.leader(wish.shard as usize) as usize;
         self.board.leads[from] > self.leader_targets[from].low
             && self.board.leads[to] < self.leader_targets[to].high
     }
 
-    fn exchange(&mut self, counts: &mut Tally, wish: &Wish) {
+    fn apply_transfer(&mut self, counts: &mut Tally, wish: &Wish) {
         let shard = wish.shard as usize;
         let group = self.board.group(shard);
         let (from, to) = (self.board.leader(shard), wish.to());

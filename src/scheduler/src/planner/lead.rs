@@ -1,13 +1,12 @@
-//! Who leads the shards of a new group: everybody as many as is fair, as far as the copies allow it.
+//! Chooses the leaders of a new group's shards, as evenly as the replica placement allows.
 
 use super::place::{NewGroup, Seat};
 use super::run::mix;
 
-/// Nodes in a row that nobody can take a lead from before the rest is taken for even. Each is tried at the cost of a
-/// look at all shards.
+/// Balancing stops after this many consecutive nodes that cannot shed a leadership. Each attempt scans all shards.
 const VAIN_MAX: usize = 8;
 
-/// Puts the leader of each shard first.
+/// Moves the chosen leader of each shard to the front.
 pub(super) fn choose_leaders(seats: &[Seat], group: NewGroup, placed: &mut [u32]) {
     let mut leads = Leads {
         seats,
@@ -16,7 +15,7 @@ pub(super) fn choose_leaders(seats: &[Seat], group: NewGroup, placed: &mut [u32]
         leads: vec![0; seats.len()],
     };
     leads.choose(group);
-    leads.even_out();
+    leads.rebalance();
 }
 
 struct Leads<'s> {
@@ -29,7 +28,7 @@ struct Leads<'s> {
 }
 
 impl Leads<'_> {
-    /// Chooses shard by shard: who leads least of the group, then least of all.
+    /// Greedy pass: picks the node that leads the fewest shards of this group, then the fewest overall.
     fn choose(&mut self, group: NewGroup) {
         for (shard, nodes) in (0_u64..).zip(self.placed.chunks_mut(self.replicas)) {
             let best = (0..nodes.len()).min_by_key(|position| {
@@ -38,7 +37,7 @@ impl Leads<'_> {
                 let all = seat.leaders.saturating_add(more);
                 let chance = mix(group.seed ^ shard, at as u64);
                 let full = all > seat.node.leaders_max;
-                (full, part(seat, more), part(seat, all), chance)
+                (full, weighted_load(seat, more), weighted_load(seat, all), chance)
             });
             if let Some(best) = best {
                 self.leads[nodes[best] as usize] += 1;
@@ -47,25 +46,25 @@ impl Leads<'_> {
         }
     }
 
-    /// Takes leads from the busiest nodes for as long as that makes them more even.
-    fn even_out(&mut self) {
+    /// Moves leaderships off the busiest nodes while that improves the balance.
+    fn rebalance(&mut self) {
         let mut vain = Vec::new();
         while vain.len() < VAIN_MAX {
             let others = (0..self.seats.len()).filter(|node| !vain.contains(node));
-            let busiest = others.max_by_key(|node| part(&self.seats[*node], self.leads[*node]));
+            let busiest = others.max_by_key(|node| weighted_load(&self.seats[*node], self.leads[*node]));
             match busiest {
-                Some(node) if self.relieve(node) => vain.clear(),
+                Some(node) if self.shed_one(node) => vain.clear(),
                 Some(node) => vain.push(node),
                 None => return,
             }
         }
     }
 
-    /// Has a node lead one shard less, and another one more that stays below it. If they share no shard, those between
-    /// them pass a lead on. Returns whether there was such a node.
-    fn relieve(&mut self, from: usize) -> bool {
-        let bound = part(&self.seats[from], self.leads[from]);
-        // Node -> the shard that it could lead in place of a node that was reached before.
+    /// Moves one leadership from `from` to a node that stays less loaded, through intermediate nodes if they share no
+    /// shard. Returns whether there was such a node.
+    fn shed_one(&mut self, from: usize) -> bool {
+        let bound = weighted_load(&self.seats[from], self.leads[from]);
+        // Node -> the shard that it could take over from a node reached earlier.
         let mut by: Vec<Option<usize>> = vec![None; self.seats.len()];
         loop {
             let mut grows = false;
@@ -81,7 +80,7 @@ impl Leads<'_> {
                     by[node] = Some(shard);
                     grows = true;
                     if self.may_lead_more(node, bound) {
-                        self.pass_on(from, node, &by);
+                        self.transfer_along_path(from, node, &by);
                         return true;
                     }
                 }
@@ -94,11 +93,11 @@ impl Leads<'_> {
 
     fn may_lead_more(&self, node: usize, bound: u64) -> bool {
         let (seat, more) = (&self.seats[node], self.leads[node] + 1);
-        part(seat, more) < bound && seat.leaders.saturating_add(more) <= seat.node.leaders_max
+        weighted_load(seat, more) < bound && seat.leaders.saturating_add(more) <= seat.node.leaders_max
     }
 
-    /// Changes the leaders on the way from one node to another.
-    fn pass_on(&mut self, from: usize, to: usize, by: &[Option<usize>]) {
+    /// Transfers the leaderships along the path from `from` to `to`.
+    fn transfer_along_path(&mut self, from: usize, to: usize, by: &[Option<usize>]) {
         self.leads[from] -= 1;
         self.leads[to] += 1;
         let mut next = to;
@@ -113,7 +112,7 @@ impl Leads<'_> {
     }
 }
 
-/// What so many leads are for a node, by its weight.
-fn part(seat: &Seat, leads: u32) -> u64 {
+/// A leader count relative to the node's weight.
+fn weighted_load(seat: &Seat, leads: u32) -> u64 {
     u64::from(leads) * 1_000_000 / u64::from(seat.node.weight)
 }

@@ -1,5 +1,4 @@
-//! Evens out the leaders. Handing a shard to another of its replicas moves no data, but clients notice, so
-//! here too as few as possible.
+//! Rebalances leaders. A leadership transfer copies no data but disturbs clients, so transfers are minimized too.
 
 use super::board::NONE;
 use super::pass::Pass;
@@ -17,14 +16,14 @@ impl Run<'_> {
             return;
         }
         for pass in Pass::ALL {
-            self.hand_over(pass);
+            self.transfer_directly(pass);
         }
         for pass in [Pass::OverToRoom, Pass::SpareToUnder] {
-            while self.hand_on(pass) {}
+            while self.transfer_by_chain(pass) {}
         }
     }
 
-    fn parts(&self, pass: Pass, node: u32) -> bool {
+    fn has_surplus(&self, pass: Pass, node: u32) -> bool {
         let at = node as usize;
         self.board.node(node).may_lead()
             && pass.gives(&self.leader_targets[at], self.board.leads[at])
@@ -36,8 +35,8 @@ impl Run<'_> {
             && pass.takes(&self.leader_targets[at], self.board.leads[at])
     }
 
-    /// Nodes that lead too little take over what they hold from those that lead too much.
-    fn hand_over(&mut self, pass: Pass) {
+    /// Transfers leaderships directly from nodes above their share to nodes below it.
+    fn transfer_directly(&mut self, pass: Pass) {
         for to in 0..self.board.problem.nodes.len() as u32 {
             let mut at = 0;
             while self.wants_more(pass, to)
@@ -46,14 +45,14 @@ impl Run<'_> {
                 at += 1;
                 let shard = self.board.owner(slot as usize);
                 let from = self.board.leader(shard);
-                if from != NONE && self.parts(pass, from) && self.can_lead(shard, to) {
-                    self.pass_on(shard, to);
+                if from != NONE && self.has_surplus(pass, from) && self.can_lead(shard, to) {
+                    self.transfer(shard, to);
                 }
             }
         }
     }
 
-    /// Whether a shard may be handed to a node for the sake of balance.
+    /// Whether a shard's leadership may move to a node for rebalancing.
     pub(super) fn can_lead(&self, shard: usize, to: u32) -> bool {
         self.board.hold(shard) == Hold::Free
             && self.board.node(to).may_lead()
@@ -61,7 +60,7 @@ impl Run<'_> {
             && self.board.successors(shard).any(|node| node == to)
     }
 
-    fn pass_on(&mut self, shard: usize, to: u32) {
+    fn transfer(&mut self, shard: usize, to: u32) {
         let from = self.board.leader(shard);
         let count = |node: u32| self.board.leads[node as usize];
         let share = |node: u32| self.leader_targets[node as usize].high;
@@ -74,25 +73,25 @@ impl Run<'_> {
         self.lead(shard, to, reason);
     }
 
-    /// Passes one leadership on, from node to node, from one that has too many to one that has too few.
-    /// False when there is no way.
-    fn hand_on(&mut self, pass: Pass) -> bool {
+    /// Moves one leadership along a chain of nodes, from one with too many to one with too few. Returns whether there
+    /// was such a chain.
+    fn transfer_by_chain(&mut self, pass: Pass) -> bool {
         let nodes = self.board.problem.nodes.len() as u32;
-        let starts: Vec<u32> = (0..nodes).filter(|node| self.parts(pass, *node)).collect();
+        let starts: Vec<u32> = (0..nodes).filter(|node| self.has_surplus(pass, *node)).collect();
         let wanted = (0..nodes).any(|node| self.wants_more(pass, node));
         if starts.is_empty() || !wanted {
             return false;
         }
-        let way = self.way(pass, starts);
+        let way = self.shortest_path(pass, starts);
         if let Some((through, end)) = &way {
-            self.hand_back(through, *end);
+            self.apply_path(through, *end);
         }
         way.is_some()
     }
 
-    /// The shortest way from a start to a node that wants more: for each node the shard through which it is
-    /// reached, and the end.
-    fn way(&self, pass: Pass, starts: Vec<u32>) -> Option<(Vec<Option<usize>>, u32)> {
+    /// Finds the shortest path from a start to a node that needs more leaderships. Returns the shard through which each
+    /// node was reached, and the last node.
+    fn shortest_path(&self, pass: Pass, starts: Vec<u32>) -> Option<(Vec<Option<usize>>, u32)> {
         let nodes = self.board.problem.nodes.len();
         let mut seen = vec![false; nodes];
         for node in &starts {
@@ -124,12 +123,12 @@ impl Run<'_> {
         None
     }
 
-    /// Walks a chain from its end, so that no node leads more than it will in the end.
-    fn hand_back(&mut self, through: &[Option<usize>], end: u32) {
+    /// Applies a path from its end, so that no node temporarily leads more than it finally does.
+    fn apply_path(&mut self, through: &[Option<usize>], end: u32) {
         let mut to = end;
         while let Some(shard) = through[to as usize] {
             let from = self.board.leader(shard);
-            self.pass_on(shard, to);
+            self.transfer(shard, to);
             to = from;
         }
     }

@@ -1,10 +1,10 @@
-//! Which shard of a group a key belongs to. Every client computes it by itself, so it never changes for a
-//! given number of shards; when shards are added, keys move to the new ones only.
+//! Maps a key to a shard of its group. Clients compute this themselves, so the mapping must never change for a given
+//! shard count. When shards are added, keys move only to the new ones.
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The shard of a key, below `shards`; nothing in a group without shards. XXH3 (64 bits, no seed) of the key,
-/// then jump consistent hashing, with whole numbers for its fractions.
+/// The shard of a key, or `None` if `shards` is 0. Uses XXH3 (64 bits, no seed), then jump consistent hashing in
+/// integer arithmetic.
 pub fn shard_of(key: &[u8], shards: u32) -> Option<u32> {
     let mut state = xxh3_64(key);
     let mut shard = None;
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_never_changes() {
+    fn mapping_is_stable() {
         let answers = ["", "a", "orders/42"].map(|key| shard_of(key.as_bytes(), 1000).unwrap());
         assert_eq!(answers, [241, 350, 354]);
         assert_eq!(shard_of(b"a", 0), None);

@@ -1,7 +1,7 @@
-//! Where replicas and leaders should be, and the fewest moves that bring them there. A pure function of its
-//! input: integers only, no clock, no chance, the same answer on every machine.
+//! Computes where replicas and leaders should be, and the fewest moves that get them there. Deterministic on every
+//! machine: integer arithmetic only, no clock, no randomness.
 //!
-//! A [`Problem`] names nodes and shards by number; [`plan()`] answers with moves in order, each with its reason.
+//! A [`Problem`] identifies nodes and shards by index; [`plan()`] returns ordered moves, each with its reason.
 
 mod balance;
 mod blocked;

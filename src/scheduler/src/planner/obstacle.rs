@@ -1,30 +1,30 @@
-//! Why a node may not take a replica. The one place that knows the rules; choosing and explaining both ask it.
+//! The rules for which node may take a replica, shared by planning and explaining.
 
 use std::fmt;
 
 use super::board::Board;
 
-/// What keeps a node from taking a replica of a shard.
+/// Why a node cannot take a replica of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
-    /// It holds the shard already.
+    /// It already has a replica of the shard.
     Holds,
     /// It is down.
     Down,
-    /// It has to be emptied itself.
+    /// It is being drained.
     Leaves,
-    /// It takes nothing new.
+    /// It is cordoned.
     Cordoned,
-    /// Its rack holds as many replicas of the shard as one rack may.
+    /// Its rack is at the per-rack limit for the shard.
     Rack {
         /// The rack.
         rack: u32,
-        /// Most replicas of the shard in one rack.
+        /// The limit.
         most: u32,
     },
-    /// It holds as many replicas as it may.
+    /// It is at its replica cap.
     Full {
-        /// Its limit.
+        /// The cap.
         max: u32,
     },
 }
@@ -44,19 +44,19 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// A replica that looks for a place.
+/// A replica that needs a target node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seeker {
-    /// Whose replica it is.
+    /// Its shard.
     pub(super) shard: usize,
-    /// The node it stays on otherwise. It may change places within its rack however crowded that is.
+    /// Its current node, if it may stay there. Moves within that node's rack are exempt from the rack limit.
     pub(super) from: Option<u32>,
-    /// Whether racks are no obstacle.
+    /// Whether to ignore the rack limit.
     pub(super) any_rack: bool,
 }
 
 impl Board<'_> {
-    /// What keeps a node from taking the replica for good; that it is full may pass.
+    /// Why a node cannot take the replica, ignoring its cap, which other moves may free up.
     pub(super) fn bars(&self, seeker: Seeker, to: u32) -> Option<Obstacle> {
         let node = self.node(to);
         if !node.live {
@@ -81,17 +81,17 @@ impl Board<'_> {
         (self.in_rack(seeker.shard, rack) >= most).then_some(Obstacle::Rack { rack, most })
     }
 
-    /// Whether a node is at its limit.
+    /// Whether a node is at its cap.
     pub(super) fn is_full(&self, node: u32) -> bool {
         self.load(node as usize) >= self.node(node).replicas_max
     }
 
-    /// Whether a node holds more than its limit, which was lowered: giving one away makes no room there.
+    /// Whether a node is above its (lowered) cap, so that moving one replica away makes no room.
     pub(super) fn is_over(&self, node: u32) -> bool {
         self.load(node as usize) > self.node(node).replicas_max
     }
 
-    /// Everything that keeps a node from taking the replica now.
+    /// Why a node cannot take the replica now, including its cap.
     pub(super) fn obstacle(&self, seeker: Seeker, to: u32) -> Option<Obstacle> {
         self.bars(seeker, to).or_else(|| {
             let max = self.node(to).replicas_max;

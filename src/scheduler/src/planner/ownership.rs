@@ -1,31 +1,29 @@
-//! Who owns what has no copies: the coordinator of a consumer group, the home of a session. Each key goes where a hash
-//! of key and owner is best, weights counted in, so that the change of one owner moves only that owner's part. Integers
-//! only: all members of the center give the same answer.
+//! Assigns owners to unreplicated keys, such as consumer group coordinators or sessions, by weighted rendezvous
+//! hashing: a change to one owner moves only that owner's keys. Integer arithmetic only, so all members agree.
 
 use super::run::mix;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Most owners that a key is given.
+/// Maximum owners per key.
 pub const OWNERS_MAX: u32 = 16;
-/// Most parts that things are put into before they are given away.
+/// Maximum number of partitions.
 pub const PARTS_MAX: u32 = 4096;
-/// What an owner of parts may get beyond its share, in thousandths of that. With less, parts would move between owners
-/// that stay, whenever another one comes or goes.
+/// How far an owner's partition count may exceed its share, in thousandths. With less slack, partitions would move
+/// between unchanged owners whenever another joins or leaves.
 const SLACK: u128 = 250;
 
-/// Somebody who can own keys.
+/// A candidate owner of keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Owner {
-    /// Its lasting id. Positions change when others come and go, ids must not.
+    /// A stable id, unlike its index, which changes as other owners join and leave.
     pub id: u32,
     /// Its share relative to the others; 0 owns nothing.
     pub weight: u32,
-    /// What fails together with it.
+    /// Its failure domain.
     pub rack: u32,
 }
 
-/// The positions of the best `count` owners of a key, the best first. While there are racks without one, the
-/// next is from such a rack.
+/// The indexes of the best `count` owners of a key, best first. Uses distinct racks as long as possible.
 pub fn owners_of(key: &[u8], owners: &[Owner], count: usize) -> Vec<usize> {
     let key = xxh3_64(key);
     let able = (0..owners.len()).filter(|at| owners[*at].weight > 0);
@@ -49,19 +47,19 @@ pub fn owners_of(key: &[u8], owners: &[Owner], count: usize) -> Vec<usize> {
     chosen
 }
 
-/// The position of the owner of each part, from part 0 on. Nobody gets more than its share and a quarter of it; what
-/// would exceed that goes to the next best. Ends at once when nobody can own.
+/// Yields the owner index of each partition in order. No owner gets more than 125% of its share; the excess goes to the
+/// next best. Empty if no owner has weight.
 #[derive(Clone, Debug)]
 pub struct Parts<'a> {
     owners: &'a [Owner],
-    /// Owner -> parts that it can still get.
+    /// Owner -> remaining capacity in partitions.
     room: Vec<u128>,
     next: u32,
     count: u32,
 }
 
 impl<'a> Parts<'a> {
-    /// Gives away so many parts.
+    /// Assigns `count` partitions.
     pub fn new(count: u32, owners: &'a [Owner]) -> Parts<'a> {
         let weight: u128 = owners.iter().map(|owner| u128::from(owner.weight)).sum();
         let room = owners.iter().map(|owner| {
@@ -93,19 +91,18 @@ impl Iterator for Parts<'_> {
     }
 }
 
-/// Smaller is better. The logarithm makes each owner the best for a part of the keys that is exactly its part
-/// of the weights.
+/// Smaller is better. The logarithm makes each owner win a fraction of the keys equal to its fraction of the weights.
 fn cost(key: u64, owner: &Owner) -> u64 {
     let chance = mix(key, u64::from(owner.id)) | 1;
     let distance = (64 << 32) - log2(chance);
     (distance << 24) / u64::from(owner.weight.max(1))
 }
 
-/// Steps of the table between two powers of two.
+/// Table entries between two powers of two.
 const STEPS: usize = 256;
 const LOGARITHMS: [u64; STEPS + 1] = logarithms();
 
-/// The logarithm to base 2 in units of 2^-32, from a table and straight lines between its points.
+/// The base-2 logarithm in units of 2^-32, by table lookup and linear interpolation.
 fn log2(value: u64) -> u64 {
     let zeros = value.leading_zeros();
     let mantissa = (value << zeros) << 1;
@@ -151,13 +148,13 @@ mod tests {
         (0..).zip(weights).map(owner).collect()
     }
 
-    /// The best owner of each of so many keys.
+    /// The best owner of each of `keys` keys.
     fn best(keys: u32, owners: &[Owner]) -> Vec<usize> {
         let best = |key: u32| owners_of(key.to_string().as_bytes(), owners, 1)[0];
         (0..keys).map(best).collect()
     }
 
-    fn given(parts: u32, owners: &[Owner]) -> Vec<usize> {
+    fn assign(parts: u32, owners: &[Owner]) -> Vec<usize> {
         Parts::new(parts, owners).collect()
     }
 
@@ -167,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_logarithm_is_right() {
+    fn log2_is_accurate() {
         for value in [1, 2, 3, 5, 1000, u64::MAX / 3, u64::MAX] {
             let exact = (value as f64).log2();
             let found = log2(value) as f64 / (1_u64 << 32) as f64;
@@ -176,16 +173,16 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_never_changes() {
+    fn assignment_is_stable() {
         let owners = fleet(&[1, 2, 1, 4, 1]);
         let answers = ["", "a", "orders/42"].map(|key| owners_of(key.as_bytes(), &owners, 3));
         assert_eq!(answers, [[3, 1, 2], [1, 0, 2], [3, 2, 4]]);
-        let parts = given(12, &fleet(&[1, 2, 1]));
+        let parts = assign(12, &fleet(&[1, 2, 1]));
         assert_eq!(parts, [0, 1, 2, 1, 1, 1, 1, 2, 1, 1, 2, 2]);
     }
 
     #[test]
-    fn weights_are_parts() {
+    fn keys_are_shared_by_weight() {
         let best = best(80_000, &fleet(&[1, 2, 1, 4, 0]));
         for (found, part) in counts(&best, 5).into_iter().zip([1, 2, 1, 4, 0]) {
             assert!(found.abs_diff(part * 10_000) < 400, "{found} for {part}");
@@ -193,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_part_of_who_changes_moves() {
+    fn only_keys_of_the_changed_owner_move() {
         let before = best(10_000, &fleet(&[2; 5]));
         for (weights, giver, taker) in [
             ([2, 2, 2, 2, 2, 2], None, Some(5)),
@@ -212,17 +209,17 @@ mod tests {
     }
 
     #[test]
-    fn nobody_gets_more_parts_than_a_quarter_above_its_share() {
-        let counted = counts(&given(50, &fleet(&[1; 10])), 10);
+    fn no_owner_exceeds_its_share_by_more_than_a_quarter() {
+        let counted = counts(&assign(50, &fleet(&[1; 10])), 10);
         assert!(counted.iter().all(|count| *count <= 7), "{counted:?}");
-        let counted = counts(&given(1000, &fleet(&[1, 3])), 2);
+        let counted = counts(&assign(1000, &fleet(&[1, 3])), 2);
         assert!(counted[0] <= 313 && counted[1] <= 938, "{counted:?}");
     }
 
     #[test]
     fn a_new_owner_takes_parts_and_hardly_any_others_move() {
-        let before = given(4096, &fleet(&[1; 100]));
-        let after = given(4096, &fleet(&[1; 101]));
+        let before = assign(4096, &fleet(&[1; 100]));
+        let after = assign(4096, &fleet(&[1; 101]));
         let moved = before.iter().zip(&after).filter(|(from, to)| from != to);
         let taken = counts(&after, 101)[100];
         assert!((30..55).contains(&taken), "{taken}");
@@ -234,8 +231,8 @@ mod tests {
         let owners = fleet(&[1, 2, 3]);
         let mut turned = owners.clone();
         turned.reverse();
-        let other = given(100, &turned).into_iter().map(|at| 2 - at);
-        assert_eq!(given(100, &owners), other.collect::<Vec<_>>());
+        let other = assign(100, &turned).into_iter().map(|at| 2 - at);
+        assert_eq!(assign(100, &owners), other.collect::<Vec<_>>());
         let other = best(100, &turned).into_iter().map(|at| 2 - at);
         assert_eq!(best(100, &owners), other.collect::<Vec<_>>());
     }
@@ -252,10 +249,10 @@ mod tests {
     }
 
     #[test]
-    fn nobody_can_own_nothing() {
-        assert!(given(2, &[]).is_empty());
-        assert!(given(2, &fleet(&[0, 0])).is_empty());
-        assert!(given(0, &fleet(&[1])).is_empty());
+    fn no_usable_owner_gives_no_assignment() {
+        assert!(assign(2, &[]).is_empty());
+        assert!(assign(2, &fleet(&[0, 0])).is_empty());
+        assert!(assign(0, &fleet(&[1])).is_empty());
         assert!(owners_of(b"a", &fleet(&[0]), 3).is_empty());
         assert_eq!(owners_of(b"a", &fleet(&[1, 1]), 3).len(), 2);
     }

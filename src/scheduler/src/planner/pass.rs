@@ -1,17 +1,16 @@
-//! Who gives and who takes when loads are evened out. Shared by replicas and leaders, so that both have the
-//! same idea of even.
+//! The rebalancing passes, which select source and target nodes. Shared by replica and leader balancing.
 
 use super::targets::Target;
 
-/// One way to pair nodes. With each move of a pass the distance of all nodes from their shares falls, and no
-/// node moves away from its own; that is why balancing ends, and why it never goes back and forth.
+/// A way to pair source and target nodes. Every move reduces the total distance from the shares and takes no node
+/// further from its own, so rebalancing terminates and never oscillates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pass {
-    /// From above the share to below it: two steps forward in one.
+    /// From above the share to below it, which improves both nodes.
     OverToUnder,
-    /// From above the share to where it is not exceeded.
+    /// From above the share to a node that stays within its share.
     OverToRoom,
-    /// From where it is not missed to below the share.
+    /// From a node that stays within its share to one below it.
     SpareToUnder,
 }
 
@@ -19,7 +18,7 @@ impl Pass {
     /// In the order that needs the fewest moves.
     pub(super) const ALL: [Pass; 3] = [Pass::OverToUnder, Pass::OverToRoom, Pass::SpareToUnder];
 
-    /// Whether a node with this load gives.
+    /// Whether a node with this load is a source.
     pub(super) fn gives(self, target: &Target, load: u32) -> bool {
         match self {
             Pass::OverToUnder | Pass::OverToRoom => load > target.high,
@@ -27,7 +26,7 @@ impl Pass {
         }
     }
 
-    /// Whether a node with this load takes.
+    /// Whether a node with this load is a target.
     pub(super) fn takes(self, target: &Target, load: u32) -> bool {
         match self {
             Pass::OverToUnder | Pass::SpareToUnder => load < target.low,

@@ -1,6 +1,5 @@
-//! Places the shards of a new group, given what the nodes carry now. Each node gets its fair part of the
-//! group, so that a node that was just added does not get the whole of a busy topic; where the parts leave a
-//! choice, the emptiest node is taken.
+//! Places the shards of a new group. Each node gets its weighted share of the group, so a newly added node does not
+//! receive a whole busy topic; remainders go to the least loaded nodes.
 
 use thiserror::Error;
 
@@ -10,34 +9,34 @@ use super::problem::{Invalid, Node, Racks, check_nodes, check_replicas};
 use super::racks::RackLimits;
 use super::targets::{Target, Vessel, limit, pour_racks};
 
-/// A node and what it carries.
+/// A candidate node with its current load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seat {
     /// The node.
     pub node: Node,
-    /// Replicas on it.
+    /// Replicas hosted.
     pub replicas: u32,
-    /// Shards it leads.
+    /// Shards led.
     pub leaders: u32,
 }
 
 /// A group to be placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NewGroup {
-    /// How many shards.
+    /// Number of shards.
     pub shards: u32,
-    /// Replicas of each, `1..=REPLICAS_MAX`.
+    /// Replicas per shard, `1..=REPLICAS_MAX`.
     pub replicas: u32,
-    /// How hard the spread over racks is.
+    /// Whether the rack spread is required.
     pub racks: Racks,
-    /// Tells groups apart, so that they do not all share the same sets of nodes.
+    /// Varies the placement, so that groups do not all use the same sets of nodes.
     pub seed: u64,
 }
 
-/// Why a group cannot be placed. Nothing was.
+/// Why a group cannot be placed.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum Refusal {
-    /// The numbers make no sense.
+    /// The input is invalid.
     #[error(transparent)]
     Invalid(#[from] Invalid),
     /// Fewer nodes than replicas.
@@ -45,26 +44,25 @@ pub enum Refusal {
         "{replicas} replicas need as many nodes, but {nodes} serve, take replicas and have room"
     )]
     Nodes {
-        /// Replicas of each shard.
+        /// Replicas per shard.
         replicas: u32,
         /// Nodes that can take one.
         nodes: u32,
     },
-    /// The limits of the nodes leave too little room.
+    /// The nodes' caps leave too little room.
     #[error("the limits of nodes and racks leave no room for {lacking} of {wanted} replicas")]
     Room {
-        /// Replicas without a place.
+        /// Replicas that do not fit.
         lacking: u64,
         /// Replicas of the whole group.
         wanted: u64,
     },
 }
 
-/// Chooses the nodes of each shard, the leader first: `replicas` nodes for the first shard, then as many for
-/// the second, and so on.
+/// Returns `replicas` nodes per shard, concatenated, with each shard's leader first.
 ///
 /// # Errors
-/// When the request makes no sense or the nodes cannot hold it, with the constraint in the way.
+/// When the request is invalid or the nodes cannot hold the group.
 pub fn place(seats: &[Seat], group: NewGroup) -> Result<Vec<u32>, Refusal> {
     let nodes: Vec<Node> = seats.iter().map(|seat| seat.node).collect();
     check_nodes(&nodes)?;
@@ -75,14 +73,14 @@ pub fn place(seats: &[Seat], group: NewGroup) -> Result<Vec<u32>, Refusal> {
     Ok(placed)
 }
 
-/// How many replicas of the group each node is to get, and how many of one shard a rack should hold at most.
+/// Each node's quota of the group's replicas, and the per-rack limit for one shard.
 fn quotas(
     seats: &[Seat],
     mut nodes: Vec<Node>,
     group: NewGroup,
 ) -> Result<(Vec<u32>, u32), Refusal> {
     for (node, seat) in nodes.iter_mut().zip(seats) {
-        // A node without room is as good as none.
+        // Treat a node that takes no replicas as having no room.
         node.replicas_max = match node.takes_replicas() {
             true => node.replicas_max.saturating_sub(seat.replicas),
             false => 0,
@@ -115,10 +113,10 @@ fn quotas(
     Ok((shares.quotas, limits.most(replicas)))
 }
 
-/// The quotas in the making.
+/// The quotas being computed.
 struct Shares<'s> {
     seats: &'s [Seat],
-    /// With what they have room for as their limit.
+    /// The nodes, with their remaining room as the cap.
     nodes: &'s [Node],
     shards: u64,
     /// Node -> replicas.
@@ -126,8 +124,8 @@ struct Shares<'s> {
 }
 
 impl Shares<'_> {
-    /// Shares so many more replicas out, in whole numbers: shares are rounded down, and the rest goes to the emptiest
-    /// nodes whose share is a fraction. `room` is what each rack can take. Returns what found no place.
+    /// Distributes `wanted` more replicas: shares are rounded down, and the remainder goes to the least loaded nodes
+    /// with a fractional share. `room` is each rack's capacity. Returns how many did not fit.
     fn add(&mut self, wanted: u64, mut room: Vec<u64>) -> u64 {
         let vessel = |(node, row): (usize, &Node)| Vessel {
             node,
@@ -154,7 +152,7 @@ impl Shares<'_> {
         rest
     }
 
-    /// The nodes whose share is a fraction, the emptiest first.
+    /// The nodes with a fractional share, least loaded first.
     fn emptiest(&self, targets: &[Target]) -> Vec<usize> {
         let nodes = 0..targets.len();
         let mut fractions: Vec<usize> = nodes

@@ -1,5 +1,5 @@
-//! The answer of the planner: moves in order, how many there had to be, how things stand before and after,
-//! and what could not be done. Owns making, replaying and reverting a plan.
+//! The planner's entry point and its result: ordered moves, a lower bound, scores before and after, and what stayed
+//! blocked. Also applies and reverts plans.
 
 use thiserror::Error;
 
@@ -9,77 +9,75 @@ use super::reason::Reason;
 use super::run::Run;
 use super::score::{Score, lower_bound, score};
 
-/// One step of a plan. Each is allowed when all before it are done, and leaves things no worse, so that a
-/// plan may be stopped anywhere. Limits on how many run at once are the caller's.
+/// One step of a plan. Each is valid once all earlier ones are done and makes nothing worse, so a plan can be stopped
+/// anywhere. The caller limits how many run concurrently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Move {
     /// The shard.
     pub shard: u32,
-    /// What becomes of it.
+    /// The change.
     pub change: Change,
-    /// What it is good for.
+    /// Why it is made.
     pub reason: Reason,
 }
 
 /// What a move changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// A replica moves; or is added, with no `from`; or dropped, with no `to`.
+    /// Moves a replica; adds one if `from` is `None`, removes one if `to` is `None`.
     Replica {
-        /// Gives its replica up once the new one is in sync.
+        /// The source, whose replica is removed once the new one is in sync.
         from: Option<u32>,
-        /// Gets a new replica.
+        /// The target.
         to: Option<u32>,
-        /// The giving node leads the shard, and the new replica takes over before it goes.
+        /// Whether the source leads the shard, in which case leadership moves with the replica.
         leads: bool,
     },
     /// Another replica takes over the leadership.
     Leader {
-        /// Who led; nobody after a failure.
+        /// The old leader; `None` if the shard was leaderless.
         from: Option<u32>,
-        /// Who leads then.
+        /// The new leader.
         to: u32,
     },
 }
 
-/// What to do about a problem.
+/// The planner's result.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// In this order.
+    /// The moves, in execution order.
     pub moves: Vec<Move>,
-    /// Replicas that any plan has to copy to bring everything into place; see [`Plan::copies`].
+    /// Minimum number of replica copies that any plan would need; see [`Plan::copies`].
     pub lower_bound: u64,
-    /// How things stand.
+    /// The score before the plan.
     pub before: Score,
-    /// How they stand when all moves are done.
+    /// The score after all moves.
     pub after: Score,
-    /// What could not be put right, with the constraint in the way.
+    /// What could not be repaired, and why.
     pub blocked: Vec<Blocked>,
 }
 
-/// A plan does not fit the problem it is applied to: it was made for another state.
+/// A plan was applied to a problem other than the one it was made for.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[error("move {at}: shard {shard} is not in the state it was planned for")]
 pub struct Stale {
-    /// Position of the first move that does not fit.
+    /// Index of the first move that does not apply.
     pub at: usize,
     /// Its shard.
     pub shard: u32,
 }
 
-/// Plans what has to be done: first leaders that serve, then complete shards, copies in different racks,
-/// emptied nodes, even replicas, even leaders, and leaders spread within groups. For a state that a plan
-/// has led to, the plan is empty.
+/// Computes a plan. The goals, by priority: live leaders, full replica counts, rack spread, drained nodes, balanced
+/// replicas, balanced leaders, and leaders spread within groups. Planning again after applying it gives an empty plan.
 ///
 /// # Errors
-/// When the problem makes no sense.
+/// When the problem is invalid.
 pub fn plan(problem: &Problem) -> Result<Plan, Invalid> {
     problem.check()?;
     let mut run = Run::new(problem);
     let before = score(&run);
     let lower_bound = lower_bound(&run);
-    // A later phase can open a way for an earlier one. What is planned is what is left when none of them
-    // finds anything more; that is why planning again finds nothing.
+    // A later phase can unblock an earlier one, so iterate to a fixed point. That also makes a second plan empty.
     loop {
         let moves = run.moves.len();
         run.elect();
@@ -109,19 +107,19 @@ pub fn plan(problem: &Problem) -> Result<Plan, Invalid> {
 }
 
 impl Plan {
-    /// Replicas that are copied, which is what a plan costs.
+    /// Number of replicas copied, which is the cost of the plan.
     pub fn copies(&self) -> u64 {
         let copied = |step: &&Move| matches!(step.change, Change::Replica { to: Some(_), .. });
         self.moves.iter().filter(copied).count() as u64
     }
 
-    /// Leaderships that change hands without a copy.
+    /// Number of leadership transfers that copy no data.
     pub fn transfers(&self) -> u64 {
         let transfer = |step: &&Move| matches!(step.change, Change::Leader { .. });
         self.moves.iter().filter(transfer).count() as u64
     }
 
-    /// The problem as it is when the plan is done.
+    /// Returns the problem after all moves.
     ///
     /// # Errors
     /// When a move does not fit, because the plan was made for another state.
@@ -153,7 +151,7 @@ impl Plan {
         })
     }
 
-    /// The moves that lead back, in order. A shard that had no leader keeps the one it was given.
+    /// The moves that undo the plan, in order. A shard that was leaderless keeps its new leader.
     pub fn revert(&self) -> Vec<Move> {
         let back = self.moves.iter().rev().filter_map(|step| {
             let change = match step.change {
@@ -178,7 +176,7 @@ impl Plan {
     }
 }
 
-/// Makes a change; nothing when it does not fit.
+/// Applies a change to one shard; `None` if it does not fit.
 fn change(replicas: &mut Vec<Replica>, leader: &mut Option<u32>, change: Change) -> Option<()> {
     let find = |replicas: &[Replica], node| replicas.iter().position(|it| it.node == node);
     match change {

@@ -1,16 +1,15 @@
-//! What is to be planned: nodes, groups and shards as plain numbers. Nodes, racks, groups and shards are
-//! named by their position, so that a million shards fit into a few flat arrays. Owns the check that the
-//! numbers make sense; whoever builds a problem keeps the names.
+//! The planner's input and its validation. Nodes, racks, groups and shards are identified by index, so a million shards
+//! fit into a few flat arrays; the caller keeps the mapping to ids.
 
 use thiserror::Error;
 
-/// Largest weight of a node; with it no product of the planner leaves its integers.
+/// Maximum weight of a node, chosen so that the planner's products cannot overflow.
 pub const WEIGHT_MAX: u32 = 1_000_000;
-/// Most replicas that a group may ask for.
+/// Maximum replicas per shard.
 pub const REPLICAS_MAX: u32 = 64;
-/// Most nodes of a problem.
+/// Maximum nodes in a problem.
 pub const NODES_MAX: usize = 65_536;
-/// A limit that never binds.
+/// A cap that is never reached.
 pub const UNLIMITED: u32 = u32::MAX;
 
 /// A node that may hold replicas.
@@ -18,22 +17,22 @@ pub const UNLIMITED: u32 = u32::MAX;
 pub struct Node {
     /// Share relative to other nodes, `1..=WEIGHT_MAX`.
     pub weight: u32,
-    /// Its rack, zone or other unit that fails as a whole. Any number below the number of nodes.
+    /// Its rack, zone or other failure domain. Any number below the number of nodes.
     pub rack: u32,
-    /// Most replicas it may hold; [`UNLIMITED`] for no limit.
+    /// Its replica cap, or [`UNLIMITED`].
     pub replicas_max: u32,
-    /// Most shards it should lead. Availability comes first: an election may exceed it.
+    /// Its leader cap. Availability comes first, so an election may exceed it.
     pub leaders_max: u32,
-    /// False while cordoned: keeps what it has and takes nothing new.
+    /// False while cordoned: it keeps its replicas and takes no new ones.
     pub accepts: bool,
-    /// All its replicas have to leave: it drains, or is down for so long that it counts as lost.
+    /// Whether all its replicas must move, because it is draining or has been down long enough to count as lost.
     pub leaves: bool,
-    /// Serves now. A node that is down and does not leave keeps its replicas and waits for its return.
+    /// Whether it is serving. A node that is down but not leaving keeps its replicas.
     pub live: bool,
 }
 
 impl Node {
-    /// A healthy node without limits.
+    /// A healthy node without caps.
     pub const fn new(weight: u32, rack: u32) -> Node {
         Node {
             weight,
@@ -46,7 +45,7 @@ impl Node {
         }
     }
 
-    /// Whether a new replica may be put here, limits apart.
+    /// Whether it may receive a new replica, ignoring its cap.
     pub(super) const fn takes_replicas(&self) -> bool {
         self.live && self.accepts && !self.leaves
     }
@@ -56,7 +55,7 @@ impl Node {
         self.live && !self.leaves
     }
 
-    /// Whether replicas may be taken away to even out the load.
+    /// Whether it takes part in rebalancing.
     pub(super) const fn balances(&self) -> bool {
         self.live && !self.leaves
     }
@@ -65,40 +64,40 @@ impl Node {
 /// What to do when the replicas of a shard cannot be spread evenly over the racks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Racks {
-    /// Rather a replica too few than two copies that fail together.
+    /// Leave the shard under-replicated rather than violate the spread.
     Strict,
-    /// Rather two copies that fail together than a replica too few; put right as soon as possible.
+    /// Violate the spread rather than leave the shard under-replicated, and repair it when possible.
     #[default]
     Preferred,
 }
 
-/// What the shards of one topic, queue or namespace have in common.
+/// The policy shared by the shards of one topic, queue or namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Group {
-    /// Replicas wanted of each shard, `1..=REPLICAS_MAX`.
+    /// Replicas per shard, `1..=REPLICAS_MAX`.
     pub replicas: u32,
-    /// How hard the spread over racks is.
+    /// Whether the rack spread is required.
     pub racks: Racks,
 }
 
-/// One copy of a shard.
+/// One replica of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replica {
-    /// Where it is.
+    /// Its node.
     pub node: u32,
-    /// Holds all that was acknowledged, so that it may lead and be copied from.
+    /// Whether it has all acknowledged records, so that it may lead and be copied from.
     pub in_sync: bool,
 }
 
-/// What the planner may do with a shard.
+/// Which moves the planner may make on a shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Hold {
-    /// Anything.
+    /// Any move.
     #[default]
     Free,
-    /// Moved a short while ago: only repairs, nothing for the sake of balance.
+    /// Moved recently: repairs only, no rebalancing.
     Cooling,
-    /// A change is under way: nothing.
+    /// A change is in progress: no moves.
     Busy,
 }
 
@@ -111,7 +110,7 @@ pub struct Shard<'a> {
     pub leader: Option<u32>,
     /// Its group.
     pub group: u32,
-    /// What may be done with it.
+    /// Which moves are allowed.
     pub hold: Hold,
 }
 
@@ -131,7 +130,7 @@ struct Row {
 }
 
 impl Shards {
-    /// None yet, with room for so many.
+    /// Creates an empty list with the given capacity.
     pub fn with_capacity(shards: usize, replicas: usize) -> Shards {
         Shards {
             replicas: Vec::with_capacity(replicas),
@@ -139,7 +138,7 @@ impl Shards {
         }
     }
 
-    /// Adds a shard; its number is the [`len`](Shards::len) before.
+    /// Appends a shard; its index is the previous [`len`](Shards::len).
     ///
     /// # Panics
     /// With more than four billion replicas.
@@ -154,7 +153,7 @@ impl Shards {
         });
     }
 
-    /// How many there are.
+    /// The number of shards.
     pub fn len(&self) -> usize {
         self.rows.len()
     }
@@ -164,7 +163,7 @@ impl Shards {
         self.rows.is_empty()
     }
 
-    /// The shard of a number below [`len`](Shards::len).
+    /// The shard at an index below [`len`](Shards::len).
     pub fn get(&self, shard: usize) -> Shard<'_> {
         let row = self.rows[shard];
         let start = shard
@@ -178,17 +177,17 @@ impl Shards {
         }
     }
 
-    /// All of them in order.
+    /// Iterates in index order.
     pub fn iter(&self) -> impl Iterator<Item = Shard<'_>> {
         (0..self.len()).map(|shard| self.get(shard))
     }
 }
 
-/// How much is done for the sake of balance.
+/// Rebalancing settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
-    /// Nodes further than this from their share, in thousandths of it, start a balance; once started it
-    /// goes on to the end. Keeps the planner quiet over small differences.
+    /// Deviation from a node's share, in thousandths, that triggers a rebalance. Once triggered, the rebalance runs to
+    /// completion. Avoids moves for small differences.
     pub tolerance: u32,
     /// Whether leaders are also spread within each group.
     pub spread_groups: bool,
@@ -206,23 +205,23 @@ impl Default for Policy {
 /// Everything a plan depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Problem {
-    /// The nodes; a replica names them by position.
+    /// The nodes, which replicas refer to by index.
     pub nodes: Vec<Node>,
-    /// The groups; a shard names them by position.
+    /// The groups, which shards refer to by index.
     pub groups: Vec<Group>,
     /// The shards.
     pub shards: Shards,
-    /// How much is done for the sake of balance.
+    /// Rebalancing settings.
     pub policy: Policy,
 }
 
-/// Why a problem makes no sense. Nothing was planned.
+/// Why a problem is invalid.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum Invalid {
     /// Too many nodes.
     #[error("{0} nodes, more than {NODES_MAX}")]
     Nodes(usize),
-    /// A weight out of range; a node that shall hold nothing drains.
+    /// A weight is out of range. To empty a node, drain it instead of giving it weight 0.
     #[error("node {node}: weight {weight} is not within 1..={WEIGHT_MAX}")]
     Weight {
         /// The node.
@@ -238,12 +237,12 @@ pub enum Invalid {
         /// Its rack.
         rack: u32,
     },
-    /// A group that wants none, or too many replicas.
+    /// A group's replica count is out of range.
     #[error("group {group}: {replicas} replicas are not within 1..={REPLICAS_MAX}")]
     Replicas {
         /// The group.
         group: usize,
-        /// What it asks for.
+        /// Its replica count.
         replicas: u32,
     },
     /// A shard of a group that does not exist.
@@ -270,19 +269,19 @@ pub enum Invalid {
         /// The node that is named twice.
         node: u32,
     },
-    /// More replicas of a shard than are ever allowed.
+    /// A shard has more than [`REPLICAS_MAX`] replicas.
     #[error("shard {shard}: more than {REPLICAS_MAX} replicas")]
     Crowd {
         /// The shard.
         shard: usize,
     },
-    /// An event at a node that does not exist.
+    /// An event names an unknown node.
     #[error("there is no node {node}")]
     NoNode {
         /// The node it names.
         node: u32,
     },
-    /// An event at a rack without nodes.
+    /// An event names a rack without nodes.
     #[error("there is no node in rack {rack}")]
     NoRack {
         /// The rack it names.
@@ -299,10 +298,10 @@ pub enum Invalid {
 }
 
 impl Problem {
-    /// Whether the numbers make sense.
+    /// Validates the problem.
     ///
     /// # Errors
-    /// The first thing that does not.
+    /// The first invalid value found.
     pub fn check(&self) -> Result<(), Invalid> {
         check_nodes(&self.nodes)?;
         for (group, wanted) in self.groups.iter().enumerate() {

@@ -1,14 +1,14 @@
-//! How many replicas of one shard a rack may hold: as few as the racks allow, so that the loss of one rack
-//! takes as few copies as possible.
+//! The per-rack limit on a shard's replicas: as low as the racks allow, so that a rack failure takes as few as
+//! possible.
 
 use super::problem::{Node, REPLICAS_MAX};
 
-/// Limits per number of wanted replicas.
+/// The per-rack limit for each replica count.
 #[derive(Clone, Debug)]
 pub(super) struct RackLimits {
-    /// Nodes of each rack that may hold replicas.
+    /// Number of usable nodes in each rack.
     sizes: Vec<u32>,
-    /// Wanted replicas -> most in one rack.
+    /// Replica count -> limit per rack.
     most: Vec<u32>,
 }
 
@@ -29,29 +29,29 @@ impl RackLimits {
         }
     }
 
-    /// Most replicas in one rack, of a shard that wants so many.
+    /// The per-rack limit for a shard with `wanted` replicas.
     pub(super) fn most(&self, wanted: u32) -> u32 {
         self.most[wanted as usize]
     }
 
-    /// Usable nodes of all racks together.
+    /// Total number of usable nodes.
     pub(super) fn nodes(&self) -> u32 {
         self.sizes.iter().sum()
     }
 
-    /// Racks, usable or not.
+    /// Number of racks, including those without usable nodes.
     pub(super) fn len(&self) -> usize {
         self.sizes.len()
     }
 
-    /// Most replicas that a rack can hold when so many shards want so many replicas each.
+    /// Maximum replicas in a rack for `shards` shards of `wanted` replicas each.
     pub(super) fn capacity(&self, rack: usize, wanted: u32, shards: u64) -> u64 {
         shards * u64::from(self.most(wanted).min(self.sizes[rack]))
     }
 }
 
-/// The lowest level `m` at which racks that hold at most `m` each have room for all. With more replicas
-/// wanted than nodes exist, the size of the largest rack: then the nodes are what is missing.
+/// The smallest per-rack limit at which `wanted` replicas fit. If there are too few nodes, returns the size of the
+/// largest rack, so that the shortage is blamed on nodes and not on racks.
 fn level(sizes: &[u32], wanted: u32) -> u32 {
     let largest = sizes.iter().copied().max().unwrap_or(0).max(1);
     let room = |level: u32| sizes.iter().map(|size| level.min(*size)).sum::<u32>();
@@ -65,13 +65,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rack_holds_as_few_as_the_others_allow() {
+    fn rack_limit_is_the_smallest_that_fits() {
         for (sizes, wanted, most) in [
             (&[3, 3, 3][..], 3, 1),
             (&[3, 3], 3, 2),
             (&[9], 3, 3),
             (&[1, 5, 5], 5, 2),
-            // One node cannot hold two copies, so the others hold three.
+            // The first rack's only node holds one replica, so another rack must hold three.
             (&[1, 3, 3], 6, 3),
             (&[0, 2, 2, 2], 3, 1),
             (&[1, 1], 3, 1),

@@ -1,55 +1,54 @@
-//! Why a move is made, in words for people.
+//! The reasons for moves, and their display texts.
 
 use std::fmt;
 
-/// What a move is good for.
+/// Why a move is made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// The shard had no leader.
     Leaderless,
     /// Its leader is down.
     LeaderDown,
-    /// Its leader is being emptied.
+    /// Its leader is being drained.
     LeaderLeaves,
     /// The shard has fewer replicas than its group asks for.
     Missing,
-    /// The node of the replica is lost.
+    /// The replica's node is lost.
     Lost,
     /// The shard has more replicas than its group asks for.
     Extra,
-    /// The rack holds more copies of the shard than necessary.
+    /// The rack holds more replicas of the shard than necessary.
     Crowded {
         /// The rack.
         rack: u32,
     },
-    /// The node is being emptied.
+    /// The node is being drained.
     Drain,
-    /// Makes room on a node for a replica that has nowhere else to go. Pays off with the next move that has
-    /// another reason.
+    /// Makes room for a replica that fits nowhere else; that replica is the next move with a different reason.
     Room,
-    /// Replicas are uneven.
+    /// Replicas are unbalanced.
     Replicas(Uneven),
-    /// Leaders are uneven.
+    /// Leaders are unbalanced.
     Leaders(Uneven),
-    /// The leaders of one group are uneven.
+    /// The leaders of one group are unbalanced.
     GroupLeaders {
         /// Shards of the group that the old leader led.
         from: u32,
         /// Shards of the group that the new one led.
         to: u32,
     },
-    /// Takes a plan back.
+    /// Reverts an earlier plan.
     Revert,
 }
 
-/// How uneven two nodes were before a move.
+/// The loads and shares of two nodes before a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Uneven {
-    /// What the giving node had.
+    /// The source's load.
     pub from: u32,
     /// Its share, rounded up.
     pub from_share: u32,
-    /// What the taking node had.
+    /// The target's load.
     pub to: u32,
     /// Its share, rounded up.
     pub to_share: u32,

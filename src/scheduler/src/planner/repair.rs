@@ -1,5 +1,4 @@
-//! What has to be done whatever it costs: leaders that serve, complete shards, copies in different racks,
-//! nodes emptied that shall be.
+//! The mandatory phases of a plan: electing live leaders, restoring replica counts and rack spread, and draining nodes.
 
 use super::board::NONE;
 use super::obstacle::Seeker;
@@ -8,7 +7,7 @@ use super::reason::Reason;
 use super::run::Run;
 
 impl Run<'_> {
-    /// Leaders leave nodes that are down or being emptied, for the successor with the fewest.
+    /// Moves leaderships off nodes that are down or draining, to the least loaded in-sync replica.
     pub(super) fn elect(&mut self) {
         for shard in self.troubled.clone() {
             let leader = self.board.leader(shard);
@@ -36,7 +35,7 @@ impl Run<'_> {
         }
     }
 
-    /// Every shard gets as many replicas as its group asks for, none of them on a lost node.
+    /// Brings every shard to its replica count, and replaces replicas on lost nodes.
     pub(super) fn complete(&mut self) {
         for shard in self.troubled.clone() {
             if self.board.hold(shard) == Hold::Busy {
@@ -47,17 +46,17 @@ impl Run<'_> {
                 let node = self.board.at(slot);
                 if node == NONE {
                     if (self.board.holders(shard).count() as u32) < self.board.wanted(shard) {
-                        self.settle(slot, Reason::Missing);
+                        self.place_replica(slot, Reason::Missing);
                     }
                 } else if self.board.node(node).leaves && !self.board.node(node).live {
-                    self.settle(slot, Reason::Lost);
+                    self.place_replica(slot, Reason::Lost);
                 }
             }
         }
     }
 
-    /// Drops replicas beyond those wanted: lost ones first, then those that lag, then those on nodes to be emptied or
-    /// in crowded racks, then those on the fullest nodes; the leader's last.
+    /// Removes surplus replicas in this order: on nodes that are down, lagging, on draining nodes, in crowded racks, on
+    /// the fullest nodes. The leader's goes last.
     fn trim(&mut self, shard: usize) {
         let wanted = self.board.wanted(shard) as usize;
         while self.board.holders(shard).count() > wanted {
@@ -78,7 +77,7 @@ impl Run<'_> {
         }
     }
 
-    /// Copies of a shard that share a rack without need move apart.
+    /// Moves replicas out of racks that exceed the per-rack limit.
     pub(super) fn part(&mut self) {
         for shard in self.troubled.clone() {
             let crowded = self.board.crowded(shard);
@@ -86,54 +85,54 @@ impl Run<'_> {
                 continue;
             }
             for _ in 0..crowded {
-                let Some(slot) = self.crowding(shard) else {
+                let Some(slot) = self.crowding_slot(shard) else {
                     break;
                 };
                 let rack = self.board.node(self.board.at(slot)).rack;
-                if !self.settle(slot, Reason::Crowded { rack }) {
+                if !self.place_replica(slot, Reason::Crowded { rack }) {
                     break;
                 }
             }
         }
     }
 
-    /// The replica that had best leave its crowded rack: not the leader's, from the fullest node.
-    fn crowding(&self, shard: usize) -> Option<usize> {
+    /// The replica to move out of a crowded rack: preferably a follower, on the fullest node.
+    fn crowding_slot(&self, shard: usize) -> Option<usize> {
         let most = self.board.limits.most(self.board.wanted(shard));
         let slots = self.board.slots(shard);
-        let crowding = slots.filter(|slot| {
+        let crowding_slot = slots.filter(|slot| {
             let at = self.board.at(*slot);
             at != NONE
                 && !self.board.node(at).leaves
                 && self.board.in_rack(shard, self.board.node(at).rack) > most
         });
-        crowding.max_by_key(|slot| {
+        crowding_slot.max_by_key(|slot| {
             let at = self.board.at(*slot);
             (self.board.leader(shard) != at, self.fills[at as usize])
         })
     }
 
-    /// Nodes that shall be emptied and still serve give their replicas away.
+    /// Moves all replicas off live draining nodes.
     pub(super) fn drain(&mut self) {
         for node in 0..self.board.problem.nodes.len() {
             let row = self.board.problem.nodes[node];
             if !row.leaves || !row.live {
                 continue;
             }
-            // In the order of shards, whatever order earlier moves left.
+            // Sort by shard, so the result does not depend on earlier moves.
             let mut slots = self.board.hosted(node).to_vec();
             slots.sort_unstable();
             for slot in slots {
                 if self.is_free(slot as usize, false) {
-                    self.settle(slot as usize, Reason::Drain);
+                    self.place_replica(slot as usize, Reason::Drain);
                 }
             }
         }
     }
 
-    /// Finds a new place for the replica of a slot, if need be by making room. Racks give way only where
-    /// the group allows it, and never just to part copies.
-    fn settle(&mut self, slot: usize, reason: Reason) -> bool {
+    /// Finds a target for the replica of a slot, making room if necessary. Exceeds the rack limit only if the group
+    /// allows it, and never for a move that is meant to restore the spread.
+    fn place_replica(&mut self, slot: usize, reason: Reason) -> bool {
         let shard = self.board.owner(slot);
         let parts = matches!(reason, Reason::Crowded { .. });
         for any_rack in [false, true] {

@@ -1,5 +1,5 @@
-//! A plan in the making: the board, the shares that the nodes should reach, and the moves so far. Every move
-//! goes through here, so that board and list cannot part.
+//! The state of one planning run: the assignment, each node's share, and the moves so far. Every move goes through
+//! here, which keeps the assignment and the move list consistent.
 
 use super::board::{Board, NONE};
 use super::obstacle::Seeker;
@@ -13,15 +13,15 @@ pub(super) struct Run<'a> {
     pub(super) moves: Vec<Move>,
     /// Node -> replicas it should hold.
     pub(super) targets: Vec<Target>,
-    /// Node -> how full it is, by `targets`.
+    /// Node -> load relative to its target.
     pub(super) fills: Vec<u64>,
     /// Node -> shards it should lead.
     pub(super) leader_targets: Vec<Target>,
-    /// Whether the replicas are to be evened out; once found so, they are to the end.
+    /// Whether replicas are to be rebalanced. Stays set for the rest of the run.
     pub(super) uneven: bool,
-    /// Shards that had something to repair at the start. Moves for the sake of balance add none.
+    /// Shards that needed repair at the start. Rebalancing never adds any.
     pub(super) troubled: Vec<usize>,
-    /// Wanted replicas -> shards that want so many.
+    /// Replica count -> number of shards with it.
     wants: Vec<u64>,
 }
 
@@ -51,8 +51,8 @@ impl<'a> Run<'a> {
         run
     }
 
-    /// Sets the shares: those of the end, with every shard complete and every leaving node empty, or those
-    /// of what the staying nodes hold now.
+    /// Computes the replica targets. With `complete`, for the final state in which all shards are fully replicated and
+    /// leaving nodes are empty; otherwise for the replicas that the staying nodes hold now.
     pub(super) fn aim(&mut self, complete: bool) {
         let nodes = &self.board.problem.nodes;
         let shards = self.board.shards() as u64;
@@ -87,7 +87,7 @@ impl<'a> Run<'a> {
                 });
                 total += if complete { 0 } else { u64::from(load) };
             } else if !node.leaves {
-                // Down for a while: it keeps what it has, and the others share the rest.
+                // Temporarily down: it keeps its replicas, and the others share the rest.
                 targets[at] = Target::whole(load);
                 let rack = &mut capacity[node.rack as usize];
                 *rack = rack.saturating_sub(u64::from(load));
@@ -99,7 +99,7 @@ impl<'a> Run<'a> {
         self.fills = (0..nodes.len()).map(|node| self.fill(node)).collect();
     }
 
-    /// Sets the shares of leaders: those of the end, or those of what the nodes lead and hold now.
+    /// Computes the leader targets: for the final state with `complete`, otherwise for the current assignment.
     pub(super) fn aim_leaders(&mut self, complete: bool) {
         let nodes = &self.board.problem.nodes;
         let mut led = if complete {
@@ -132,7 +132,7 @@ impl<'a> Run<'a> {
         self.targets[node].fill(self.board.load(node))
     }
 
-    /// Moves, adds or drops the replica of a slot. Leadership goes along.
+    /// Moves, adds or removes the replica of a slot. Leadership moves with it.
     pub(super) fn relocate(&mut self, slot: usize, to: u32, reason: Reason) {
         let shard = self.board.owner(slot);
         let from = self.board.at(slot);
@@ -158,7 +158,7 @@ impl<'a> Run<'a> {
         });
     }
 
-    /// Hands the leadership of a shard to one of its replicas.
+    /// Transfers the leadership of a shard to one of its replicas.
     pub(super) fn lead(&mut self, shard: usize, to: u32, reason: Reason) {
         let from = self.board.leader(shard);
         self.board.lead(shard, to);
@@ -172,7 +172,7 @@ impl<'a> Run<'a> {
         });
     }
 
-    /// The reason of a move between two nodes for the sake of balance.
+    /// The reason for a rebalancing move between two nodes.
     pub(super) fn compare(&self, from: u32, to: u32) -> Reason {
         Reason::Replicas(Uneven {
             from: self.board.load(from as usize),
@@ -182,8 +182,8 @@ impl<'a> Run<'a> {
         })
     }
 
-    /// The emptiest node that may take a replica and has room. Equals are told apart by the shard, so that
-    /// the shards of one node have their other replicas on many.
+    /// The least loaded node that can take a replica. Ties are broken by a hash of the shard, so that one node's shards
+    /// have their other replicas on many nodes.
     pub(super) fn best(&self, seeker: Seeker) -> Option<u32> {
         let shard = seeker.shard;
         let group = self.board.group(shard);
@@ -205,7 +205,7 @@ impl<'a> Run<'a> {
             })
     }
 
-    /// Whether a replica may be moved for the sake of another shard's repair, or of balance.
+    /// Whether a replica may be moved for rebalancing (`balance`) or to help repair another shard.
     pub(super) fn is_free(&self, slot: usize, balance: bool) -> bool {
         match self.board.hold(self.board.owner(slot)) {
             Hold::Free => true,
@@ -215,7 +215,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// A number that looks random and is the same everywhere, from two others.
+/// A deterministic pseudo-random hash of two numbers.
 pub(super) fn mix(one: u64, other: u64) -> u64 {
     let word = one
         .wrapping_mul(0x9e37_79b9_7f4a_7c15)

@@ -1,32 +1,32 @@
-//! How well a problem stands, in numbers that an operator can judge, and how much any plan has to move.
+//! Scores an assignment for administrators, and computes the lower bound on replica copies.
 
 use super::board::{Board, NONE};
 use super::run::Run;
 use super::targets::Target;
 
-/// How things stand. All zero is the goal, evenness apart.
+/// The quality of an assignment. All counts should be zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Score {
-    /// Shards without a leader that serves.
+    /// Shards without a live leader.
     pub leaderless: u64,
-    /// Replicas too few, those on lost nodes included.
+    /// Missing replicas, including those on lost nodes.
     pub missing: u64,
-    /// Replicas that share a rack with more of their shard than necessary.
+    /// Replicas above the per-rack limit.
     pub crowded: u64,
-    /// Replicas on serving nodes that are to be emptied.
+    /// Replicas on live draining nodes.
     pub leaving: u64,
-    /// How even the replicas are.
+    /// The balance of replicas.
     pub replicas: Evenness,
-    /// How even the leaders are.
+    /// The balance of leaders.
     pub leaders: Evenness,
 }
 
-/// How even a load is over the nodes that share it.
+/// How evenly a load is distributed over the nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Evenness {
-    /// What nodes hold beyond their shares, all together. A share that is a fraction counts rounded up.
+    /// Total load above the nodes' shares, with shares rounded up.
     pub over: u64,
-    /// What nodes lack of their shares, all together. A share that is a fraction counts rounded down.
+    /// Total load missing from the nodes' shares, with shares rounded down.
     pub under: u64,
     /// The emptiest node, in thousandths of its share.
     pub emptiest: u64,
@@ -34,7 +34,7 @@ pub struct Evenness {
     pub fullest: u64,
 }
 
-/// Judges a plan in the making as it stands.
+/// Scores the current assignment of a run.
 pub(super) fn score(run: &Run<'_>) -> Score {
     let board = &run.board;
     let mut score = Score::default();
@@ -74,7 +74,7 @@ fn evenness<'t>(loads: impl Iterator<Item = (&'t Target, u32)>) -> Evenness {
     evenness
 }
 
-/// Replicas of one shard that need a new place.
+/// The replicas of one shard that must be added, moved or removed.
 struct Need {
     missing: u64,
     crowded: u64,
@@ -93,7 +93,7 @@ impl Need {
             leaving += u64::from(node.leaves && node.live);
         }
         Need {
-            // Of replicas beyond those wanted, the lost ones go first.
+            // Surplus replicas offset lost ones.
             missing: wanted.saturating_sub(held - lost),
             crowded: u64::from(board.crowded(shard)),
             leaving: leaving.min(wanted),
@@ -102,9 +102,8 @@ impl Need {
     }
 }
 
-/// How many replicas any plan has to copy before everything is in place: each node too empty needs one per
-/// replica that it lacks, each replica that is missing, misplaced or beyond a share has to be made somewhere.
-/// Limits can make more necessary.
+/// The minimum number of replica copies that any plan needs: every underloaded node must receive what it lacks, and
+/// every missing, misplaced or above-share replica must be created somewhere. Caps can make more necessary.
 pub(super) fn lower_bound(run: &Run<'_>) -> u64 {
     let board = &run.board;
     let (mut needed, mut absent, mut extra) = (0, 0, 0);

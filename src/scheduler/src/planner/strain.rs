@@ -1,47 +1,46 @@
-//! How much the unluckiest node would lead after the loss of any one. Shards are counted one after the other, so that
-//! nobody has to hold them all.
+//! The worst leader load after the failure of any one node. Shards are streamed, so the caller need not hold them all.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// How the loss of one node would strain the others, before anything is moved.
+/// The worst-case effect of one node failure, before any replica is moved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Strain {
-    /// The node whose loss is worst.
+    /// The node whose failure is worst.
     pub lost: u32,
-    /// The node that would lead most for its weight then.
+    /// The node that would then lead the most for its weight.
     pub survivor: u32,
     /// Shards that it would lead.
     pub leaders: u32,
-    /// The same in thousandths of its fair share.
+    /// That count in thousandths of its fair share.
     pub thousandths: u64,
-    /// Most shards that the loss of one node leaves without a leader.
+    /// The most shards that one failure leaves leaderless.
     pub leaderless: u32,
 }
 
-/// What the loss of any one node would mean at once, with the least loaded complete copy of each of its shards as the
-/// new leader. Nodes are named by their positions.
+/// Simulates the failure of each node, with its shards failing over to their least loaded in-sync replica. Nodes are
+/// identified by index.
 #[derive(Clone, Debug)]
 pub struct Losses {
     nodes: Vec<Loss>,
     shards: u64,
 }
 
-/// A node, and what its loss would mean.
+/// A node and the effect of its failure.
 #[derive(Clone, Debug)]
 struct Loss {
     /// 0: it cannot lead.
     weight: u32,
     /// Shards that it leads.
     leads: u32,
-    /// Who would take over how many of them.
+    /// Node -> number of those shards that it would take over.
     heirs: BTreeMap<u32, u32>,
-    /// Those that nobody could take over.
+    /// Shards that no node could take over.
     leaderless: u32,
 }
 
 impl Losses {
-    /// Of nodes with these weights, 0 for those that cannot lead, which lead so many shards each.
+    /// Takes each node's weight (0 if it cannot lead) and leader count.
     pub fn new(nodes: impl Iterator<Item = (u32, u32)>) -> Losses {
         let loss = |(weight, leads)| Loss {
             weight,
@@ -55,7 +54,7 @@ impl Losses {
         }
     }
 
-    /// Counts a shard: who leads it, and who has a complete copy.
+    /// Adds a shard, given its leader and its in-sync replicas.
     pub fn count(&mut self, leader: Option<u32>, complete: impl Iterator<Item = u32>) {
         self.shards += 1;
         let can_lead = |node: &u32| self.nodes[*node as usize].weight > 0;
@@ -77,7 +76,7 @@ impl Losses {
         }
     }
 
-    /// The worst that one loss would bring.
+    /// The effect of the worst single failure.
     pub fn worst(&self) -> Strain {
         let weight: u64 = self.nodes.iter().map(|node| u64::from(node.weight)).sum();
         let busiest = self.busiest();
@@ -86,7 +85,7 @@ impl Losses {
             worst.leaderless = worst.leaderless.max(loss.leaderless);
             let rest = weight - u64::from(loss.weight);
             let heirs = loss.heirs.iter().map(|(heir, more)| (*heir, *more));
-            // Of all that would inherit nothing, only the busiest matters.
+            // Of the nodes that take over nothing, only the busiest matters.
             let others = busiest.iter().filter(|node| **node != lost);
             for (survivor, more) in heirs.chain(others.map(|node| (*node, 0))) {
                 let leaders = self.nodes[survivor as usize].leads + more;
@@ -105,7 +104,7 @@ impl Losses {
         worst
     }
 
-    /// The two nodes that lead most for their weights.
+    /// The two nodes that lead the most for their weight.
     fn busiest(&self) -> Vec<u32> {
         let able = (0..).zip(&self.nodes).filter(|(_, node)| node.weight > 0);
         let mut able: Vec<(u32, &Loss)> = able.collect();
@@ -115,7 +114,7 @@ impl Losses {
         able.iter().take(2).map(|(node, _)| *node).collect()
     }
 
-    /// What a node would lead, held against its fair share among nodes that weigh `weight` together.
+    /// A leader count in thousandths of the node's fair share, given the total `weight` of the surviving nodes.
     fn thousandths(&self, node: u32, leaders: u32, weight: u64) -> u64 {
         let own = u128::from(self.nodes[node as usize].weight);
         let share = u128::from(self.shards) * own;
@@ -129,10 +128,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_worst_loss_is_the_one_that_burdens_another_most() {
+    fn worst_failure_maximizes_survivor_load() {
         let mut losses = Losses::new([(1, 4), (1, 1), (1, 1), (0, 0)].into_iter());
         for _ in 0..4 {
-            // Node 3 has a copy and cannot lead.
+            // Node 3 has a replica but cannot lead.
             losses.count(Some(0), [0, 1, 3].into_iter());
         }
         losses.count(Some(1), [1, 2].into_iter());
@@ -149,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn who_inherits_nothing_may_lead_most_all_the_same() {
+    fn busiest_survivor_may_inherit_nothing() {
         let mut losses = Losses::new([(1, 1), (1, 8), (1, 0)].into_iter());
         losses.count(Some(0), [0, 2].into_iter());
         (0..8).for_each(|_| losses.count(Some(1), [1, 0, 2].into_iter()));

@@ -1,7 +1,7 @@
-//! A table of counts that is left out when it would be too large. It only ever serves to choose well or
-//! quickly among moves that are right without it.
+//! A table of counts that is disabled when it would be too large. It only speeds up or improves the choice among moves
+//! that are valid without it.
 
-/// Most cells; four bytes each.
+/// Maximum number of cells, at four bytes each.
 const CELLS_MAX: usize = 1 << 25;
 
 /// Counts by row and column.
@@ -12,7 +12,7 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// All zero; without cells when there would be too many.
+    /// Creates a zeroed table, or a disabled one if it would be too large.
     pub(super) fn new(rows: usize, columns: usize) -> Tally {
         let cells = rows.saturating_mul(columns);
         let cells = if cells > CELLS_MAX { 0 } else { cells };
@@ -22,12 +22,12 @@ impl Tally {
         }
     }
 
-    /// The count; nothing when the table was left out.
+    /// The count; `None` if the table is disabled.
     pub(super) fn get(&self, row: usize, column: usize) -> Option<u32> {
         self.cells.get(row * self.columns + column).copied()
     }
 
-    /// One more or one less.
+    /// Increments a count if `more`, else decrements it.
     pub(super) fn add(&mut self, row: usize, column: usize, more: bool) {
         if let Some(cell) = self.cells.get_mut(row * self.columns + column) {
             *cell = if more { *cell + 1 } else { *cell - 1 };

@@ -1,10 +1,9 @@
-//! The share of each node by water-filling: weights say how fast a node fills, limits of nodes and racks
-//! where it stops, and what does not fit there rises in the others. Integers only, so that every machine
-//! finds the same shares.
+//! Computes each node's share by water-filling: nodes fill in proportion to their weights up to their node and rack
+//! caps, and the overflow goes to the others. Integer arithmetic only, so every machine gets the same shares.
 
 use super::problem::{Node, UNLIMITED};
 
-/// What a node should hold. Exact shares are fractions; either neighbour of one is as good as the other.
+/// A node's share. Exact shares are fractional; rounding either way counts as balanced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Target {
     /// The share rounded down.
@@ -16,7 +15,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// Exactly so many.
+    /// A share of exactly `amount`.
     pub(super) fn whole(amount: u32) -> Target {
         Target::fraction(u128::from(amount), 1)
     }
@@ -31,7 +30,7 @@ impl Target {
         }
     }
 
-    /// How full a node is that holds so many, in millionths of its share. One without a share is full.
+    /// A load in millionths of the share. A node without a share counts as full.
     pub(super) fn fill(&self, load: u32) -> u64 {
         let load = u128::from(load) * 1_000_000_000_000;
         match self.millionths {
@@ -40,7 +39,7 @@ impl Target {
         }
     }
 
-    /// How many too many, and how many too few.
+    /// How far a load is above the share, and how far below.
     pub(super) fn distance(&self, load: u32) -> (u32, u32) {
         (
             load.saturating_sub(self.high),
@@ -48,7 +47,7 @@ impl Target {
         )
     }
 
-    /// Whether a load is so far off that it is worth moving something, by a tolerance in thousandths.
+    /// Whether a load deviates from the share by more than `tolerance` thousandths, and by more than rounding.
     pub(super) fn is_off(&self, load: u32, tolerance: u32) -> bool {
         let distance = u128::from(load) * 1_000_000;
         let distance = distance.abs_diff(u128::from(self.millionths)) * 1000;
@@ -61,22 +60,22 @@ fn clamp(value: u128) -> u32 {
     u32::try_from(value).unwrap_or(u32::MAX)
 }
 
-/// A node as the water sees it.
+/// A node's weight and cap for water-filling.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Vessel {
-    /// Position of the node.
+    /// Index of the node.
     pub(super) node: usize,
-    /// How fast it fills.
+    /// Its weight.
     pub(super) weight: u32,
-    /// Where it stops.
+    /// Its cap.
     pub(super) max: u32,
 }
 
-/// Pours `total` into vessels; returns what did not fit.
+/// Distributes `total` over the nodes by weight; returns what did not fit.
 pub(super) fn pour(total: u64, vessels: &[Vessel], targets: &mut [Target]) -> u64 {
     let mut left = u128::from(total);
     let mut open: Vec<&Vessel> = vessels.iter().collect();
-    // Each vessel that is full makes the rest rise, which may fill others; at most one pass per vessel.
+    // Each node that reaches its cap raises the others' shares, which may cap more; at most one pass per node.
     loop {
         let weight: u128 = open.iter().map(|vessel| u128::from(vessel.weight)).sum();
         let before = open.len();
@@ -103,8 +102,7 @@ pub(super) fn pour(total: u64, vessels: &[Vessel], targets: &mut [Target]) -> u6
     }
 }
 
-/// Pours `total` into the vessels of several racks, each of which holds at most its capacity. Returns what
-/// did not fit.
+/// Like [`pour`], with an additional capacity per rack. Returns what did not fit.
 pub(super) fn pour_racks(
     total: u64,
     vessels: &[Vessel],
@@ -118,7 +116,7 @@ pub(super) fn pour_racks(
     }
     let mut left = total;
     let mut open: Vec<usize> = (0..capacity.len()).collect();
-    // As above, with racks for vessels.
+    // The same iteration as in `pour`, over racks.
     loop {
         let together: Vec<Vessel> = open
             .iter()
@@ -149,7 +147,7 @@ pub(super) fn pour_racks(
     }
 }
 
-/// The smaller of a limit and another.
+/// The smaller of a cap and a 64-bit count.
 pub(super) fn limit(max: u32, other: u64) -> u32 {
     max.min(u32::try_from(other).unwrap_or(UNLIMITED))
 }

@@ -1,23 +1,22 @@
-//! Which shards need attention, kept as they change, so that nobody has to look through a million healthy ones.
+//! Incrementally maintained indexes of unhealthy shards, so that checkers need not scan a million healthy ones.
 
 use super::shard_set::ShardSet;
 use crate::entity::*;
 
-/// Shards that are not as they should be.
+/// The unhealthy shards.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub(crate) struct Ailments {
     /// See `State::ailing`.
     pub(crate) all: ShardSet,
-    /// Among them those without leader, or with another number of copies than their policy asks for. After the loss of
-    /// a node very many shards have a copy that is out of sync, and none of them is here: waiting is all that they
-    /// need.
+    /// The subset that is leaderless or has the wrong replica count. It excludes the many shards that only have an
+    /// out-of-sync replica after a broker failure, which need no action yet.
     pub(crate) pressing: ShardSet,
     /// See `State::leaderless`.
     pub(crate) leaderless: ShardSet,
 }
 
 impl Ailments {
-    /// Takes note of how a shard is now.
+    /// Updates the indexes for a new or changed shard.
     pub(super) fn examine(&mut self, id: ShardId, shard: &Shard, policy: &Policy) {
         let is_leaderless = shard.leader.is_none();
         let presses = is_leaderless || shard.slots.len() != usize::from(policy.replicas);
@@ -29,7 +28,7 @@ impl Ailments {
         self.leaderless.set(id, is_leaderless);
     }
 
-    /// Forgets a shard that is gone.
+    /// Removes a deleted shard.
     pub(super) fn forget(&mut self, id: ShardId) {
         self.all.set(id, false);
         self.pressing.set(id, false);

@@ -1,9 +1,9 @@
-//! What a node has to give up because it is down, stops or is emptied: its leaderships, or its places in in-sync sets.
+//! Evacuation of a broker that is down, stopping or draining: it gives up its leaderships and its ISR memberships.
 
 use super::State;
 use crate::entity::*;
 
-/// What is to be given up.
+/// What the broker gives up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Debt {
     /// See `State::relieved`.
@@ -12,7 +12,7 @@ pub(crate) enum Debt {
     Places,
 }
 
-/// A node that may owe something.
+/// One kind of evacuation for one broker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Debtor {
     node: NodeId,
@@ -21,7 +21,7 @@ pub(crate) struct Debtor {
 }
 
 impl Debtor {
-    /// What a node owes, as the state is now.
+    /// Captures the broker's current liveness.
     pub(crate) fn new(state: &State, key: NodeKey, debt: Debt) -> Debtor {
         let serves = |node: &Node| node.liveness == Liveness::Serving;
         Debtor {
@@ -31,7 +31,7 @@ impl Debtor {
         }
     }
 
-    /// A shard after the node has given up what it owes there. `None`: it owes nothing, or cannot give it up yet.
+    /// Returns the shard after the broker's evacuation; `None` if there is nothing to do, or it is not possible yet.
     pub(crate) fn settled(&self, state: &State, id: ShardId, shard: &Shard) -> Option<Shard> {
         match self.debt {
             Debt::Leaderships => state.relieved(id, shard, self.node),
@@ -39,8 +39,8 @@ impl Debtor {
         }
     }
 
-    /// Whether `settled` has an answer. Of a node that is down this is known without looking for who comes next, so
-    /// that a whole cluster can be looked through.
+    /// Whether `settled` would return a shard. For a leader that is down this skips the candidate search, which keeps a
+    /// scan of the whole cluster cheap.
     pub(crate) fn owes(&self, state: &State, id: ShardId, shard: &Shard) -> bool {
         match self.debt {
             Debt::Leaderships if self.is_down => shard.is_led_by(self.node),

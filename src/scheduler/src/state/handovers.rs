@@ -1,4 +1,4 @@
-//! Which relieved leaders are waited for, kept as shards change.
+//! Index of pending handovers: the shards whose new leader waits for a deposed leader to step down.
 
 use super::State;
 use crate::command::Session;
@@ -17,12 +17,12 @@ const LAST: ShardId = ShardId {
     number: u32::MAX,
 };
 
-/// By who was relieved, and when.
+/// Pending handovers, sorted by deposed leader, then by revision.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub(crate) struct Handovers(BTreeSet<(NodeKey, NodeEpoch, u64, ShardId)>);
 
 impl Handovers {
-    /// Takes note of how a shard is now.
+    /// Updates the index for a created, changed or deleted shard.
     pub(super) fn examine(
         &mut self,
         cluster: ClusterId,
@@ -47,7 +47,7 @@ impl Handovers {
 }
 
 impl State {
-    /// Relieved leaders that are waited for, each with the first revision that took something from it.
+    /// The deposed leaders that shards are waiting for, each with the revision of its oldest pending handover.
     pub fn awaited(&self) -> impl Iterator<Item = (Session, u64)> + '_ {
         let mut last = None;
         let entries = self.handovers.0.iter();
@@ -58,12 +58,12 @@ impl State {
         })
     }
 
-    /// Whether a shard waits for a relieved leader. As long as one does, it has to be known.
+    /// Whether any shard waits for this deposed leader. Its broker record must be kept until none does.
     pub(crate) fn is_awaited(&self, leader: Session) -> bool {
         self.waiting_for(leader, u64::MAX).next().is_some()
     }
 
-    /// Whether as many shards of a cluster wait for their next leader as may at a time for the sake of balance alone.
+    /// Whether the cluster has reached the limit of pending handovers at which rebalancing pauses its transfers.
     pub(crate) fn hands_over_many(&self, cluster: ClusterId) -> bool {
         let node = |node| NodeKey {
             cluster,
@@ -78,7 +78,7 @@ impl State {
             .is_some()
     }
 
-    /// Shards that wait for a relieved leader to hear of what was taken from it up to a revision.
+    /// The shards with a pending handover from `leader` at or before `revision`.
     pub(crate) fn waiting_for(
         &self,
         leader: Session,

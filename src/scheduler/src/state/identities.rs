@@ -15,7 +15,7 @@ pub(crate) struct Identities {
     pub(crate) deleted: BTreeMap<ClusterId, BTreeSet<GroupId>>,
 }
 
-/// What becomes of a replica that a broker stores and is not assigned.
+/// What to do with a replica that a broker stores but is not assigned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StrayVerdict {
     /// The center removed it, so the broker may delete it.
@@ -27,7 +27,7 @@ pub enum StrayVerdict {
 }
 
 impl Identities {
-    /// In the order of their keys.
+    /// The records, in key order.
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
         let clusters = self.clusters.iter();
         let clusters =
@@ -134,7 +134,7 @@ impl State {
         )))
     }
 
-    /// Judges a replica that a broker stores. `epoch` is the newest leader epoch that the broker knows of it.
+    /// Classifies a replica that a broker stores. `epoch` is its newest leader epoch known to the broker.
     pub fn judge_stray(&self, key: NodeKey, id: ShardId, epoch: u64) -> StrayVerdict {
         if self.was_deleted(key.cluster, id.group) {
             return StrayVerdict::Removed;

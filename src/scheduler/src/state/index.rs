@@ -1,20 +1,20 @@
-//! What is derived from the records and kept beside them: loads of nodes, names, who works on what, what
-//! needs attention. Every change of a shard, group or operator goes through here.
+//! Maintains the derived indexes: broker loads, group names, running operators and unhealthy shards. Every change to a
+//! shard, group or operator goes through here.
 
 use super::{Family, Nodes, State};
 use crate::entity::*;
 use std::cmp::Reverse;
 
-/// What a node carries.
+/// The load of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Tally {
-    /// Copies, learners included.
+    /// Replicas hosted, including learners.
     pub replicas: u32,
-    /// Shards that it leads.
+    /// Shards led.
     pub leaders: u32,
-    /// Shards that count it as in sync, those it leads included.
+    /// Shards that have it in their ISR, including those that it leads.
     pub in_sync: u32,
-    /// Shards that would make it their leader if no member in sync were left.
+    /// Shards for which it is an eligible leader replica.
     pub eligible: u32,
 }
 
@@ -29,7 +29,7 @@ impl State {
         self.groups.insert(group.id, Family { group, shards });
     }
 
-    /// Gives a group another policy.
+    /// Replaces a group's policy.
     pub(crate) fn set_policy(&mut self, id: GroupId, policy: &Policy) {
         let Some(family) = self.groups.get_mut(&id) else {
             return;
@@ -44,7 +44,7 @@ impl State {
         }
     }
 
-    /// Removes a group and its shards; returns how many these were.
+    /// Removes a group and its shards; returns the number of shards.
     pub(crate) fn remove_group(&mut self, id: GroupId) -> u32 {
         let Some(family) = self.groups.remove(&id) else {
             return 0;
@@ -59,7 +59,7 @@ impl State {
         self.names.remove(&(cluster, name));
         let mut count = 0;
         for shard in &family.shards {
-            weigh(&mut self.nodes, cluster, (shard, None), -1);
+            adjust_loads(&mut self.nodes, cluster, (shard, None), -1);
             let shard_id = ShardId {
                 group: id,
                 number: count,
@@ -71,7 +71,7 @@ impl State {
         count
     }
 
-    /// Adds the next shard of a group.
+    /// Appends a shard to a group.
     pub(crate) fn push_shard(&mut self, group: GroupId, shard: Shard) -> Option<ShardId> {
         let family = self.groups.get_mut(&group)?;
         let id = ShardId {
@@ -81,12 +81,12 @@ impl State {
         let cluster = family.group.cluster;
         self.ailments.examine(id, &shard, &family.group.policy);
         self.handovers.examine(cluster, id, None, Some(&shard));
-        weigh(&mut self.nodes, cluster, (&shard, None), 1);
+        adjust_loads(&mut self.nodes, cluster, (&shard, None), 1);
         family.shards.push(shard);
         Some(id)
     }
 
-    /// Puts another version of a shard in place of the one that is there.
+    /// Replaces a shard and updates the indexes.
     pub(crate) fn replace_shard(&mut self, id: ShardId, shard: Shard) {
         let Some(family) = self.groups.get_mut(&id.group) else {
             return;
@@ -101,12 +101,12 @@ impl State {
         let cluster = family.group.cluster;
         self.handovers
             .examine(cluster, id, Some(place), Some(&shard));
-        weigh(&mut self.nodes, cluster, (place, Some(&shard)), -1);
-        weigh(&mut self.nodes, cluster, (&shard, Some(place)), 1);
+        adjust_loads(&mut self.nodes, cluster, (place, Some(&shard)), -1);
+        adjust_loads(&mut self.nodes, cluster, (&shard, Some(place)), 1);
         *place = shard;
     }
 
-    /// Begins another epoch of every shard of a group that has a leader, and changes nothing else. Returns which.
+    /// Bumps the shard epoch of each shard of a group that has a leader. Returns their numbers.
     pub(crate) fn begin_shard_epochs(&mut self, id: GroupId) -> Vec<u32> {
         let family = self.groups.get_mut(&id);
         let shards = family.into_iter().flat_map(|family| &mut family.shards);
@@ -130,7 +130,7 @@ impl State {
         self.operators.insert(operator.id, operator);
     }
 
-    /// Forgets the operator that ended first, if more than `kept` have; returns which.
+    /// Evicts the oldest finished operator if more than `kept` have finished; returns its id.
     pub(crate) fn forget_operator(&mut self, kept: usize) -> Option<OperatorId> {
         if self.operators.len() - self.busy.len() <= kept {
             return None;
@@ -141,9 +141,8 @@ impl State {
     }
 }
 
-/// Adds a shard to what its nodes carry, or takes it away: those left out for which another version of it counts the
-/// same.
-fn weigh(
+/// Adds a shard to its brokers' loads, or subtracts it. Skips replicas that count the same in the `other` version.
+fn adjust_loads(
     nodes: &mut Nodes,
     cluster: ClusterId,
     (shard, other): (&Shard, Option<&Shard>),

@@ -1,5 +1,4 @@
-//! The whole model in memory, and what can be asked of it. Only `apply` changes it; it can be taken apart
-//! into records and put together again.
+//! The in-memory placement state and its queries. Only `apply` changes it, and it can be rebuilt from its records.
 
 mod ailments;
 mod debt;
@@ -27,8 +26,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// Every cluster with its nodes, groups, shards, operators and plans. Equal states answer every command
-/// alike; a copy costs as much as the whole.
+/// All clusters with their brokers, groups, shards, operators and plans. Equal states give the same outcome for every
+/// command. Cloning is a deep copy.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct State {
     pub(crate) counters: Counters,
@@ -42,9 +41,9 @@ pub struct State {
     pub(crate) identities: Identities,
     /// Derived: groups by name.
     names: BTreeMap<(ClusterId, String), GroupId>,
-    /// Derived: groups of a cluster, the greatest priority first.
+    /// Derived: groups by cluster and descending priority.
     order: BTreeSet<(ClusterId, Reverse<u8>, GroupId)>,
-    /// Derived: which operator works on a shard.
+    /// Derived: the running operator of each shard.
     busy: BTreeMap<ShardId, OperatorId>,
     /// Derived: see [`State::ailing`].
     ailments: Ailments,
@@ -52,7 +51,7 @@ pub struct State {
     handovers: Handovers,
 }
 
-/// A node and, derived, what it carries.
+/// A broker and its derived load.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Carrier {
     pub(crate) node: Node,
@@ -67,12 +66,12 @@ pub(crate) struct Family {
 }
 
 impl State {
-    /// Revision of the last change. Grows by at least one with each command that changes something.
+    /// Revision of the last change. Increases with each command that changes something.
     pub fn revision(&self) -> u64 {
         self.counters.revision
     }
 
-    /// The latest time that any change was made at.
+    /// Greatest timestamp of any change.
     pub fn time(&self) -> Millis {
         self.counters.time
     }
@@ -93,22 +92,22 @@ impl State {
             .find(|cluster| cluster.kind == kind && cluster.name == name)
     }
 
-    /// What the brokers of a scope are told; the default if nothing was ever set.
+    /// The configuration of a scope; `None` if it was never set.
     pub fn config(&self, scope: ConfigScope) -> Option<&Config> {
         self.configs.get(&scope)
     }
 
-    /// The nodes of a cluster, by id, removed ones that still have replicas included.
+    /// The brokers of a cluster by id, including removed ones that still have replicas.
     pub fn nodes(&self, cluster: ClusterId) -> impl Iterator<Item = &Node> {
         self.carriers(cluster).map(|carrier| &carrier.node)
     }
 
-    /// A node.
+    /// A broker.
     pub fn node(&self, key: NodeKey) -> Option<&Node> {
         self.nodes.get(&key).map(|carrier| &carrier.node)
     }
 
-    /// What a node carries. Nothing if it is unknown.
+    /// The load of a broker; zero if it is unknown.
     pub fn tally(&self, key: NodeKey) -> Tally {
         self.nodes
             .get(&key)
@@ -130,7 +129,7 @@ impl State {
         self.group(*self.names.get(&(cluster, name.to_owned()))?)
     }
 
-    /// The groups of a cluster, by name, behind a name.
+    /// The groups of a cluster whose name sorts after `after`, by name.
     pub fn groups_by_name(&self, cluster: ClusterId, after: &str) -> impl Iterator<Item = &Group> {
         let behind = (
             Bound::Excluded((cluster, after.to_owned())),
@@ -142,7 +141,7 @@ impl State {
             .filter_map(|(_, id)| self.group(*id))
     }
 
-    /// The groups of all clusters from one id to another, both included, by id. None if they are the wrong way round.
+    /// The groups of all clusters with ids in `first..=last`. Empty if `first > last`.
     pub fn groups_between(&self, first: GroupId, last: GroupId) -> impl Iterator<Item = &Group> {
         let ids = (first <= last).then(|| self.groups.range(first..=last));
         ids.into_iter().flatten().map(|(_, family)| &family.group)
@@ -158,18 +157,18 @@ impl State {
         self.shards(id.group).get(usize::try_from(id.number).ok()?)
     }
 
-    /// Shards that are not as they should be: without leader, still recovering, with copies missing, out of
-    /// sync, too many, or on the way. By id.
+    /// The unhealthy shards by id: leaderless, recovering, in a handover, or with replicas that are missing, surplus,
+    /// out of sync or moving.
     pub fn ailing(&self) -> impl ExactSizeIterator<Item = ShardId> {
         self.ailments.all.iter()
     }
 
-    /// Those of them that have no leader. By id.
+    /// The leaderless shards, by id.
     pub fn leaderless(&self) -> impl ExactSizeIterator<Item = ShardId> {
         self.ailments.leaderless.iter()
     }
 
-    /// Those of them that have no leader, or too few or too many copies. By id.
+    /// The shards that are leaderless or have the wrong replica count, by id.
     pub(crate) fn pressing(&self) -> impl Iterator<Item = ShardId> {
         self.ailments.pressing.iter()
     }
@@ -179,7 +178,7 @@ impl State {
         self.ailments.all.contains(shard)
     }
 
-    /// The operators, the oldest first. Ended ones are remembered for a while.
+    /// The operators, oldest first, including recently finished ones.
     pub fn operators(&self) -> impl DoubleEndedIterator<Item = &Operator> {
         self.operators.values()
     }
@@ -189,17 +188,17 @@ impl State {
         self.operators.get(&id)
     }
 
-    /// The operators that run, by shard.
+    /// The running operators, by shard.
     pub fn running(&self) -> impl Iterator<Item = &Operator> {
         self.busy.values().filter_map(|id| self.operators.get(id))
     }
 
-    /// The operator that works on a shard.
+    /// The running operator of a shard.
     pub fn operator_of(&self, shard: ShardId) -> Option<&Operator> {
         self.operators.get(self.busy.get(&shard)?)
     }
 
-    /// The plans, the oldest first. Ended ones are remembered for a while.
+    /// The plans, oldest first, including recently finished ones.
     pub fn plans(&self) -> impl DoubleEndedIterator<Item = &Plan> {
         self.plans.values()
     }
@@ -209,18 +208,18 @@ impl State {
         self.plans.get(&id)
     }
 
-    /// The plan of a cluster that is being carried out. There is one at most.
+    /// The active plan of a cluster. There is at most one.
     pub fn plan_under_way(&self, cluster: ClusterId) -> Option<&Plan> {
         let mut plans = self.plans.values();
         plans.find(|plan| plan.cluster == cluster && plan.is_under_way())
     }
 
-    /// Who evens out the load of a cluster.
+    /// The rebalancing mode of a cluster.
     pub fn balance(&self, cluster: ClusterId) -> Balance {
         self.balances.get(&cluster).copied().unwrap_or_default()
     }
 
-    /// What to store under a key; `None`: remove what was stored.
+    /// The record to store under a key; `None` if the key is to be deleted.
     pub fn record(&self, key: Key) -> Option<Record> {
         Some(match key {
             Key::Counters => Record::Counters(self.counters),
@@ -242,7 +241,7 @@ impl State {
         })
     }
 
-    /// Every record, in the order of the keys: what [`State::restore`] takes.
+    /// All records in key order, as [`State::restore`] expects them.
     pub fn records(&self) -> impl Iterator<Item = Record> {
         let shards = self.groups.iter().flat_map(|(group, family)| {
             let numbered = (0..).zip(&family.shards);

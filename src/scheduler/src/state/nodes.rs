@@ -1,12 +1,12 @@
-//! The nodes of all clusters: walked in the order of their keys, and found by hash, because each election of a failover
-//! looks up ten of them.
+//! The brokers of all clusters, with ordered iteration and hashed lookup: each election in a failover looks up about
+//! ten brokers.
 
 use super::Carrier;
 use crate::entity::{ClusterId, NodeKey};
 use indexmap::IndexMap;
 use rustc_hash::FxBuildHasher;
 
-/// Always sorted. Adding or removing one moves those behind it.
+/// Kept sorted by key, so insertion and removal take linear time.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub(crate) struct Nodes(IndexMap<NodeKey, Carrier, FxBuildHasher>);
 
@@ -33,7 +33,7 @@ impl Nodes {
         self.0.iter()
     }
 
-    /// Those of one cluster.
+    /// The brokers of one cluster.
     pub(crate) fn of(&self, cluster: ClusterId) -> impl Iterator<Item = &Carrier> {
         let first = self.0.partition_point(|key, _| key.cluster < cluster);
         let end = self.0.partition_point(|key, _| key.cluster <= cluster);

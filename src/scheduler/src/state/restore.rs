@@ -1,26 +1,26 @@
-//! Puts the model together from its records. What no command could have left behind is refused: going on
-//! with it would let replicas of the center diverge.
+//! Rebuilds the placement state from its records. Inconsistent records are rejected, because continuing with them would
+//! let the members diverge.
 
 use super::{Carrier, State, Tally};
 use crate::entity::*;
 use crate::record::{Key, Record};
 
-/// Stored records that do not make a state.
+/// The stored records do not form a valid state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
-    /// Records come in the order of their keys, each once.
-    #[error("{0:?} comes after a greater key, or twice")]
+    /// Records must be in key order, without duplicates.
+    #[error("{0:?} is out of order or duplicated")]
     OutOfOrder(Key),
-    /// A record belongs to another that is missing.
-    #[error("{0:?} belongs to something that is missing")]
+    /// A record refers to another that is missing.
+    #[error("{0:?} refers to a missing record")]
     Orphan(Key),
 }
 
 impl State {
-    /// The state that these records were taken from: all that [`State::record`] gave last for each key.
+    /// Rebuilds a state from the latest [`State::record`] of each key.
     ///
     /// # Errors
-    /// When records are missing, doubled or out of order.
+    /// When records are missing, duplicated or out of order.
     pub fn restore(records: impl IntoIterator<Item = Record>) -> Result<State, RestoreError> {
         let mut state = State::default();
         let mut last = None;
@@ -30,13 +30,13 @@ impl State {
                 return Err(RestoreError::OutOfOrder(key));
             }
             last = Some(key);
-            state.take(record).ok_or(RestoreError::Orphan(key))?;
+            state.insert_record(record).ok_or(RestoreError::Orphan(key))?;
         }
         Ok(state)
     }
 
-    /// Adds a record; none if that which it belongs to is missing.
-    fn take(&mut self, record: Record) -> Option<()> {
+    /// Adds a record; `None` if it refers to a missing one.
+    fn insert_record(&mut self, record: Record) -> Option<()> {
         match record {
             Record::Counters(counters) => self.counters = counters,
             Record::Cluster(cluster) => drop(self.clusters.insert(cluster.id, cluster)),

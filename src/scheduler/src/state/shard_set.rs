@@ -1,21 +1,21 @@
-//! A set of shards with a bit for each. The loss of a node adds very many that lie close together.
+//! A bitmap set of shards. A broker failure adds a great many shards with neighboring ids.
 
 use crate::entity::ShardId;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// Equal sets are equal values: no word is zero.
+/// No stored word is zero, so equal sets compare equal.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub(crate) struct ShardSet {
-    /// By the shard that their lowest bit stands for.
+    /// Keyed by the shard of each word's lowest bit.
     words: BTreeMap<ShardId, u64>,
     len: usize,
 }
 
 impl ShardSet {
-    /// Adds a shard, or takes it out.
+    /// Inserts or removes a shard.
     pub(crate) fn set(&mut self, id: ShardId, belongs: bool) {
-        let (first, bit) = place(id);
+        let (first, bit) = word_and_bit(id);
         if belongs {
             let word = self.words.entry(first).or_default();
             self.len += usize::from(*word & bit == 0);
@@ -30,11 +30,11 @@ impl ShardSet {
     }
 
     pub(crate) fn contains(&self, id: ShardId) -> bool {
-        let (first, bit) = place(id);
+        let (first, bit) = word_and_bit(id);
         self.words.get(&first).is_some_and(|word| word & bit != 0)
     }
 
-    /// By id.
+    /// Iterates in id order.
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = ShardId> {
         let mut ids = self.words.iter().flat_map(|(first, word)| {
             let offsets = (0..u64::BITS).filter(move |offset| word >> offset & 1 == 1);
@@ -47,8 +47,8 @@ impl ShardSet {
     }
 }
 
-/// The word of a shard, and its bit there.
-fn place(id: ShardId) -> (ShardId, u64) {
+/// The key of a shard's word, and its bit mask.
+fn word_and_bit(id: ShardId) -> (ShardId, u64) {
     let offset = id.number % u64::BITS;
     let number = id.number - offset;
     (ShardId { number, ..id }, 1 << offset)
@@ -69,7 +69,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_an_ordered_set(steps in prop::collection::vec((id(), any::<bool>()), 0..60)) {
+        fn behaves_like_btree_set(steps in prop::collection::vec((id(), any::<bool>()), 0..60)) {
             let (mut set, mut model) = (ShardSet::default(), BTreeSet::new());
             for (id, belongs) in steps {
                 let was_in = if belongs { !model.insert(id) } else { model.remove(&id) };

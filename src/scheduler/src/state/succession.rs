@@ -1,5 +1,10 @@
-//! Who may follow whom at the head of a shard, and how complete the other copies count afterwards. Answers
-//! with the shard as it would be; `apply` makes it so, the checks ask whether it would differ.
+//! Shard leader election and the resulting ISR changes.
+//!
+//! A leader comes from the ISR or, if no member of the ISR can lead, from the eligible leader replicas (ELR). Without
+//! either the shard stays leaderless until one returns or an unclean election runs (`apply::recovery`).
+//!
+//! The `State` methods return the shard as it would be and change nothing: `apply` stores the result, and the checkers
+//! use it to see whether a command is needed.
 
 use super::{Carrier, State};
 use crate::entity::*;
@@ -11,8 +16,8 @@ impl State {
         self.nodes.get(&NodeKey { cluster, node })
     }
 
-    /// The best of the copies that are `sync`: alive, willing and below its cap if there is such a one, then
-    /// the one that leads least for its weight, then the first in order of preference.
+    /// The best live candidate among the replicas with status `sync`. Prefers one that may take on leaderships and is
+    /// below its cap, then the fewest leaderships for its weight, then the shard's preference order.
     pub(crate) fn successor(
         &self,
         cluster: ClusterId,
@@ -39,8 +44,9 @@ impl State {
         successors.min_by(Successor::compare)
     }
 
-    /// A shard after its leader should lead less: because it is down, or because it wants to give the lead
-    /// away. `None`: nothing is to be done, or nothing can be yet.
+    /// Returns the shard after `leader` is replaced. A dead leader is always removed, even if that leaves the shard
+    /// leaderless. A live one that may no longer lead stays until there is a suitable candidate, unless it is stopping
+    /// and no replica can catch up. `None` if there is nothing to do yet.
     pub(crate) fn relieved(&self, id: ShardId, shard: &Shard, leader: NodeId) -> Option<Shard> {
         let current = shard.leader.filter(|current| current.node == leader)?;
         let group = self.group(id.group)?;
@@ -55,7 +61,7 @@ impl State {
             match heir.filter(|heir| heir.willing) {
                 Some(heir) => after.appoint(heir.leader, &group.policy),
                 None if node.stopping && !self.may_catch_up(group.cluster, shard) => {
-                    self.abandon(group.cluster, &mut after);
+                    self.make_leaderless(group.cluster, &mut after);
                 }
                 None => return None,
             }
@@ -64,7 +70,7 @@ impl State {
         after.leader = None;
         after.withdraw(leader, !node.unclean);
         let heir = heir.or_else(|| {
-            self.abandon(group.cluster, &mut after);
+            self.make_leaderless(group.cluster, &mut after);
             self.successor(group.cluster, &after, InSync::Eligible, Some(leader))
         });
         if let Some(heir) = heir {
@@ -73,9 +79,8 @@ impl State {
         Some(after)
     }
 
-    /// A shard after a copy that does not lead left the in-sync set, because its node is down or stops, or
-    /// after it ceased to be eligible, because its node lost data. `None`: nothing is to be done, or nothing
-    /// can be yet.
+    /// Returns the shard after `follower` leaves the ISR because it is down or stopping, or leaves the ELR because it
+    /// lost data. `None` if there is nothing to do yet.
     pub(crate) fn withdrawn(&self, id: ShardId, shard: &Shard, follower: NodeId) -> Option<Shard> {
         let slot = shard
             .slot(follower)
@@ -87,7 +92,7 @@ impl State {
             after.withdraw(follower, false);
             return Some(after);
         }
-        // As long as a dead leader stands, its followers are the ones who know most.
+        // Keep the ISR intact until a dead leader is replaced: its members are the candidates.
         let leader = self.carrier(group.cluster, shard.leader?.node)?;
         if slot.sync != InSync::Yes || leader.node.liveness != Liveness::Serving {
             return None;
@@ -104,7 +109,7 @@ impl State {
         Some(after)
     }
 
-    /// A shard without leader after the best complete copy took over. `None`: there is none alive.
+    /// Returns a leaderless shard after electing its best eligible replica; `None` if none is alive.
     pub(crate) fn revived(&self, id: ShardId, shard: &Shard) -> Option<Shard> {
         let group = self.group(id.group).filter(|_| shard.leader.is_none())?;
         let heir = self.successor(group.cluster, shard, InSync::Eligible, None)?;
@@ -113,7 +118,7 @@ impl State {
         Some(after)
     }
 
-    /// Is there a live copy that is not in sync, but can come to be?
+    /// Whether the shard has a live out-of-sync replica that could join the ISR.
     fn may_catch_up(&self, cluster: ClusterId, shard: &Shard) -> bool {
         let mut behind = shard.slots().iter().filter(|slot| slot.sync != InSync::Yes);
         behind.any(|slot| {
@@ -122,8 +127,8 @@ impl State {
         })
     }
 
-    /// Leaves a shard without leader, and remembers who has all of it.
-    fn abandon(&self, cluster: ClusterId, shard: &mut Shard) {
+    /// Makes a shard leaderless and moves its ISR to the ELR, except for replicas that may have lost data.
+    fn make_leaderless(&self, cluster: ClusterId, shard: &mut Shard) {
         shard.leader = None;
         for slot in &mut shard.slots {
             let lost = self
@@ -141,7 +146,7 @@ impl State {
 }
 
 impl Shard {
-    /// Makes a copy the leader. Who is no longer needed to find a leader is forgotten.
+    /// Makes a replica the leader, and clears the last known ISR.
     pub(crate) fn appoint(&mut self, leader: Leader, policy: &Policy) {
         self.leader = Some(leader);
         for slot in &mut self.slots {
@@ -154,14 +159,14 @@ impl Shard {
         self.settle(policy);
     }
 
-    /// Takes a copy out of the in-sync set, or out of those that could stand in. What an intact one has may
-    /// still be all there is.
+    /// Removes a replica from the ISR or ELR. An `intact` one becomes or stays eligible, because it may be the only
+    /// replica with all committed records.
     pub(crate) fn withdraw(&mut self, node: NodeId, intact: bool) {
         let leaderless = self.leader.is_none();
         for slot in self.slots.iter_mut().filter(|slot| slot.node == node) {
             slot.sync = match slot.sync {
                 InSync::Yes | InSync::Eligible if intact => InSync::Eligible,
-                // While the shard is led, the leader knows more than a copy that lost something.
+                // A replica that lost data matters only while there is no leader.
                 InSync::Yes | InSync::Eligible if leaderless => InSync::Formerly,
                 InSync::Yes | InSync::Eligible => InSync::No,
                 other => other,
@@ -169,7 +174,7 @@ impl Shard {
         }
     }
 
-    /// Once enough copies are in sync, records are committed without the others: they are no longer eligible.
+    /// Clears the ELR once the ISR has `min_isr` members, because records then commit without the eligible replicas.
     pub(crate) fn settle(&mut self, policy: &Policy) {
         if self.isr().count() < usize::from(policy.min_isr) || planted!(EligibleForEver) {
             return;
@@ -184,18 +189,18 @@ impl Shard {
     }
 }
 
-/// A copy that could lead.
+/// A candidate in a leader election.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Successor {
     pub(crate) leader: Leader,
-    /// Should lead if there is a choice.
+    /// Whether it may take on leaderships, is below its cap and is not being removed.
     pub(crate) willing: bool,
     leaders: u64,
     weight: u64,
 }
 
 impl Successor {
-    /// Better ones are less.
+    /// Orders better candidates first.
     fn compare(&self, other: &Successor) -> Ordering {
         let load = (self.leaders * other.weight).cmp(&(other.leaders * self.weight));
         other.willing.cmp(&self.willing).then(load)

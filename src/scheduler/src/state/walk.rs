@@ -1,5 +1,4 @@
-//! Walks the shards of a cluster in the order in which they matter: the greatest group priority first,
-//! then by id.
+//! Iterates over a cluster's shards in failover order: by descending group priority, then by id.
 
 use super::State;
 use crate::command::Cursor;
@@ -8,7 +7,7 @@ use std::cmp::Reverse;
 use std::ops::Bound;
 
 impl State {
-    /// The shards of a cluster after a place in the walk; from the start without one.
+    /// The shards of a cluster after the cursor, or from the start without one.
     pub fn walk(
         &self,
         cluster: ClusterId,

@@ -1,4 +1,4 @@
-//! The center evens out the load by itself: with the fewest moves, whoever leads the center, and then it rests.
+//! Automatic rebalancing uses the fewest moves, survives changes of the Raft leader, and converges.
 
 use super::fixture::{CLUSTER, Fixture, key};
 use super::planned::catch_up;
@@ -6,7 +6,7 @@ use crate::entity::*;
 use crate::*;
 use proptest::prelude::*;
 
-/// Long enough for nodes to count as settled.
+/// Long enough for brokers to count as stable.
 const REST: Millis = 60_000;
 
 /// The plan that the center would make now.
@@ -16,7 +16,7 @@ fn planned(fixture: &Fixture) -> Option<NewPlan> {
     outlines.iter().find_map(Outline::rebalance)
 }
 
-/// Every leader reports what its brokers have copied.
+/// Every leader reports that its followers have caught up.
 fn copy(fixture: &mut Fixture) {
     let ailing: Vec<ShardId> = fixture.state.ailing().collect();
     for id in ailing {
@@ -26,7 +26,7 @@ fn copy(fixture: &mut Fixture) {
     }
 }
 
-/// Does what the checkers ask for while the brokers copy, until nothing moves; `after` each round something may happen.
+/// Runs the checkers and replication until nothing changes, calling `after` after each round.
 fn carry_out(fixture: &mut Fixture, mut after: impl FnMut(&mut Fixture)) {
     for _ in 0..10_000 {
         let before = fixture.state.revision();
@@ -37,7 +37,7 @@ fn carry_out(fixture: &mut Fixture, mut after: impl FnMut(&mut Fixture)) {
             return;
         }
     }
-    panic!("it never ends");
+    panic!("rebalancing does not converge");
 }
 
 fn copies_moved(fixture: &Fixture) -> u64 {
@@ -52,7 +52,7 @@ fn loads(fixture: &Fixture) -> Vec<(u32, u32)> {
         .collect()
 }
 
-/// Six nodes in three racks with a thousand shards, and two more nodes.
+/// Six brokers in three racks with a thousand shards, plus two new brokers.
 fn grown() -> Fixture {
     let mut fixture = Fixture::new(6);
     fixture.group("orders", 1_000, Policy::default());
@@ -66,7 +66,7 @@ fn grown() -> Fixture {
 }
 
 #[test]
-fn new_nodes_get_their_share_with_the_fewest_moves_and_then_there_is_rest() {
+fn new_brokers_get_their_share_with_minimal_moves() {
     for changes_of_leader in [false, true] {
         let mut fixture = grown();
         let plan = planned(&fixture).expect("two nodes are empty");
@@ -76,7 +76,7 @@ fn new_nodes_get_their_share_with_the_fewest_moves_and_then_there_is_rest() {
             fixture.now += REST;
             assert!(planned(fixture).is_none() || fixture.state.plan_under_way(CLUSTER).is_none());
             if changes_of_leader {
-                // The next leader has nothing but the records.
+                // A new Raft leader has only the stored records.
                 fixture.state = State::restore(fixture.state.records()).expect("complete");
             }
         });
@@ -91,10 +91,10 @@ fn new_nodes_get_their_share_with_the_fewest_moves_and_then_there_is_rest() {
 }
 
 #[test]
-fn a_crowded_rack_is_repaired_and_the_operators_say_so() {
+fn crowded_rack_is_repaired_by_spread_operators() {
     let mut fixture = Fixture::new(6);
     let group = fixture.group("orders", 60, Policy::default());
-    // Node 4 was believed to be in rack a.
+    // Broker 4 was labelled as rack a.
     fixture.done(Command::DescribeNode(Description {
         node: key(4),
         weight: None,
@@ -111,10 +111,10 @@ fn a_crowded_rack_is_repaired_and_the_operators_say_so() {
         shards.filter(|shard| spread.is_crowded(shard)).count()
     };
     assert!(crowded(&fixture) > 0);
-    let plan = planned(&fixture).expect("copies stand together");
+    let plan = planned(&fixture).expect("a rack is crowded");
     fixture.done(Command::Rebalance(plan));
     let begun = fixture.state.operators().count();
-    assert_eq!(begun, 0, "the limits are kept by those who begin");
+    assert_eq!(begun, 0, "storing a plan starts no operator");
     carry_out(&mut fixture, |_| {});
     assert_eq!(crowded(&fixture), 0);
     let spread = |operator: &&Operator| operator.kind == Kind::Spread;
@@ -124,7 +124,7 @@ fn a_crowded_rack_is_repaired_and_the_operators_say_so() {
 }
 
 #[test]
-fn two_plans_never_pull_at_the_same_nodes() {
+fn only_one_plan_is_active_per_cluster() {
     let mut fixture = grown();
     let plan = planned(&fixture).expect("two nodes are empty");
     let Reply::Plan(approved) = fixture.done(Command::StorePlan(plan.clone())) else {
@@ -140,7 +140,7 @@ fn two_plans_never_pull_at_the_same_nodes() {
     ));
     let cancel = Command::CancelPlan { plan: own };
     assert_eq!(fixture.refused(cancel), Refusal::Automatic);
-    // A node to be emptied is more urgent than what was planned before.
+    // A drain takes priority over the running plan.
     fixture.settle(1);
     let on = true;
     fixture.done(Command::Drain { node: key(1), on });
@@ -169,11 +169,11 @@ fn two_plans_never_pull_at_the_same_nodes() {
     assert!(waits(fixture.refused(Command::Rebalance(plan))));
     carry_out(&mut fixture, |_| {});
     fixture.now += REST;
-    assert_eq!(planned(&fixture), None, "administrators see to it");
+    assert_eq!(planned(&fixture), None, "balancing is manual");
 }
 
 #[test]
-fn a_broker_that_returns_gets_its_leaders_back_once_it_has_caught_up() {
+fn returning_broker_regains_leaders_after_catching_up() {
     let mut fixture = Fixture::new(6);
     fixture.group("orders", 120, Policy::default());
     fixture.now += REST;
@@ -189,17 +189,17 @@ fn a_broker_that_returns_gets_its_leaders_back_once_it_has_caught_up() {
     let leads = |part: &Move| matches!(part, Move::Leader { .. });
     assert!(
         plan.moves.iter().all(leads),
-        "no copy is in the wrong place"
+        "no replica is misplaced"
     );
     fixture.done(Command::Rebalance(plan));
     carry_out(&mut fixture, |_| {});
     assert!(fixture.state.tally(key(2)).leaders.abs_diff(20) <= 1);
 }
 
-/// What happens to a cluster, and two numbers that say to whom.
+/// An event kind, and two numbers that select its targets.
 type Event = (u8, u32, u32);
 
-fn happen(fixture: &mut Fixture, (kind, a, b): Event) {
+fn apply_event(fixture: &mut Fixture, (kind, a, b): Event) {
     let nodes = fixture.state.nodes(CLUSTER).count() as u32;
     let (id, rack) = (a % nodes + 1, ["a", "b", "c", "d"][b as usize % 4]);
     let node = key(id);
@@ -239,7 +239,7 @@ fn happen(fixture: &mut Fixture, (kind, a, b): Event) {
     }
 }
 
-/// How far a cluster is from where it should be: the weightier first.
+/// A cluster's distance from the ideal placement, most significant component first.
 fn potential(fixture: &Fixture) -> [u64; 4] {
     let outlines = fixture.state.outlines(CLUSTER, fixture.now);
     let plan = planner::plan(&outlines[0].problem).expect("it makes sense");
@@ -256,7 +256,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn whatever_happens_the_center_comes_to_rest(
+    fn rebalancing_converges_after_random_events(
         (nodes, shards, strict, copies) in (3_u32..8, 1_u32..40, any::<bool>(), 1_u8..4),
         events in prop::collection::vec((0_u8..7, any::<u32>(), any::<u32>()), 1..6),
     ) {
@@ -265,7 +265,7 @@ proptest! {
         let policy = Policy { replicas: copies, min_isr: 1, strictness, ..Policy::default() };
         fixture.group("orders", shards, policy);
         for event in events {
-            happen(&mut fixture, event);
+            apply_event(&mut fixture, event);
             carry_out(&mut fixture, |_| {});
             fixture.now += REST;
             let mut plans = 0;

@@ -1,11 +1,11 @@
-//! What people change: it stays as they made it, and whoever follows the cluster hears of it.
+//! Administrative changes persist and reach watchers.
 
 use super::fixture::*;
 use crate::entity::*;
 use crate::*;
 
 #[test]
-fn whoever_finds_shards_by_keys_hears_that_a_group_has_grown() {
+fn adding_shards_publishes_the_group() {
     let mut cluster = Fixture::new(3);
     let group = cluster.group("orders", 2, Policy::default());
     let shards = Some(3);
@@ -14,11 +14,11 @@ fn whoever_finds_shards_by_keys_hears_that_a_group_has_grown() {
         policy: None,
         shards,
     });
-    // How many shards there are is told with the group, and decides where a key belongs.
+    // Watchers receive the shard count with the group, and route keys by it.
     assert!(grown.changes.contains(&Key::Group(group)), "{grown:?}");
 }
 
-/// Has another run of node 1 register, or the same one again, and returns its labels after that.
+/// Registers broker 1 as a new incarnation, or as the same one if `again`, and returns its effective labels.
 fn registered(cluster: &mut Fixture, labels: Labels, again: bool) -> Labels {
     let known = cluster.state.node(key(1)).expect("registered").incarnation;
     let incarnation = if again { known } else { known + 100 };
@@ -34,7 +34,7 @@ fn registered(cluster: &mut Fixture, labels: Labels, again: bool) -> Labels {
 }
 
 #[test]
-fn labels_that_an_administrator_has_changed_outlast_the_next_start_of_the_broker() {
+fn label_overrides_survive_broker_restart() {
     let labels = |rack: &str, host: &str, disk: &str| Labels {
         rack: rack.to_owned(),
         host: host.to_owned(),
@@ -50,12 +50,12 @@ fn labels_that_an_administrator_has_changed_outlast_the_next_start_of_the_broker
         caps: None,
     }));
     let cases = [
-        // The same run asks again, and the next one has learned nothing.
+        // The same incarnation registers again, then a new one with the same labels.
         (true, labels("a", "h", "hdd"), labels("b", "h", "ssd")),
         (false, labels("a", "h", "hdd"), labels("b", "h", "ssd")),
-        // The host is the broker's own affair.
+        // The host is not overridden, so it follows the broker.
         (false, labels("a", "i", "hdd"), labels("b", "i", "ssd")),
-        // Both say the same of the rack by now. Then the machine moves.
+        // The broker now reports the overridden rack, which ends the override. Then the machine moves.
         (false, labels("b", "i", "hdd"), labels("b", "i", "ssd")),
         (false, labels("c", "i", "hdd"), labels("c", "i", "ssd")),
     ];
@@ -66,7 +66,7 @@ fn labels_that_an_administrator_has_changed_outlast_the_next_start_of_the_broker
 }
 
 #[test]
-fn the_settings_of_a_scope_fit_into_a_message() {
+fn settings_of_a_scope_are_size_limited() {
     let mut cluster = Fixture::new(1);
     let set = |names: std::ops::Range<u32>, bytes: usize| {
         let value = "x".repeat(bytes);

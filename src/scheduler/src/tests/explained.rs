@@ -1,11 +1,11 @@
-//! Explanations say why, in words that are true of the state.
+//! The texts of shard explanations.
 
 use super::fixture::*;
 use crate::entity::*;
 use crate::*;
 
-/// Shards with copies on nodes 1, 2 and 3, the first of which leads.
-fn together(cluster: &mut Fixture, shards: u32, strictness: Strictness) -> GroupId {
+/// Creates shards with replicas on brokers 1, 2 and 3, led by broker 1.
+fn create_group(cluster: &mut Fixture, shards: u32, strictness: Strictness) -> GroupId {
     let nodes = vec![NodeId(1), NodeId(2), NodeId(3)];
     let policy = Policy {
         strictness,
@@ -31,9 +31,9 @@ fn words(cluster: &Fixture, group: GroupId, number: u32) -> Vec<String> {
 }
 
 #[test]
-fn everybody_has_a_reason_before_a_node_is_drained_and_meanwhile() {
+fn every_broker_is_explained_before_and_during_a_drain() {
     let mut cluster = Fixture::new(4);
-    let group = together(&mut cluster, 1, Strictness::Preferred);
+    let group = create_group(&mut cluster, 1, Strictness::Preferred);
     let expected = [
         "leads, as is preferred; the only copy in rack a",
         "could take over the lead; the only copy in rack b",
@@ -56,9 +56,9 @@ fn everybody_has_a_reason_before_a_node_is_drained_and_meanwhile() {
 }
 
 #[test]
-fn a_copy_that_has_to_go_is_in_nobody_s_way() {
+fn leaving_replica_does_not_count_toward_its_rack() {
     let mut cluster = Fixture::new(6);
-    let group = together(&mut cluster, 1, Strictness::Strict);
+    let group = create_group(&mut cluster, 1, Strictness::Strict);
     let enough = "cannot get a copy: its rack, zone or host has enough copies";
     assert_eq!(words(&cluster, group, 0)[3..], [enough; 3]);
     let (node, on) = (key(1), true);
@@ -68,9 +68,9 @@ fn a_copy_that_has_to_go_is_in_nobody_s_way() {
 }
 
 #[test]
-fn the_limit_that_a_move_waits_for_is_named() {
+fn explanation_names_the_blocking_limit() {
     let mut cluster = Fixture::new(4);
-    let group = together(&mut cluster, 2, Strictness::Preferred);
+    let group = create_group(&mut cluster, 2, Strictness::Preferred);
     let limits = Limits {
         node_in: 1,
         ..Limits::default()

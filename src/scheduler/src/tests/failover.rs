@@ -1,4 +1,4 @@
-//! What happens to the shards of a broker that fails, stops or returns.
+//! Failover when a broker fails, stops or returns.
 
 use super::fixture::*;
 use crate::entity::*;
@@ -20,14 +20,14 @@ fn shards_of_a_fenced_node_get_live_leaders() {
         assert_ne!(leader.node, NodeId(1));
         assert!(shard.isr().any(|node| node == leader.node));
     }
-    // Node 4 shares a rack, and so no shard, with node 1.
+    // Broker 4 is in the same rack as broker 1, so they share no shard.
     let leaders = [2, 3, 5, 6].map(|node| cluster.state.tally(key(node)).leaders);
     let (least, most) = (leaders.iter().min(), leaders.iter().max());
     assert!(most <= least.map(|least| least + 5).as_ref(), "{leaders:?}");
 }
 
 #[test]
-fn shards_without_leader_are_known_without_a_look_at_all_that_ail() {
+fn leaderless_index_matches_a_full_scan() {
     let mut cluster = Fixture::new(3);
     let group = cluster.group("orders", 30, Policy::default());
     let alone = Policy {
@@ -50,14 +50,14 @@ fn shards_without_leader_are_known_without_a_look_at_all_that_ail() {
     assert_eq!(
         counts(&cluster),
         (40, 10),
-        "only those of one copy lack a leader"
+        "only single-replica shards are leaderless"
     );
     cluster.done(Command::DeleteGroup { group });
     assert_eq!(counts(&cluster), (10, 10));
 }
 
-/// Does what the center asks for while this is known of relieved leaders.
-fn look(cluster: &mut Fixture, ceased: Vec<(Session, u64)>) {
+/// Runs the checkers once with the given stepped-down leaders.
+fn run_checkers(cluster: &mut Fixture, ceased: Vec<(Session, u64)>) {
     let soft = Soft {
         ceased,
         ..Soft::default()
@@ -67,7 +67,7 @@ fn look(cluster: &mut Fixture, ceased: Vec<(Session, u64)>) {
     }
 }
 
-/// A shard, and who leads it.
+/// Creates a shard; returns it and its leader.
 fn led(cluster: &mut Fixture, policy: Policy) -> (ShardId, Leader) {
     let group = cluster.group("orders", 1, policy);
     let shard = ShardId { group, number: 0 };
@@ -83,21 +83,21 @@ fn without_leader(cluster: &Fixture, group: GroupId) -> usize {
 }
 
 #[test]
-fn who_comes_after_a_removed_leader_waits_for_the_end_of_its_lease() {
+fn handover_from_removed_leader_waits_for_lease_expiry() {
     let mut cluster = Fixture::new(4);
     let group = cluster.group("orders", 40, Policy::default());
     let (node, session, force) = (key(1), cluster.session(1), true);
     let led = cluster.state.tally(node).leaders as usize;
     cluster.done(Command::Unregister { node, force });
-    look(&mut cluster, Vec::new());
-    look(&mut cluster, Vec::new());
+    run_checkers(&mut cluster, Vec::new());
+    run_checkers(&mut cluster, Vec::new());
     assert_eq!(without_leader(&cluster, group), led);
-    look(&mut cluster, vec![(session, u64::MAX)]);
+    run_checkers(&mut cluster, vec![(session, u64::MAX)]);
     assert_eq!(without_leader(&cluster, group), 0);
 }
 
 #[test]
-fn who_comes_after_a_live_leader_waits_until_that_one_has_heard_of_it() {
+fn handover_from_live_leader_waits_until_it_steps_down() {
     let mut cluster = Fixture::new(3);
     let (shard, first) = led(&mut cluster, Policy::default());
     let from = cluster.session(first.node.0);
@@ -117,26 +117,26 @@ fn who_comes_after_a_live_leader_waits_until_that_one_has_heard_of_it() {
     assert_eq!(cluster.shard(shard).acting_leader(), None);
     let reply = cluster.report(shard, &[others[0]]).reply;
     assert_eq!(reply, Reply::Refused(Refusal::NotLeader(NodeId(others[0]))));
-    // Nobody else may begin earlier, whoever it is.
+    // A second transfer still waits for the first leader.
     cluster.done(transfer(others[1]));
-    look(&mut cluster, vec![(from, relieved - 1)]);
+    run_checkers(&mut cluster, vec![(from, relieved - 1)]);
     assert_eq!(cluster.shard(shard).acting_leader(), None);
-    look(&mut cluster, vec![(from, relieved)]);
+    run_checkers(&mut cluster, vec![(from, relieved)]);
     let acting = cluster
         .shard(shard)
         .acting_leader()
-        .expect("the first has ceased");
+        .expect("the first leader has stepped down");
     assert_eq!(acting.node, NodeId(others[1]));
     assert_eq!(
         cluster.shard(shard).leader_epoch,
         epoch + 2,
-        "nobody led, then another"
+        "one epoch without a leader, then the new one"
     );
     assert_eq!(cluster.state.awaited().count(), 0);
 }
 
 #[test]
-fn a_removed_broker_is_remembered_until_nobody_waits_for_it() {
+fn removed_broker_is_kept_until_its_handovers_finish() {
     let mut cluster = Fixture::new(2);
     let alone = Policy {
         replicas: 1,
@@ -155,22 +155,22 @@ fn a_removed_broker_is_remembered_until_nobody_waits_for_it() {
     }));
     super::planned::catch_up(&mut cluster, shard);
     for _ in 0..3 {
-        look(&mut cluster, Vec::new());
+        run_checkers(&mut cluster, Vec::new());
     }
     assert_eq!(cluster.state.tally(node).replicas, 0);
     cluster.done(Command::Unregister { node, force });
-    look(&mut cluster, Vec::new());
+    run_checkers(&mut cluster, Vec::new());
     assert!(
         cluster.state.node(node).is_some(),
         "it may lead as long as its lease runs"
     );
-    look(&mut cluster, vec![(session, u64::MAX)]);
-    look(&mut cluster, Vec::new());
+    run_checkers(&mut cluster, vec![(session, u64::MAX)]);
+    run_checkers(&mut cluster, Vec::new());
     assert!(cluster.state.node(node).is_none());
 }
 
 #[test]
-fn a_leader_that_gets_its_shard_back_waits_for_nobody() {
+fn transfer_back_to_deposed_leader_needs_no_handover() {
     let mut cluster = Fixture::new(3);
     let (shard, first) = led(&mut cluster, Policy::default());
     let other = if first.node == NodeId(1) { 2 } else { 1 };
@@ -186,16 +186,16 @@ fn a_leader_that_gets_its_shard_back_waits_for_nobody() {
 }
 
 #[test]
-fn a_broker_that_stops_is_needed_until_it_has_heard_of_what_it_gave_away() {
+fn shutdown_waits_for_pending_handovers() {
     let mut cluster = Fixture::new(3);
     cluster.group("orders", 2, Policy::default());
     let session = (1..=3).map(|node| cluster.session(node));
     let leads = |session: &Session| cluster.state.tally(session.node).leaders > 0;
-    let session = session.into_iter().find(leads).expect("somebody leads");
+    let session = session.into_iter().find(leads).expect("a leader");
     cluster.done(Command::RequestShutdown(session));
     let mut asks = |ceased| {
-        look(&mut cluster, ceased);
-        look(&mut cluster, Vec::new());
+        run_checkers(&mut cluster, ceased);
+        run_checkers(&mut cluster, Vec::new());
         cluster.done(Command::RequestShutdown(session))
     };
     let needed = |reply: &Reply| matches!(reply, Reply::Shutdown { leaders: 1.., .. });
@@ -204,7 +204,7 @@ fn a_broker_that_stops_is_needed_until_it_has_heard_of_what_it_gave_away() {
 }
 
 #[test]
-fn a_dead_leader_is_refused_at_once() {
+fn fenced_leader_is_rejected_until_failover_completes() {
     let mut cluster = Fixture::new(3);
     let id = ShardId {
         group: cluster.group("orders", 1, Policy::default()),

@@ -1,4 +1,4 @@
-//! A small cluster to try things on.
+//! A small test cluster.
 
 use crate::entity::*;
 use crate::*;
@@ -41,7 +41,7 @@ pub fn registration(node: u32, incarnation: Incarnation, rack: &str) -> Registra
 }
 
 impl Fixture {
-    /// Nodes 1.. that serve, in racks a, b, c in turn.
+    /// Serving brokers `1..=nodes`, assigned round-robin to racks a, b and c.
     pub fn new(nodes: u32) -> Fixture {
         let mut fixture = Fixture {
             state: State::default(),
@@ -59,7 +59,7 @@ impl Fixture {
         fixture
     }
 
-    /// Registers a new run of a node and lets it serve.
+    /// Registers a new incarnation of a broker and puts it into service.
     pub fn start(&mut self, node: u32, rack: &str) -> Session {
         self.done(Command::RegisterNode(registration(
             node,
@@ -91,7 +91,7 @@ impl Fixture {
         }
     }
 
-    /// Applies a command that must be refused.
+    /// Applies a command that must be rejected.
     pub fn refused(&mut self, command: Command) -> Refusal {
         let text = format!("{command:?}");
         match self.apply(command).reply {
@@ -100,7 +100,7 @@ impl Fixture {
         }
     }
 
-    /// A group of a policy; returns its id.
+    /// Creates a group and returns its id.
     pub fn group(&mut self, name: &str, shards: u32, policy: Policy) -> GroupId {
         let name = name.to_owned();
         let group = NewGroup {
@@ -129,7 +129,7 @@ impl Fixture {
         self.state.shard(id).expect("the shard exists")
     }
 
-    /// Does what the checkers ask for until they ask for nothing more, at most `rounds` times.
+    /// Applies the checkers' commands until the state stops changing, for at most `rounds` rounds.
     pub fn settle(&mut self, rounds: u32) {
         for _ in 0..rounds {
             let before = self.state.revision();
@@ -147,7 +147,7 @@ impl Fixture {
         }
     }
 
-    /// The leader of a shard reports an in-sync set.
+    /// Reports an ISR as the shard's leader.
     pub fn report(&mut self, id: ShardId, isr: &[u32]) -> Outcome {
         let shard = self.shard(id).clone();
         let leader = shard.leader.expect("the shard has a leader");

@@ -1,4 +1,4 @@
-//! Hidden nodes look and watch: nothing is ever placed on them.
+//! Hidden brokers are observers: nothing is ever placed on them.
 
 use super::fixture::*;
 use crate::entity::*;
@@ -24,7 +24,7 @@ fn a_hidden_node_never_serves_and_gets_nothing() {
     };
     assert_eq!(checkers(&fixture.state, &soft, fixture.now), []);
 
-    // Strict, and one copy in each rack: that of the hidden node does not count as one.
+    // Strict, one replica per rack: the hidden broker's rack must not count.
     let policy = Policy {
         strictness: Strictness::Strict,
         ..Policy::default()
@@ -48,5 +48,5 @@ fn a_hidden_node_never_serves_and_gets_nothing() {
     assert_eq!(fixture.state.tally(key(4)).replicas, 0);
     let outlines = fixture.state.outlines(CLUSTER, fixture.now);
     let plans = outlines.iter().filter_map(Outline::rebalance);
-    assert_eq!(plans.count(), 0, "it is not missed as a home of {group:?}");
+    assert_eq!(plans.count(), 0, "it gets no share of {group:?}");
 }

@@ -1,4 +1,4 @@
-//! Random histories keep every rule, and each planted bug breaks one.
+//! Random histories preserve every invariant, and each mutant violates one.
 
 use super::model::{operations, run};
 use crate::mutation::{Mutation, plant};
@@ -7,9 +7,9 @@ use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// Histories of one run of the suite; `PROPTEST_CASES` asks for another number.
+/// Histories per test run; override with `PROPTEST_CASES`.
 const CASES: u32 = 400;
-/// Histories within which every planted bug shows.
+/// Every mutant must be caught within this many histories.
 const CAUGHT_WITHIN: u32 = 1_500;
 
 fn runner(cases: u32) -> TestRunner {
@@ -23,7 +23,7 @@ fn runner(cases: u32) -> TestRunner {
 }
 
 #[test]
-fn random_histories_keep_the_rules() {
+fn random_histories_preserve_invariants() {
     plant(None);
     let asked = std::env::var("PROPTEST_CASES")
         .ok()
@@ -39,7 +39,7 @@ fn random_histories_keep_the_rules() {
     }
 }
 
-/// After how many histories a planted bug shows.
+/// The number of histories needed to catch a mutant.
 fn caught(mutation: Mutation) -> Option<u32> {
     let mut runner = runner(1);
     for case in 1..=CAUGHT_WITHIN {
@@ -58,7 +58,7 @@ fn caught(mutation: Mutation) -> Option<u32> {
 }
 
 #[test]
-fn every_planted_bug_is_caught() {
+fn every_mutant_is_caught() {
     std::panic::set_hook(Box::new(|_| {}));
     let found: Vec<_> = Mutation::ALL
         .into_iter()

@@ -19,7 +19,7 @@ fn claim(directory: &str, cluster_uuid: &str) -> IdentityClaim {
     }
 }
 
-/// A new run of a node, after the previous one was fenced.
+/// Fences a broker and registers a new incarnation.
 fn restart(center: &mut Fixture, node: u32, claim: IdentityClaim) -> Reply {
     if center.state.node(key(node)).is_some() {
         center.done(Command::FenceNode(center.session(node)));
@@ -56,7 +56,7 @@ fn a_mismatch_is_refused_with_both_ids() {
 }
 
 #[test]
-fn an_adopted_directory_is_accepted_from_then_on_and_vouches_for_nothing() {
+fn adopted_directory_is_accepted_but_unclean() {
     let mut center = identified(0);
     let durable = |directory, cluster| IdentityClaim {
         durable: true,
@@ -78,7 +78,7 @@ fn an_adopted_directory_is_accepted_from_then_on_and_vouches_for_nothing() {
 }
 
 #[test]
-fn only_a_removal_is_evidence() {
+fn stray_replica_is_deleted_only_after_a_recorded_removal() {
     let mut center = identified(4);
     let group = center.group("orders", 1, Policy::default());
     let id = ShardId { group, number: 0 };

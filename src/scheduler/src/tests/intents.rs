@@ -4,7 +4,7 @@ use super::fixture::{CLUSTER, Fixture, key};
 use crate::entity::*;
 use crate::*;
 
-/// The only intent of a kind, after the checkers have had their turn.
+/// Runs the checkers, then returns the only intent of a kind.
 fn intent(center: &mut Fixture, kind: IntentKind, expired: &[u32]) -> Intent {
     center.settle(10);
     let down = DownNodes::of(&center.state, CLUSTER, |node| expired.contains(&node.id.0));

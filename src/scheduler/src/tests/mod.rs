@@ -1,4 +1,4 @@
-//! Tests of the whole model: small clusters by hand, and random histories held against the invariants.
+//! Scheduler tests: examples on small clusters, and random histories checked against the invariants.
 
 mod balanced;
 mod changed;

@@ -1,17 +1,17 @@
-//! Which copies are replaced, when, and where they go.
+//! When replicas are replaced, and where they go.
 
 use super::fixture::*;
 use crate::entity::*;
 use crate::*;
 
-/// A node falls silent for good; what that means for its shards is settled, and its copies are given up on.
+/// Fails a broker permanently: runs its failover, then lets `replace_after` pass.
 fn lose(cluster: &mut Fixture, node: u32) {
     cluster.done(Command::FenceNode(cluster.session(node)));
     cluster.settle(8);
     cluster.now += Limits::default().replace_after;
 }
 
-/// The moves that the center would begin now.
+/// The moves that the checkers propose now.
 fn wanted(cluster: &Fixture, soft: &Soft) -> Vec<MoveRequest> {
     let commands = checkers(&cluster.state, soft, cluster.now).into_iter();
     let moves = commands.filter_map(|command| match command {
@@ -22,25 +22,25 @@ fn wanted(cluster: &Fixture, soft: &Soft) -> Vec<MoveRequest> {
 }
 
 #[test]
-fn a_copy_waits_for_room_where_it_stands_apart() {
+fn repair_waits_for_the_target_with_the_best_spread() {
     let mut cluster = Fixture::new(6);
     cluster.group("orders", 40, Policy::default());
     lose(&mut cluster, 3);
     let homes = wanted(&cluster, &Soft::default());
     let homes: Vec<_> = homes.iter().map(|wish| wish.to).collect();
-    // The other node in its rack, as often as one node may get copies at once.
+    // The other broker in the same rack, up to its limit of concurrent moves.
     assert_eq!(homes, [Some(NodeId(6)); 4]);
 }
 
 #[test]
-fn copies_without_a_place_to_go_to_hold_up_no_others() {
+fn unplaceable_replicas_do_not_starve_other_repairs() {
     let mut cluster = Fixture::new(4);
     let strict = Policy {
         strictness: Strictness::Strict,
         priority: 9,
         ..Policy::default()
     };
-    // A copy in each rack, and only one node in the last.
+    // One replica per rack, and the last rack has only one broker.
     cluster.group("orders", 600, strict);
     let audit = cluster.group("audit", 1, Policy::default());
     lose(&mut cluster, 3);
@@ -54,7 +54,7 @@ fn copies_without_a_place_to_go_to_hold_up_no_others() {
 }
 
 #[test]
-fn a_lost_copy_is_replaced_in_time_although_the_log_is_ahead_of_the_clock() {
+fn repair_starts_on_time_when_log_time_is_ahead() {
     let mut cluster = Fixture::new(4);
     cluster.group("orders", 1, Policy::default());
     let home = |id: &u32| cluster.state.tally(key(*id)).replicas == 1;

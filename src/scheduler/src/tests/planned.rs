@@ -1,4 +1,4 @@
-//! From the state to the planner and back: what is planned can be carried out.
+//! Plans computed from the state can be executed on it.
 
 use super::fixture::{CLUSTER, Fixture, key};
 use crate::entity::*;
@@ -16,7 +16,7 @@ fn replicas(fixture: &Fixture) -> Vec<u32> {
         .collect()
 }
 
-/// The leader of a shard reports that all copies have all it has.
+/// The shard's leader reports that all replicas have caught up.
 pub fn catch_up(fixture: &mut Fixture, id: ShardId) {
     let shard = fixture.shard(id).clone();
     let leader = shard.leader.unwrap();
@@ -84,7 +84,7 @@ fn a_new_node_gets_its_share_by_an_approved_plan() {
 }
 
 #[test]
-fn leaders_move_a_few_at_a_time_and_return_when_the_plan_is_taken_back() {
+fn leader_moves_are_throttled_and_revertible() {
     let mut fixture = Fixture::new(3);
     let group = fixture.group("orders", 100, Policy::default());
     let (cluster, balance) = (CLUSTER, Balance::Manual);
@@ -130,7 +130,7 @@ fn leaders_move_a_few_at_a_time_and_return_when_the_plan_is_taken_back() {
 }
 
 #[test]
-fn what_is_in_motion_or_spread_otherwise_is_only_load() {
+fn group_with_another_spread_counts_only_as_load() {
     let mut fixture = Fixture::new(6);
     fixture.group("orders", 4, Policy::default());
     let spread = Domain::Zone;
@@ -151,7 +151,7 @@ fn what_is_in_motion_or_spread_otherwise_is_only_load() {
 }
 
 #[test]
-fn what_would_happen_is_told_without_happening() {
+fn simulate_predicts_events_and_rejects_invalid_ones() {
     let mut fixture = Fixture::new(6);
     fixture.group("orders", 60, Policy::default());
     let ask = |events: &[WhatIf]| {

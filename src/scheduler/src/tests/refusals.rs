@@ -1,4 +1,4 @@
-//! Commands that must not be obeyed: stale, forged, impossible. Each names what stands in the way.
+//! Stale, forged and impossible commands are rejected with the right reason.
 
 use super::fixture::*;
 use crate::entity::*;
@@ -22,7 +22,7 @@ fn new_group(shards: u32, policy: Policy) -> Command {
 }
 
 #[test]
-fn reports_of_the_in_sync_set_are_checked_in_order() {
+fn isr_reports_are_validated_in_order() {
     let mut cluster = Fixture::new(4);
     let id = one_shard(&mut cluster, Policy::default());
     let shard = cluster.shard(id).clone();
@@ -127,7 +127,7 @@ fn reports_of_the_in_sync_set_are_checked_in_order() {
 }
 
 #[test]
-fn a_leader_has_to_hear_that_more_copies_are_asked_for_before_it_does_with_fewer() {
+fn raising_min_isr_rejects_stale_isr_reports() {
     let mut cluster = Fixture::new(2);
     let policy = |min_isr| Policy {
         replicas: 2,
@@ -149,7 +149,7 @@ fn a_leader_has_to_hear_that_more_copies_are_asked_for_before_it_does_with_fewer
         policy: Some(policy(2)),
         shards: None,
     });
-    // It would commit alone from then on, and the other copy would still count as complete.
+    // Otherwise it would commit alone while the other replica stayed eligible.
     let current = shard.shard_epoch + 1;
     assert_eq!(
         cluster.refused(Command::ReportIsr(alone.clone())),
@@ -163,7 +163,7 @@ fn a_leader_has_to_hear_that_more_copies_are_asked_for_before_it_does_with_fewer
 }
 
 #[test]
-fn policies_that_cannot_be_kept_are_refused() {
+fn unsatisfiable_policies_are_rejected() {
     let mut cluster = Fixture::new(3);
     let mut create = |policy: Policy, shards| {
         let name = "orders".to_owned();
@@ -213,13 +213,13 @@ fn policies_that_cannot_be_kept_are_refused() {
 }
 
 #[test]
-fn a_strict_group_needs_a_place_in_enough_racks() {
+fn strict_group_needs_enough_racks() {
     let mut cluster = Fixture::new(6);
     let strict = Policy {
         strictness: Strictness::Strict,
         ..Policy::default()
     };
-    // All of rack c: it is there to stay, so no other rack may have two copies instead.
+    // Cordon all of rack c. It still counts as a rack, so no other rack may hold two replicas.
     for node in [3, 6] {
         let (node, on) = (key(node), true);
         cluster.done(Command::Cordon { node, on });
@@ -240,7 +240,7 @@ fn a_strict_group_needs_a_place_in_enough_racks() {
 }
 
 #[test]
-fn caps_that_leave_no_place_are_named() {
+fn exhausted_caps_are_reported() {
     let mut cluster = Fixture::new(3);
     for node in 1..=3 {
         cluster.done(Command::DescribeNode(Description {
@@ -298,7 +298,7 @@ fn labels_are_short_and_few() {
 }
 
 #[test]
-fn a_live_node_keeps_its_place() {
+fn live_broker_cannot_be_replaced() {
     let mut cluster = Fixture::new(3);
     let epoch = cluster.session(1).epoch;
     let other = Command::RegisterNode(registration(1, u128::MAX, "a"));
@@ -337,7 +337,7 @@ fn a_live_node_keeps_its_place() {
 }
 
 #[test]
-fn of_incomplete_copies_the_latest_epoch_wins() {
+fn unclean_election_prefers_the_latest_epoch() {
     let mut cluster = Fixture::new(3);
     let id = one_shard(
         &mut cluster,
@@ -348,7 +348,7 @@ fn of_incomplete_copies_the_latest_epoch_wins() {
     );
     (1..=3).for_each(|node| drop(cluster.done(Command::FenceNode(cluster.session(node)))));
     cluster.settle(4);
-    // New runs that say nothing of a clean shutdown.
+    // New incarnations that report no clean shutdown.
     for node in 1..=3 {
         cluster.done(Command::RegisterNode(registration(
             node,
@@ -398,7 +398,7 @@ fn of_incomplete_copies_the_latest_epoch_wins() {
 }
 
 #[test]
-fn where_incomplete_leaders_are_allowed_the_center_waits_for_those_who_had_everything() {
+fn automatic_unclean_election_waits_for_the_last_known_isr() {
     let mut cluster = Fixture::new(3);
     let allow = Policy {
         unclean: Unclean::Allow,
@@ -419,7 +419,7 @@ fn where_incomplete_leaders_are_allowed_the_center_waits_for_those_who_had_every
         last_epoch: 3,
         end,
     };
-    // Node 3 is away: what it says does not count.
+    // Broker 3 is fenced, so its report does not count.
     let all = [report(1, 7), report(2, 9), report(3, 11)];
     assert_eq!(cluster.state.recovery(id, &all, false), None);
     assert_eq!(
@@ -448,7 +448,7 @@ fn where_incomplete_leaders_are_allowed_the_center_waits_for_those_who_had_every
 }
 
 #[test]
-fn a_group_made_again_has_later_epochs() {
+fn recreated_group_has_greater_epochs() {
     let mut cluster = Fixture::new(3);
     let id = one_shard(&mut cluster, Policy::default());
     cluster.done(Command::FenceNode(cluster.session(1)));
@@ -464,7 +464,7 @@ fn a_group_made_again_has_later_epochs() {
 }
 
 #[test]
-fn an_explanation_names_what_speaks_against_each_node() {
+fn explanation_names_the_constraint_for_each_broker() {
     let mut cluster = Fixture::new(6);
     let id = one_shard(
         &mut cluster,

@@ -35,7 +35,7 @@ fn restore(backup: &State) -> Fixture {
     center
 }
 
-/// Every broker reports its replica of a shard. Returns who is elected.
+/// Every broker reports its replica of a shard. Returns the elected leader.
 fn elect(center: &mut Fixture, world: &World, id: ShardId) -> NodeId {
     let mut reports = Vec::new();
     for node in (1..=6).map(NodeId) {

@@ -1,5 +1,5 @@
-//! A million shards: held in little memory, and given new leaders in batches that stay small. Ten thousand nodes: no
-//! command or question looks at all of them more than a few times.
+//! Scale tests. A million shards fit in little memory and fail over in small batches. With ten thousand brokers, no
+//! command or query scans all of them more than a few times.
 
 use super::fixture::*;
 use crate::entity::*;
@@ -7,14 +7,14 @@ use crate::*;
 
 const GROUPS: u32 = 100;
 
-/// A cluster too large to be copied for each command.
+/// A cluster too large to clone for each command.
 struct Large {
     state: State,
     index: u64,
 }
 
 impl Large {
-    /// Nodes 1.. that serve, in three racks.
+    /// Serving brokers `1..=nodes` in three racks.
     fn new(nodes: u32) -> Large {
         let (state, index) = (State::default(), 0);
         let mut large = Large { state, index };
@@ -36,7 +36,7 @@ impl Large {
         outcome
     }
 
-    /// As many shards as one command makes.
+    /// Creates a group with the maximum number of shards.
     fn group(&mut self, number: u32, policy: Policy) -> Outcome {
         let (name, shards) = (format!("orders-{number}"), SHARDS_MAX);
         self.apply(Command::CreateGroup(NewGroup {
@@ -58,7 +58,7 @@ impl Large {
 }
 
 #[test]
-fn a_million_shards_survive_a_node() {
+fn million_shards_fail_over_in_small_batches() {
     assert!(
         size_of::<Slot>() == 8 && size_of::<Shard>() <= 96,
         "{}",
@@ -90,9 +90,9 @@ fn a_million_shards_survive_a_node() {
     assert!(largest <= BATCH_MAX + 2, "{largest}");
 }
 
-/// Ends too late if all nodes are looked at for each copy.
+/// Times out if placement scans all brokers for each replica.
 #[test]
-fn groups_find_their_places_among_ten_thousand_nodes() {
+fn placement_scales_to_ten_thousand_brokers() {
     let mut large = Large::new(10_000);
     for group in 0..GROUPS {
         large.group(group, Policy::default());
@@ -104,9 +104,9 @@ fn groups_find_their_places_among_ten_thousand_nodes() {
     assert!(least >= 299 && most <= 301, "{least} to {most}, not 300");
 }
 
-/// Ends too late if all nodes are looked at for each node.
+/// Times out if the explanation scans all brokers for each broker.
 #[test]
-fn a_shard_among_ten_thousand_nodes_is_explained_at_once() {
+fn explain_scales_to_ten_thousand_brokers() {
     let mut large = Large::new(10_000);
     let strictness = Strictness::Strict;
     large.group(

@@ -1,11 +1,11 @@
-//! The words of the journal. Some of what they tell is known before a command is applied, such as the name of a group
-//! that it deletes, and some only afterwards.
+//! Journal entry texts. An entry is drafted before its command is applied (a deleted group's name is gone afterwards)
+//! and completed from the outcome.
 
 use super::Entry;
 use scheduler::entity::*;
 use scheduler::{Command, GroupChange, NewPlan, Outcome, Reply, State, Tally};
 
-/// An entry without its end.
+/// An entry whose command has not been applied yet.
 #[derive(Debug)]
 pub(in crate::placement) struct Draft {
     cluster: ClusterId,
@@ -14,24 +14,24 @@ pub(in crate::placement) struct Draft {
     end: End,
 }
 
-/// What the reply or the state adds.
+/// What to append once the outcome is known.
 #[derive(Clone, Copy, Debug)]
 enum End {
     Nothing,
     Epoch,
-    /// How many shards have other leaders, and how many none.
+    /// How many shards got a new leader, and how many have none.
     Elected,
-    /// Who leads a shard by now.
+    /// The shard's new leader.
     Leader(ShardId),
-    /// What became of an operator.
+    /// How the operator ended.
     Operator(OperatorId),
-    /// Whether a plan is done.
+    /// Whether the plan has completed.
     Plan(PlanId),
     NewPlan,
 }
 
 impl Draft {
-    /// What a command is about to do; none: nothing worth a word.
+    /// Drafts the entry for a command, or returns `None` if the command is not journaled.
     pub(in crate::placement) fn of(state: &State, command: &Command) -> Option<Draft> {
         use Command::*;
         let broker = |node: &NodeKey, kind, text: &str| {
@@ -163,7 +163,7 @@ impl Draft {
         Draft { end, ..self }
     }
 
-    /// The entry, if the command changed something. `state` is that after it.
+    /// Completes the entry, or returns `None` if the command changed nothing. `state` is the state after the command.
     pub(in crate::placement) fn finish(
         self,
         state: &State,
@@ -258,7 +258,7 @@ fn moved(from: Option<NodeId>, to: Option<NodeId>) -> String {
     }
 }
 
-/// Cluster and name of a shard.
+/// Returns the cluster and the `group/number` name of a shard.
 fn named(state: &State, id: ShardId) -> Option<(ClusterId, String)> {
     let group = state.group(id.group)?;
     Some((group.cluster, format!("{}/{}", group.name, id.number)))

@@ -1,9 +1,9 @@
-//! What the model says of brokers, put down for the time in which nobody looks at it.
+//! Snapshots of the placement state's broker records, so that heartbeats are handled without locking that state.
 
 use scheduler::entity::{ConfigScope, Liveness, Millis, Node, NodeEpoch, NodeKey, NodeState};
 use scheduler::{Session, State};
 
-/// What the model says of a broker, so that a heartbeat needs not wait for whoever changes the model.
+/// The replicated data about one broker that heartbeat handling needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Facts {
     pub(super) epoch: NodeEpoch,
@@ -15,18 +15,18 @@ pub(super) struct Facts {
     pub(super) config_version: u64,
 }
 
-/// What the model says of every broker. Taken before the sessions are locked, so that no heartbeat waits for it.
+/// The [`Facts`] of every broker at one revision. Taken before the sessions are locked, so heartbeats do not wait.
 #[derive(Clone, Debug)]
 pub struct Census {
     pub(super) revision: u64,
-    /// In the order of the keys.
+    /// Sorted by key.
     pub(super) facts: Vec<(NodeKey, Facts)>,
     /// See [`State::awaited`].
     pub(super) relieved: Vec<(Session, u64)>,
 }
 
 impl Census {
-    /// Looks at all of them.
+    /// Takes a snapshot of all brokers.
     pub fn take(state: &State) -> Census {
         let mut facts = Vec::new();
         for cluster in state.clusters() {
@@ -63,13 +63,13 @@ impl Facts {
         matches!(self.liveness, Liveness::Serving | Liveness::Registered)
     }
 
-    /// Would fencing it leave shards without their leader?
+    /// Whether the broker counts toward `fence_percent`, because fencing it would take leaders from shards.
     pub(super) fn counts(&self) -> bool {
         self.liveness == Liveness::Serving && !self.stopping
     }
 }
 
-/// Newest version that a broker is told: of its own values, or of the cluster's.
+/// Newest configuration version of a broker: the greater of its own and its cluster's.
 pub fn config_version(state: &State, key: NodeKey) -> u64 {
     let version = |node| {
         let scope = ConfigScope {

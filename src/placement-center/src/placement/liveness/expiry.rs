@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct Lapse {
     /// The broker.
     pub session: Session,
-    /// `fence_percent` keeps it from being fenced.
+    /// Whether `fence_percent` is holding back its fence.
     pub frozen: bool,
 }
 
@@ -31,7 +31,7 @@ impl Sessions {
         lapses.collect()
     }
 
-    /// A new process of this broker wants to register. The old one is fenced as soon as its lease ends.
+    /// Notes that a new process of this broker tried to register. The old one is fenced as soon as its lease expires.
     pub fn restarted(&mut self, key: NodeKey) {
         if let Some(broker) = self.brokers.get_mut(&key) {
             broker.restarted = true;

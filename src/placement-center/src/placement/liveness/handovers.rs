@@ -1,28 +1,29 @@
-//! Leaders that were relieved of a shard while their lease ran. Whoever comes next waits until they have heard of it.
+//! Tracks leaders that were deposed while they still held a lease. The new leader of a shard starts only after the old
+//! one has applied the change or lost its lease.
 
 use super::{Patience, Pulse, Sessions};
 use scheduler::Session;
 use scheduler::entity::{Liveness, NodeEpoch, NodeKey};
 use std::collections::BTreeMap;
 
-/// For so many leases a broker may go on without acting on what was taken from it. Then its own is not renewed, for
-/// nobody could lead those shards otherwise. That is time enough to give up a dead connection and to open another.
+/// Leases that a deposed leader gets to apply the change; enough to detect a dead connection and reconnect. After that
+/// its lease is no longer renewed, because the shards would otherwise stay leaderless.
 const LEASES_TO_HEAR: u64 = 2;
 
-/// What is waited for, by who was relieved.
+/// Pending handovers, by the session of the deposed leader.
 #[derive(Debug, Default)]
 pub(super) struct Handovers(BTreeMap<(NodeKey, NodeEpoch), Awaited>);
 
 #[derive(Clone, Copy, Debug)]
 struct Awaited {
-    /// The first revision that took something from it.
+    /// The first revision that took a shard from it.
     revision: u64,
-    /// When this member began to wait.
+    /// When this member started waiting.
     since: u64,
 }
 
 impl Handovers {
-    /// Takes note of what the model says.
+    /// Replaces the pending handovers with those of a snapshot, keeping the start time of unchanged ones.
     pub(super) fn learn(&mut self, relieved: Vec<(Session, u64)>, now: u64) {
         let old = std::mem::take(&mut self.0);
         let awaited = relieved
@@ -37,7 +38,7 @@ impl Handovers {
         self.0 = awaited.collect();
     }
 
-    /// Whether the lease of a broker that says this may be renewed.
+    /// Whether this heartbeat may renew the sender's lease.
     pub(super) fn allow(&self, pulse: &Pulse, now: u64, patience: &Patience) -> bool {
         self.awaited(pulse.session).is_none_or(|awaited| {
             let waited = now.saturating_sub(awaited.since);
@@ -52,13 +53,13 @@ impl Handovers {
 }
 
 impl Sessions {
-    /// Whether somebody waits for what this heartbeat says.
+    /// Whether this heartbeat completes a pending handover.
     pub fn is_awaited(&self, pulse: &Pulse) -> bool {
         let awaited = self.handovers.awaited(pulse.session);
         awaited.is_some_and(|awaited| pulse.applied_revision >= awaited.revision)
     }
 
-    /// Relieved leaders that have ceased to lead what was taken from them up to a revision.
+    /// Deposed leaders whose handovers can finish, each with the revision up to which it has stepped down.
     pub(super) fn ceased(&self, now: u64) -> Vec<(Session, u64)> {
         let awaited = self.handovers.0.iter();
         let ceased = awaited.filter_map(|((node, epoch), awaited)| {
@@ -81,7 +82,7 @@ impl Sessions {
             return once(now >= broker.earlier_until);
         }
         match broker.facts.liveness {
-            // Silence alone proves nothing: the next heartbeat may renew the lease.
+            // Missed heartbeats prove nothing until the fence: the next one may still renew the lease.
             Liveness::Serving => broker.pulse.map_or(0, |pulse| pulse.applied_revision),
             Liveness::Fenced => u64::MAX,
             Liveness::Registered | Liveness::Removed => once(now >= broker.leased_until),

@@ -1,4 +1,4 @@
-//! Time is a number here: each case says when what was heard, and who is given up on when.
+//! Failure detection on a simulated clock: each test sends heartbeats at given times and checks who is fenced when.
 
 use super::*;
 use scheduler::entity::{Caps, Labels, NodeId};
@@ -19,7 +19,7 @@ struct Rig {
 }
 
 impl Rig {
-    /// A cluster of brokers that serve, with a center that leads since 0.
+    /// A cluster of serving brokers; this member has been the leader since time 0.
     fn new(brokers: u32) -> Rig {
         let mut rig = Rig {
             state: State::default(),
@@ -74,7 +74,7 @@ impl Rig {
         self.sessions.hear(pulse, now)
     }
 
-    /// Two shards with one copy each.
+    /// Creates two shards with one replica each.
     fn shards(&mut self) {
         self.apply(Command::CreateGroup(scheduler::NewGroup {
             cluster: ClusterId(1),
@@ -89,7 +89,7 @@ impl Rig {
         }));
     }
 
-    /// Applies a command, and takes note of what it changed.
+    /// Applies a command and updates the sessions.
     fn learn(&mut self, command: Command, now: u64) {
         self.apply(command);
         self.sessions.learn(Census::take(&self.state), now);
@@ -99,7 +99,7 @@ impl Rig {
         self.sessions.judge(now)
     }
 
-    /// Who is given up on, by number.
+    /// Ids of the brokers reported for fencing.
     fn lapsed(&mut self, now: u64) -> Vec<u32> {
         let lapsed = self.judge(now).lapsed;
         lapsed.iter().map(|session| session.node.node.0).collect()
@@ -114,7 +114,7 @@ fn key(node: u32) -> NodeKey {
 }
 
 #[test]
-fn a_broker_is_given_up_on_when_its_lease_is_over_for_sure() {
+fn broker_is_fenced_after_lease_plus_drift() {
     let mut rig = Rig::new(3);
     for node in 1..=3 {
         assert_eq!(rig.hear(node, 9, 1_000).expect("known").lease_ms, 3_000);
@@ -126,11 +126,11 @@ fn a_broker_is_given_up_on_when_its_lease_is_over_for_sure() {
     rig.sessions.probed(suspect, false);
     assert_eq!(rig.lapsed(4_199), [0; 0]);
     assert_eq!(rig.lapsed(4_200), [1]);
-    assert_eq!(rig.lapsed(4_201), [1], "until the model says so");
+    assert_eq!(rig.lapsed(4_201), [1], "reported until it is fenced");
 }
 
 #[test]
-fn who_is_given_up_on_gets_no_lease_before_it_was_fenced_and_served_again() {
+fn expired_broker_gets_no_lease_until_fenced_and_serving_again() {
     let mut rig = Rig::new(3);
     rig.hear(2, 9, 3_000);
     rig.hear(3, 9, 3_000);
@@ -140,7 +140,7 @@ fn who_is_given_up_on_gets_no_lease_before_it_was_fenced_and_served_again() {
     assert_eq!(rig.lapsed(3_200), [1]);
     let late = rig.hear(1, 9, 3_201).expect("known");
     assert_eq!((late.lease_ms, late.state), (0, NodeState::Fenced));
-    assert_eq!(rig.lapsed(3_202), [1], "a late heartbeat saves nobody");
+    assert_eq!(rig.lapsed(3_202), [1], "a late heartbeat does not cancel the fence");
     rig.apply(Command::FenceNode(suspect));
     rig.sessions.learn(Census::take(&rig.state), 3_210);
     let verdict = rig.judge(3_210);
@@ -151,7 +151,7 @@ fn who_is_given_up_on_gets_no_lease_before_it_was_fenced_and_served_again() {
 }
 
 #[test]
-fn a_broker_that_accepts_connections_gets_more_time_once() {
+fn reachable_broker_gets_one_grace_period() {
     let mut rig = Rig::new(2);
     rig.hear(2, 9, 3_000);
     let suspects = rig.judge(1_500).suspects;
@@ -162,19 +162,19 @@ fn a_broker_that_accepts_connections_gets_more_time_once() {
 }
 
 #[test]
-fn a_new_leader_of_the_center_gives_everybody_a_full_session() {
+fn new_raft_leader_grants_every_broker_a_full_lease() {
     let mut rig = Rig::new(3);
     assert!(rig.judge(0).lapsed.is_empty());
     rig.sessions.demote();
     assert_eq!(rig.sessions.term(), None);
-    assert!(rig.hear(1, 9, 90_000).is_none(), "another member judges");
+    assert!(rig.hear(1, 9, 90_000).is_none(), "not the leader");
     rig.sessions.promote(7, &rig.state, 100_000, 1_100_000);
     assert!(rig.judge(103_199).lapsed.is_empty());
     assert_eq!(rig.sessions.contacts(ClusterId(1), 100_000), []);
 }
 
 #[test]
-fn no_more_than_a_share_of_a_cluster_is_fenced_in_a_window() {
+fn fence_percent_limits_fences_per_window() {
     let mut rig = Rig::new(6);
     let verdict = rig.judge(10_000);
     assert_eq!(verdict.lapsed.len(), 3, "40 % of 6, rounded up");
@@ -186,13 +186,13 @@ fn no_more_than_a_share_of_a_cluster_is_fenced_in_a_window() {
     let still = rig.judge(70_009);
     assert_eq!(still.lapsed, []);
     assert_eq!(still.frozen, [(ClusterId(1), 3)].into());
-    // The time in the log has not moved: it was ahead of the clock.
+    // Log time has not advanced, because it was ahead of the clock.
     let later = rig.judge(70_010);
     assert_eq!(later.lapsed.len(), 2, "40 % of the 3 that are left");
 }
 
 #[test]
-fn an_expired_lease_is_reported_and_a_restarted_broker_is_fenced_despite_the_freeze() {
+fn restarted_broker_is_fenced_despite_fence_limit() {
     let mut rig = Rig::new(5);
     assert_eq!(rig.sessions.lapses(ClusterId(1), 2_999), []);
     assert_eq!(rig.sessions.lapses(ClusterId(1), 3_000).len(), 5);
@@ -208,7 +208,7 @@ fn an_expired_lease_is_reported_and_a_restarted_broker_is_fenced_despite_the_fre
 }
 
 #[test]
-fn who_was_fenced_long_before_this_member_led_counts_no_more() {
+fn fences_outside_the_window_do_not_count_after_leader_change() {
     let mut rig = Rig::new(6);
     for session in rig.judge(10_000).lapsed {
         rig.apply(Command::FenceNode(session));
@@ -217,7 +217,7 @@ fn who_was_fenced_long_before_this_member_led_counts_no_more() {
     let away = rig.judge(1).away.into_values();
     assert_eq!(away.collect::<Vec<_>>(), [60_001; 3]);
     assert_eq!(rig.lapsed(10_000).len(), 2, "40 % of the 3 that are left");
-    // The clock of this member is behind the log: that may have been a moment ago.
+    // This member's clock is behind log time, so the fences may have been recent.
     rig.sessions.promote(8, &rig.state, 0, 900_000);
     assert_eq!(rig.lapsed(10_000), [0; 0]);
 }
@@ -229,7 +229,7 @@ fn a_single_broker_can_always_be_fenced() {
 }
 
 #[test]
-fn a_broker_serves_once_it_knows_of_its_own_registration() {
+fn broker_serves_after_applying_its_registration() {
     let mut rig = Rig::new(1);
     rig.register(2);
     assert!(rig.hear(2, 0, 10).is_none(), "not known here yet");
@@ -243,7 +243,7 @@ fn a_broker_serves_once_it_knows_of_its_own_registration() {
 }
 
 #[test]
-fn who_follows_a_broker_removed_by_force_waits_until_its_lease_is_over() {
+fn handover_from_force_removed_broker_waits_for_lease_expiry() {
     let mut rig = Rig::new(2);
     rig.hear(1, 9, 5_000);
     rig.shards();
@@ -251,14 +251,14 @@ fn who_follows_a_broker_removed_by_force_waits_until_its_lease_is_over() {
     rig.learn(Command::Unregister { node, force }, 5_010);
     rig.learn(Command::ElectBatch { node, after: None }, 5_020);
     assert_eq!(rig.judge(8_199).ceased, []);
-    assert!(rig.hear(1, 9, 8_199).is_none(), "it has to end");
+    assert!(rig.hear(1, 9, 8_199).is_none(), "a removed broker gets no lease");
     assert_eq!(rig.judge(8_200).ceased, [(session, u64::MAX)]);
     rig.sessions.promote(7, &rig.state, 9_000, 1_009_000);
-    assert_eq!(rig.judge(9_000).ceased, [], "nobody knows");
+    assert_eq!(rig.judge(9_000).ceased, [], "a new leader assumes a full lease");
 }
 
 #[test]
-fn another_run_of_a_broker_removed_by_force_does_not_end_its_lease() {
+fn reregistration_does_not_end_lease_of_force_removed_broker() {
     let mut rig = Rig::new(2);
     rig.hear(1, 9, 5_000);
     rig.shards();
@@ -270,8 +270,8 @@ fn another_run_of_a_broker_removed_by_force_does_not_end_its_lease() {
     assert_eq!(rig.judge(8_200).ceased, [(session, u64::MAX)]);
 }
 
-/// A broker that leads is relieved; returns it, and the revision that says so.
-fn relieve(rig: &mut Rig, now: u64) -> (Session, u64) {
+/// Transfers a shard away from its live leader; returns the old leader and the revision of the transfer.
+fn depose(rig: &mut Rig, now: u64) -> (Session, u64) {
     rig.apply(Command::CreateGroup(scheduler::NewGroup {
         cluster: ClusterId(1),
         name: "orders".to_owned(),
@@ -298,10 +298,10 @@ fn relieve(rig: &mut Rig, now: u64) -> (Session, u64) {
 }
 
 #[test]
-fn a_live_leader_has_ceased_once_it_acted_on_what_was_taken_from_it() {
+fn live_leader_steps_down_by_applying_the_transfer() {
     let mut rig = Rig::new(2);
     rig.hear(1, 0, 900);
-    let (session, relieved) = relieve(&mut rig, 1_000);
+    let (session, relieved) = depose(&mut rig, 1_000);
     rig.hear(1, relieved - 1, 1_100);
     assert_eq!(rig.judge(1_200).ceased, []);
     let pulse = |applied_revision| Pulse {
@@ -318,14 +318,14 @@ fn a_live_leader_has_ceased_once_it_acted_on_what_was_taken_from_it() {
     assert_eq!(
         rig.judge(2_000).ceased,
         [],
-        "who leads now has not heard it"
+        "the new leader has no heartbeat yet"
     );
 }
 
 #[test]
-fn silence_of_a_relieved_leader_counts_only_once_it_was_fenced() {
+fn unresponsive_deposed_leader_steps_down_only_when_fenced() {
     let mut rig = Rig::new(2);
-    let (session, _) = relieve(&mut rig, 1_000);
+    let (session, _) = depose(&mut rig, 1_000);
     rig.hear(2, 9, 4_000);
     assert_eq!(
         rig.judge(5_000).ceased,
@@ -337,9 +337,9 @@ fn silence_of_a_relieved_leader_counts_only_once_it_was_fenced() {
 }
 
 #[test]
-fn a_broker_that_never_hears_of_its_loss_loses_its_lease() {
+fn deposed_leader_that_never_applies_transfer_loses_its_lease() {
     let mut rig = Rig::new(2);
-    let (session, relieved) = relieve(&mut rig, 1_000);
+    let (session, relieved) = depose(&mut rig, 1_000);
     for now in (1_000..7_000).step_by(1_000) {
         rig.hear(2, relieved, now);
         assert_eq!(rig.hear(1, 0, now).expect("known").lease_ms, 3_000);
@@ -347,19 +347,19 @@ fn a_broker_that_never_hears_of_its_loss_loses_its_lease() {
     assert_eq!(
         rig.hear(1, 0, 7_000).expect("known").lease_ms,
         2_000,
-        "what is left"
+        "the remaining lease"
     );
     assert_eq!(rig.hear(1, 0, 9_000).expect("known").lease_ms, 0);
     rig.hear(2, relieved, 9_000);
     rig.judge(9_000);
     assert_eq!(rig.judge(10_200).lapsed, [session]);
     let mut rig = Rig::new(2);
-    let (_, relieved) = relieve(&mut rig, 1_000);
+    let (_, relieved) = depose(&mut rig, 1_000);
     assert_eq!(rig.hear(1, relieved, 7_000).expect("known").lease_ms, 3_000);
 }
 
 #[test]
-fn a_fenced_broker_serves_again_once_it_knows_what_it_has_lost() {
+fn fenced_broker_serves_again_after_applying_its_failover() {
     let mut rig = Rig::new(2);
     rig.shards();
     let (node, session) = (key(1), rig.session(1));
@@ -368,28 +368,28 @@ fn a_fenced_broker_serves_again_once_it_knows_what_it_has_lost() {
     rig.learn(Command::ElectBatch { node, after: None }, 20);
     let relieved = rig.state.revision();
     rig.hear(1, fenced, 30);
-    assert_eq!(rig.judge(30).caught_up, [], "it believes to lead");
+    assert_eq!(rig.judge(30).caught_up, [], "it still thinks it leads");
     let (other, on) = (key(2), true);
     rig.learn(Command::Cordon { node: other, on }, 40);
     rig.hear(1, relieved, 50);
     assert_eq!(
         rig.judge(50).caught_up,
         [session],
-        "the rest is not its own"
+        "later changes do not affect it"
     );
     rig.sessions.promote(7, &rig.state, 100, 1_000_100);
     rig.hear(1, relieved, 110);
     assert_eq!(
         rig.judge(110).caught_up,
         [],
-        "who leads now has seen no more"
+        "a new leader requires the current revision"
     );
     rig.hear(1, rig.state.revision(), 120);
     assert_eq!(rig.judge(120).caught_up, [session]);
 }
 
 #[test]
-fn an_earlier_run_of_a_broker_is_not_heard() {
+fn heartbeat_with_stale_epoch_is_ignored() {
     let mut rig = Rig::new(1);
     let pulse = Pulse {
         session: Session {
@@ -405,7 +405,7 @@ fn an_earlier_run_of_a_broker_is_not_heard() {
 }
 
 #[test]
-fn time_in_which_this_member_was_stopped_is_silence_of_nobody() {
+fn stall_of_this_member_does_not_count_against_brokers() {
     let mut rig = Rig::new(3);
     for now in (0..=2_000).step_by(100) {
         rig.sessions.listens(now);
@@ -413,12 +413,12 @@ fn time_in_which_this_member_was_stopped_is_silence_of_nobody() {
             rig.hear(node, 0, now);
         }
     }
-    // Stopped for ten seconds, and judging before anything that came meanwhile was heard.
+    // Paused for ten seconds; the check runs before any queued heartbeat is handled.
     assert_eq!(rig.lapsed(12_000), [0; 0]);
     rig.sessions.listens(12_010);
     assert_eq!(rig.lapsed(12_010), [0; 0]);
-    // Two go on, one does not: it is given up on when it was silent long enough with somebody listening. Whether it
-    // accepts connections nobody says.
+    // Two brokers resume their heartbeats. The third is fenced after a full timeout, not counting the stall. Its probe
+    // never completes.
     let mut lapsed = Vec::new();
     for now in (12_050..=16_250).step_by(50) {
         rig.sessions.listens(now);
@@ -432,25 +432,25 @@ fn time_in_which_this_member_was_stopped_is_silence_of_nobody() {
 }
 
 #[test]
-fn a_newcomer_is_heard_without_a_census_and_known_to_the_next() {
+fn new_broker_is_tracked_without_a_full_snapshot() {
     let mut rig = Rig::new(3);
     rig.register(4);
     rig.register(5);
     assert_eq!(rig.hear(4, 99, 10), None);
     rig.sessions.meet(&rig.state, key(4), 10);
-    assert_eq!(rig.hear(4, 99, 10).expect("met").lease_ms, 0);
+    assert_eq!(rig.hear(4, 99, 10).expect("tracked").lease_ms, 0);
     assert!(
         !rig.sessions.is_current(&rig.state),
-        "5 is still to be learned"
+        "broker 5 is not tracked yet"
     );
     rig.sessions.learn(Census::take(&rig.state), 20);
     assert_eq!(rig.judge(20).caught_up, [rig.session(4)]);
 }
 
 #[test]
-fn meeting_a_known_broker_does_not_count_as_hearing_it() {
+fn tracking_a_known_broker_does_not_renew_its_lease() {
     let mut rig = Rig::new(1);
-    // As for a heartbeat of an earlier run.
+    // This happens when a heartbeat has a stale epoch.
     rig.sessions.meet(&rig.state, key(1), 4_000);
     assert_eq!(rig.lapsed(4_200), [1]);
 }

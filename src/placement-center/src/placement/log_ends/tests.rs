@@ -1,4 +1,4 @@
-//! A shard whose complete copies are gone, and what its brokers say of the others.
+//! Unclean election from reported log ends, after all in-sync replicas of a shard are lost.
 
 use super::*;
 use scheduler::entity::{Caps, ClusterId, GroupId, Labels, NodeId, NodeKey, Policy, Unclean};
@@ -25,7 +25,7 @@ fn session(state: &State, node: u32) -> Session {
     Session { node, epoch }
 }
 
-/// Starts a run of a broker that may have lost something; `run` tells it from others.
+/// Starts a broker after an unclean shutdown; `run` is its incarnation.
 fn start(state: &mut State, node: u32, run: u128) {
     let registration = Registration {
         node: NodeKey {
@@ -47,7 +47,7 @@ fn start(state: &mut State, node: u32, run: u128) {
     done(state, Command::ServeNode(session));
 }
 
-/// Has done what is due until nothing changes any more.
+/// Applies the checkers' commands until the state stops changing.
 fn settle(state: &mut State) {
     let mut last = 0;
     while last < state.revision() {
@@ -69,7 +69,7 @@ fn create(state: &mut State, policy: Policy, copies: Vec<Vec<NodeId>>) {
     done(state, Command::CreateGroup(group));
 }
 
-/// Fences brokers, and has their shards led by others if there are any.
+/// Fences brokers and runs the resulting elections.
 fn fence(state: &mut State, nodes: &[u32]) {
     for node in nodes {
         let fenced = session(state, *node);
@@ -86,7 +86,7 @@ fn brokers(count: u32) -> State {
     state
 }
 
-/// All three brokers of some shards were killed, and two of them are back.
+/// Shards whose three brokers all crashed; two of them have restarted.
 fn lost(unclean: Unclean, shards: usize) -> State {
     let mut state = brokers(3);
     let policy = Policy {
@@ -119,7 +119,7 @@ fn ends(heard: &LogEnds, state: &State) -> Vec<(u32, u64)> {
 }
 
 #[test]
-fn the_copy_that_goes_furthest_leads_when_the_others_had_their_time() {
+fn longest_log_leads_after_the_wait() {
     let mut state = lost(Unclean::Allow, 1);
     let mut heard = LogEnds::default();
     heard.hear(&state, session(&state, 1), &[log(&state, 7)], 1_000);
@@ -128,7 +128,7 @@ fn the_copy_that_goes_furthest_leads_when_the_others_had_their_time() {
     assert_eq!(
         heard.decide(&state, 31_200, WAIT),
         [],
-        "looked a moment ago"
+        "within the scan interval"
     );
     let due = heard
         .decide(&state, 32_000, WAIT)
@@ -142,7 +142,7 @@ fn the_copy_that_goes_furthest_leads_when_the_others_had_their_time() {
 }
 
 #[test]
-fn an_empty_log_does_not_lead_because_it_is_the_first_to_speak() {
+fn empty_log_does_not_lead_by_reporting_first() {
     let mut state = brokers(2);
     let policy = Policy {
         replicas: 2,
@@ -151,7 +151,7 @@ fn an_empty_log_does_not_lead_because_it_is_the_first_to_speak() {
         ..Policy::default()
     };
     create(&mut state, policy, vec![vec![NodeId(1), NodeId(2)]]);
-    // Broker 2 falls behind; then broker 1, which alone has everything, loses its disk.
+    // Broker 2 falls behind; then broker 1, the only in-sync replica, loses its disk.
     for node in [2, 1] {
         fence(&mut state, &[node]);
         start(&mut state, node, 2);
@@ -169,7 +169,7 @@ fn an_empty_log_does_not_lead_because_it_is_the_first_to_speak() {
 }
 
 #[test]
-fn very_many_shards_do_not_wait_for_one_another() {
+fn full_batch_of_recoveries_skips_the_scan_interval() {
     let shards = DECISIONS_MAX + 44;
     let mut state = lost(Unclean::Allow, shards);
     let mut heard = LogEnds::default();
@@ -191,7 +191,7 @@ fn very_many_shards_do_not_wait_for_one_another() {
 }
 
 #[test]
-fn nobody_waits_when_all_have_answered() {
+fn recovery_starts_once_all_replicas_have_reported() {
     let mut state = lost(Unclean::Allow, 1);
     start(&mut state, 3, 2);
     let mut heard = LogEnds::default();
@@ -204,7 +204,7 @@ fn nobody_waits_when_all_have_answered() {
 }
 
 #[test]
-fn where_an_administrator_decides_the_copies_are_told_of() {
+fn ask_policy_collects_reports_without_electing() {
     let state = lost(Unclean::Ask, 1);
     let mut heard = LogEnds::default();
     heard.hear(&state, session(&state, 1), &[log(&state, 7)], 0);
@@ -214,7 +214,7 @@ fn where_an_administrator_decides_the_copies_are_told_of() {
 }
 
 #[test]
-fn what_is_not_true_of_the_shard_is_left_out() {
+fn stale_and_unknown_reports_are_ignored() {
     let state = lost(Unclean::Allow, 1);
     let mut heard = LogEnds::default();
     let honest = log(&state, 7);
@@ -233,7 +233,7 @@ fn what_is_not_true_of_the_shard_is_left_out() {
     heard.hear(&state, session(&state, 1), &[earlier, unknown], 0);
     heard.hear(&state, old_run, &[honest], 0);
     assert!(heard.shards.is_empty());
-    // Node 3 has a copy and is away: what it said before is of no use.
+    // Broker 3 has a replica but is fenced, so its report does not count.
     heard.hear(&state, session(&state, 3), &[honest], 0);
     assert_eq!(ends(&heard, &state), []);
     assert_eq!(heard.decide(&state, 100_000, WAIT), []);

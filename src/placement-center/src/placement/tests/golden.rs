@@ -1,5 +1,5 @@
-//! The bytes of every command and every record as they stand in logs and states of this version. If a line here has
-//! to change, a node would misread what it wrote before: add variants and fields at the end, or raise the version.
+//! Golden bytes of every command and record. If a line here has to change, a member would misread its own log or state:
+//! append variants and fields at the end, or raise the version.
 
 use super::super::codec::{decode_command, decode_record, encode_command, encode_record};
 use super::{group, node_key, registration};
@@ -81,8 +81,8 @@ fn commands() -> Vec<(Command, &'static str)> {
     ]
 }
 
-/// Place of a command in the list. Without a wildcard, so that the compiler asks for the bytes of new ones.
-fn place(command: &Command) -> usize {
+/// Index of a command in the list. Has no wildcard arm, so a new command does not compile without golden bytes.
+fn variant_index(command: &Command) -> usize {
     match command {
         Command::CreateCluster { .. } => 0,
         Command::SetLimits { .. } => 1,
@@ -131,11 +131,11 @@ fn place(command: &Command) -> usize {
 }
 
 #[test]
-fn the_bytes_of_commands_keep_their_meaning() {
+fn command_encoding_is_stable() {
     let (mut wrong, mut count) = (Vec::new(), 0);
     for (at, (command, golden)) in commands().into_iter().enumerate() {
         assert_eq!(
-            place(&command),
+            variant_index(&command),
             at,
             "one line for each command, in their order"
         );
@@ -150,7 +150,7 @@ fn the_bytes_of_commands_keep_their_meaning() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// One record of each kind, as they are after a few commands.
+/// One record of each kind, produced by a few commands.
 fn records() -> Vec<Record> {
     let mut state = State::default();
     let mut index = 0;
@@ -236,7 +236,7 @@ const RECORDS: [&str; 10] = [
 ];
 
 #[test]
-fn labels_that_were_changed_stand_behind_all_else_of_a_node() {
+fn overridden_labels_are_encoded_last_in_a_node() {
     let mut state = State::default();
     let labels = Labels {
         rack: "r".to_owned(),
@@ -267,7 +267,7 @@ fn labels_that_were_changed_stand_behind_all_else_of_a_node() {
 }
 
 #[test]
-fn the_bytes_of_records_keep_their_meaning() {
+fn record_encoding_is_stable() {
     let records = records();
     let bytes: Vec<String> = records
         .iter()
@@ -282,7 +282,7 @@ fn the_bytes_of_records_keep_their_meaning() {
 }
 
 #[test]
-fn the_bytes_of_identity_records_keep_their_meaning() {
+fn identity_record_encoding_is_stable() {
     let cluster = ClusterIdentity {
         uuid: "u".to_owned(),
         restored_at: 7,

@@ -1,4 +1,4 @@
-//! Shards that are stored alone, in pages, or both.
+//! Shards stored in single rows, in pages, or both.
 
 use super::super::codec::{decode_row, encode_page, encode_record};
 use super::*;
@@ -12,7 +12,7 @@ fn shard(number: u32) -> ShardId {
 }
 
 impl Rig {
-    /// With a second group, of three pages and two shards.
+    /// Adds a second group that fills three pages plus two shards.
     fn paged() -> Rig {
         let mut rig = Rig::populated();
         rig.change(&Command::CreateGroup(group("payments", 98)));
@@ -26,7 +26,7 @@ impl Rig {
         assert_eq!(self.stored(), self.state(), "{command:?}");
     }
 
-    /// Changes shards at the edges of pages, one by one. Each then waits for a handover.
+    /// Changes shards at page boundaries one at a time, leaving each with a pending handover.
     fn change_some(&mut self) {
         for id in [0, 1, 31, 32, 97].map(shard) {
             let old = self.state().shard(id).expect("it was made").clone();
@@ -65,7 +65,7 @@ impl Rig {
 }
 
 #[test]
-fn the_newer_version_of_a_shard_counts_wherever_it_is_stored() {
+fn newer_shard_version_wins_in_row_or_page() {
     let mut rig = Rig::paged();
     rig.change_some();
     rig.change_all(Some(130));
@@ -73,7 +73,7 @@ fn the_newer_version_of_a_shard_counts_wherever_it_is_stored() {
 }
 
 #[test]
-fn a_group_takes_few_rows_and_leaves_none() {
+fn group_is_stored_in_pages_and_fully_deleted() {
     let (without, mut rig) = (Rig::populated().rows(), Rig::paged());
     assert_eq!(rig.rows(), without + 1 + 3 + 2);
     rig.change_some();
@@ -82,7 +82,7 @@ fn a_group_takes_few_rows_and_leaves_none() {
 }
 
 #[test]
-fn raising_the_epochs_brings_no_older_version_back() {
+fn raising_epochs_does_not_revive_older_versions() {
     let mut rig = Rig::paged();
     rig.change_some();
     let node = node_key(1);
@@ -102,15 +102,15 @@ fn raising_the_epochs_brings_no_older_version_back() {
 }
 
 #[test]
-fn the_bytes_of_a_page_keep_their_meaning_and_damaged_ones_are_refused() {
+fn page_encoding_is_stable_and_corrupt_pages_are_rejected() {
     let state = Rig::paged().state();
     let shards = &state.shards(GROUP)[32..34];
-    // Behind version, kind, group and number, a record holds the shard; `golden` has its bytes.
+    // A record holds the shard after its version, kind, group and number; `golden` pins those bytes.
     let alone = encode_record(&Record::Shard(shard(32), shards[0].clone()));
     let head = [2, 0, 0, 0, 2, 0, 0, 0, 32, alone.len() as u8 - 3, 1];
     let page = encode_page(shard(32), &shards[..1]);
     assert_eq!(page, [&head, &alone[4..]].concat());
-    assert!(decode_record(&page).is_err(), "an older program refuses it");
+    assert!(decode_record(&page).is_err(), "an older binary rejects it");
     for length in 0..page.len() {
         assert!(decode_row(&page[..length]).is_err(), "{length} bytes");
     }

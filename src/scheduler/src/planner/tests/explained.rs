@@ -1,10 +1,10 @@
-//! What a plan says about itself, taking it back, and questions that begin with "what if".
+//! Explanations, reverts and forecasts of plans.
 
 use super::fixture::*;
 use crate::planner::*;
 
 #[test]
-fn every_node_that_was_not_chosen_has_its_reason() {
+fn explain_gives_a_reason_for_every_other_node() {
     let mut problem = cluster(3, 3, 90, 3);
     problem.nodes[0].leaves = true;
     problem.nodes[3].accepts = false;
@@ -36,7 +36,7 @@ fn every_node_that_was_not_chosen_has_its_reason() {
 }
 
 #[test]
-fn a_plan_can_be_taken_back() {
+fn revert_restores_the_problem() {
     let mut problem = cluster(3, 3, 90, 3);
     problem.nodes.push(Node::new(1, 0));
     let (plan, after) = settled(&problem);
@@ -49,7 +49,7 @@ fn a_plan_can_be_taken_back() {
 }
 
 #[test]
-fn a_forecast_says_what_moves_and_who_suffers() {
+fn forecast_predicts_moves_and_loads() {
     let problem = cluster(3, 4, 1200, 3);
     let lost = forecast(&problem, &[Event::LoseNode(5)]).unwrap();
     assert_eq!(lost.plan.copies(), 300);
@@ -58,7 +58,7 @@ fn a_forecast_says_what_moves_and_who_suffers() {
     assert!(lost.strain.thousandths < 1200, "{:?}", lost.strain);
     let rack = forecast(&problem, &[Event::LoseRack(1)]).unwrap();
     assert_eq!(rack.plan.after.crowded, 0);
-    // The last copy may find its place only once another has made room.
+    // The last replica may need another to make room first.
     assert!((1200..=1201).contains(&rack.plan.copies()));
     let grown = forecast(&problem, &[Event::AddNode(Node::new(1, 0))]).unwrap();
     assert_eq!(grown.loads[12].replicas, 240);
@@ -68,7 +68,7 @@ fn a_forecast_says_what_moves_and_who_suffers() {
 }
 
 #[test]
-fn small_differences_are_left_alone() {
+fn imbalance_within_tolerance_is_ignored() {
     let mut problem = cluster(3, 1, 1000, 3);
     problem.nodes.push(Node::new(1, 0));
     let (_, mut even) = settled(&problem);
@@ -83,7 +83,7 @@ fn small_differences_are_left_alone() {
 }
 
 #[test]
-fn a_shard_that_was_just_moved_rests_and_one_being_changed_is_left_alone() {
+fn cooling_shard_is_only_repaired_and_busy_shard_is_untouched() {
     for (hold, drained) in [(Hold::Cooling, true), (Hold::Busy, false)] {
         let mut problem = cluster(3, 2, 30, 3);
         let mut shards = Shards::default();

@@ -50,7 +50,7 @@ pub fn push(problem: &mut Problem, nodes: &[u32], leader: Option<u32>) {
     });
 }
 
-/// The plan, which has to be the last one: after it there is nothing to do.
+/// Plans, applies the plan, and asserts that a second plan is empty.
 pub fn settled(problem: &Problem) -> (Plan, Problem) {
     let plan = plan(problem).unwrap();
     let after = plan.apply(problem).unwrap();

@@ -1,4 +1,4 @@
-//! Tests of whole plans: on random clusters, with nonsense for input, and what a plan says about itself.
+//! Tests of whole plans: random clusters, invalid input, new groups and explanations.
 
 mod explained;
 mod fixture;

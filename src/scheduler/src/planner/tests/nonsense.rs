@@ -1,10 +1,10 @@
-//! Wrong, empty and impossible input: a clear answer, and never a panic.
+//! Invalid, empty and unsatisfiable input gives a clear result and never panics.
 
 use super::fixture::*;
 use crate::planner::*;
 
 #[test]
-fn what_makes_no_sense_is_refused() {
+fn invalid_problems_are_rejected() {
     let good = || cluster(3, 1, 2, 3);
     let refused = |change: fn(&mut Problem)| {
         let mut problem = good();
@@ -56,7 +56,7 @@ fn what_makes_no_sense_is_refused() {
 }
 
 #[test]
-fn nothing_needs_nothing() {
+fn empty_problem_gives_empty_plan() {
     assert_eq!(plan(&Problem::default()), Ok(Plan::default()));
     let idle = Problem {
         nodes: vec![Node::new(1, 0)],
@@ -67,7 +67,7 @@ fn nothing_needs_nothing() {
 }
 
 #[test]
-fn more_replicas_than_nodes_are_named_as_the_reason() {
+fn too_few_nodes_are_reported_as_blocked() {
     let mut problem = cluster(3, 1, 4, 3);
     problem.groups[0].replicas = 5;
     let (plan, after) = settled(&problem);
@@ -89,7 +89,7 @@ fn more_replicas_than_nodes_are_named_as_the_reason() {
 }
 
 #[test]
-fn limits_that_cannot_hold_all_are_named_as_the_reason() {
+fn exhausted_caps_are_reported_as_blocked() {
     let mut problem = cluster(3, 2, 10, 3);
     problem.nodes[0].live = false;
     problem.nodes[0].leaves = true;
@@ -103,7 +103,7 @@ fn limits_that_cannot_hold_all_are_named_as_the_reason() {
 }
 
 #[test]
-fn the_only_copies_are_never_given_up() {
+fn only_replica_on_a_lost_node_is_kept() {
     let mut problem = cluster(3, 2, 10, 1);
     problem.nodes[0].live = false;
     problem.nodes[0].leaves = true;
@@ -124,7 +124,7 @@ fn a_plan_for_another_state_does_not_apply() {
 }
 
 #[test]
-fn events_at_nothing_are_refused() {
+fn invalid_events_are_rejected() {
     let problem = cluster(3, 1, 1, 3);
     let refused = |event| forecast(&problem, &[event]).unwrap_err();
     assert_eq!(refused(Event::LoseNode(7)), Invalid::NoNode { node: 7 });

@@ -44,7 +44,7 @@ fn weights_are_respected() {
 }
 
 #[test]
-fn many_take_over_from_a_node_that_fails() {
+fn failed_node_shares_shards_with_many_others() {
     let nodes: Vec<Node> = (0..30).map(|it| Node::new(1, it % 10)).collect();
     let group = NewGroup {
         shards: 3000,
@@ -56,7 +56,7 @@ fn many_take_over_from_a_node_that_fails() {
     for node in with_first.flatten() {
         shared[*node as usize] += 1;
     }
-    // 600 other copies on the 27 nodes in other racks.
+    // 600 other replicas on the 27 nodes in other racks.
     for (node, shards) in shared.into_iter().enumerate() {
         let expected = if node % 10 == 0 { 0..301 } else { 5..50 };
         assert!(expected.contains(&shards), "{shards} with node {node}");
@@ -85,7 +85,7 @@ fn a_single_shard_goes_to_the_emptiest_nodes() {
 }
 
 #[test]
-fn what_has_no_place_is_refused_with_the_reason() {
+fn unplaceable_group_is_rejected_with_the_reason() {
     let mut nodes: Vec<Node> = (0..4).map(|node| Node::new(1, node % 2)).collect();
     let refused = |nodes: &[Node], group| place(&seats(nodes, 0), group).unwrap_err();
     let too_many = NewGroup {
@@ -150,7 +150,7 @@ fn what_has_no_place_is_refused_with_the_reason() {
 }
 
 #[test]
-fn everybody_leads_as_many_shards_of_a_new_group_as_is_fair() {
+fn leaders_of_a_new_group_are_balanced() {
     for (nodes, shards, seed) in (0..400).map(|case| (4 + case % 9, 1 + case % 40, u64::from(case)))
     {
         let nodes: Vec<Node> = (0..nodes).map(|node| Node::new(1, node % 3)).collect();

@@ -1,4 +1,4 @@
-//! Random clusters in random states, and what has to hold for each of them.
+//! Property tests on random clusters in random states.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -26,7 +26,7 @@ fn nodes() -> impl Strategy<Value = Vec<Node>> {
     })
 }
 
-/// Any cluster, with replicas anywhere.
+/// An arbitrary cluster with arbitrary replica placement.
 fn problem() -> impl Strategy<Value = Problem> {
     let group = (1_u32..5, any::<bool>()).prop_map(|(replicas, strict)| Group {
         replicas,
@@ -83,7 +83,7 @@ fn repairs(score: &Score) -> [u64; 4] {
     ]
 }
 
-/// What falls with each move, the weightier first.
+/// A potential function that every move decreases, most significant component first.
 fn potential(problem: &Problem) -> [u64; 5] {
     let mut run = Run::new(problem);
     run.aim(false);
@@ -106,7 +106,7 @@ fn one(problem: &Problem, step: Move) -> Problem {
     plan.apply(problem).unwrap()
 }
 
-/// A hard rule is never broken by a move.
+/// Asserts that a move violates no hard constraint.
 fn check_allowed(problem: &Problem, step: &Move) {
     let Change::Replica {
         from, to: Some(to), ..
@@ -125,7 +125,7 @@ fn check_allowed(problem: &Problem, step: &Move) {
     assert_eq!(board.obstacle(seeker(any_rack), to), None, "{step:?}");
 }
 
-/// What is left undone cannot be done by any one move.
+/// Asserts that no single move could repair what the plan left.
 fn check_unavoidable(problem: &Problem) {
     let board = Board::new(problem);
     for shard in 0..board.shards() {
@@ -150,12 +150,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1000, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_plan_is_allowed_useful_and_complete(problem in problem()) {
+    fn plan_is_valid_monotonic_and_complete(problem in problem()) {
         let (plan, after) = settled(&problem);
         check_unavoidable(&after);
         let found = crate::planner::plan(&after).unwrap().before;
         prop_assert_eq!(repairs(&found), repairs(&plan.after));
-        // The share of a cordoned node is what it has, so there the shares themselves change on the way.
+        // A cordoned node's share is its current load, so the shares themselves change during the plan.
         let cordoned = problem.nodes.iter().any(|node| !node.accepts);
         let mut state = problem;
         let mut best = potential(&state);
@@ -164,7 +164,7 @@ proptest! {
             state = one(&state, *step);
             let now = potential(&state);
             let counts = match step.reason {
-                // Pays off with the next move.
+                // The improvement comes with the next move.
                 Reason::Room => continue,
                 Reason::Replicas(_) => !cordoned,
                 Reason::Lost | Reason::Missing | Reason::Drain | Reason::Crowded { .. } => true,
@@ -177,7 +177,7 @@ proptest! {
     }
 
     #[test]
-    fn a_new_group_keeps_to_all_limits(
+    fn new_group_respects_all_limits(
         nodes in nodes(),
         loads in vec(0_u32..20, 14),
         (shards, replicas, strict, seed) in (0_u32..40, 1_u32..6, any::<bool>(), any::<u64>())
@@ -212,7 +212,7 @@ proptest! {
     }
 
     #[test]
-    fn growing_costs_no_more_than_it_must(
+    fn adding_nodes_needs_minimal_copies(
         (racks, per_rack, shards, added) in (3_u32..6, 1_u32..5, 1_u32..200, 1_u32..4)
     ) {
         let mut problem = super::fixture::cluster(racks, per_rack, shards, 3);

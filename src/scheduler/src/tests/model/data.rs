@@ -1,34 +1,34 @@
-//! What brokers do with records: lead, append, copy, acknowledge, and forget what was not yet on disk.
+//! A model of broker replication: append, fetch and acknowledge.
 
 use crate::entity::*;
 use crate::mutation::planted;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A record: the leader epoch it was written in, and what tells it from all others.
+/// A record: its leader epoch and a unique id.
 pub type Entry = (u64, u64);
 
-/// The copies of one shard.
+/// The replicas' logs of one shard.
 #[derive(Default)]
 pub struct Data {
     pub logs: BTreeMap<NodeId, Vec<Entry>>,
-    /// What producers were told is committed. Grows, but for elections of incomplete copies.
+    /// The records acknowledged to producers. Only an unclean election shortens it.
     pub acknowledged: Vec<Entry>,
-    /// Leader epoch of the last such election. Leaders before it acknowledge nothing any more: their leases
-    /// ended before anybody gave up on what they had.
+    /// Leader epoch of the last unclean election. Earlier leaders acknowledge nothing more, because their leases
+    /// expired before it.
     pub given_up: u64,
 }
 
-/// What a broker knows of a shard: the newest state it was told, and, if it leads, how far the others are.
+/// A broker's view of a shard: the newest state it received and, if it leads, its followers' progress.
 pub struct View {
     pub shard: Shard,
     pub min_isr: usize,
-    /// Everyone that the leader has proposed since that state: perhaps in sync already.
+    /// Replicas that the leader has proposed for the ISR since that state, which may already be in it.
     pub proposed: BTreeSet<NodeId>,
-    /// How far each follower is, and its registration.
+    /// Each follower's log end and broker epoch.
     pub ends: BTreeMap<NodeId, (usize, NodeEpoch)>,
-    /// Where this leader began to write.
+    /// The log end when this leader started.
     start: usize,
-    /// Committed records, as far as this leader knows.
+    /// The leader's high watermark.
     high: usize,
 }
 
@@ -45,7 +45,7 @@ impl View {
         }
     }
 
-    /// Learns a newer state; a new leader epoch begins from nothing.
+    /// Applies a newer state; a new leader epoch resets the view.
     pub fn learn(&mut self, shard: &Shard, min_isr: usize, end: usize) {
         if shard.leader_epoch > self.shard.leader_epoch {
             *self = View::new(shard.clone(), min_isr, end);
@@ -64,7 +64,7 @@ impl View {
             .is_some_and(|(end, _)| *end >= self.start.max(self.high))
     }
 
-    /// Commits what everyone has that is in sync or may be. Says how many records that are.
+    /// Advances the high watermark to what all current and proposed ISR members have, and returns it.
     fn commit(&mut self, leader: NodeId, length: usize) -> usize {
         if self.shard.isr().count() < self.min_isr {
             return self.high;
@@ -102,7 +102,7 @@ impl Data {
         self.acknowledge(leader, view);
     }
 
-    /// A follower asks for more: it drops what the leader does not have, says how far it is, gets records.
+    /// A follower truncates its log to match the leader's, reports its log end, and receives records.
     pub fn fetch(
         &mut self,
         leader: NodeId,

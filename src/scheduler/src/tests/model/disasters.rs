@@ -1,4 +1,4 @@
-//! Events that hit disks, or the whole fleet at once.
+//! Disk loss and cluster-wide power loss.
 
 use super::World;
 use super::world::NODES;

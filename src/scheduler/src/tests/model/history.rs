@@ -1,5 +1,4 @@
-//! Histories: lists of small operations that mean something in every world, so that a failing one can be
-//! made shorter.
+//! Histories: lists of small operations that are valid in any state, so that a failing history can be shrunk.
 
 use super::World;
 use super::world::{NODES, policy};
@@ -8,10 +7,10 @@ use crate::tests::fixture::{key, registration};
 use crate::*;
 use proptest::prelude::*;
 
-/// What happens, and two numbers that say to whom.
+/// An operation kind, and two numbers that select its targets.
 pub type Operation = (u8, u8, u8);
 
-/// Has a leader report that none of its followers has caught up.
+/// Makes a leader report an ISR without any follower.
 const ALONE: u8 = 0b1111;
 
 pub fn operations() -> impl Strategy<Value = Vec<Operation>> {
@@ -44,7 +43,7 @@ impl World {
             60..=67 => self.tick(a % 4 == 0),
             68..=73 => self.pump(a, b),
             74 | 75 => self.stop(node, b % 2 == 0, usize::from(b >> 5)),
-            // The power fails in half of the cluster.
+            // Half of the cluster loses power.
             76 => (0..3).for_each(|next| {
                 let node = NodeId((u32::from(a) + next) % NODES + 1);
                 self.stop(node, false, usize::from(b >> (2 * next) & 3));
@@ -64,11 +63,11 @@ impl World {
                 node: key(node.0),
                 epoch: self.epoch(node),
             }))),
-            100 => shard.into_iter().for_each(|id| self.overtake(id)),
+            100 => shard.into_iter().for_each(|id| self.partition_leader(id)),
             101 => shard.into_iter().for_each(|id| self.black_out(id, b)),
             102 | 103 => self.bounce(node, usize::from(b >> 5)),
             104 => self.even_out(),
-            105 => shard.into_iter().for_each(|id| self.ask_for_more(id)),
+            105 => shard.into_iter().for_each(|id| self.raise_min_isr(id)),
             106 | 107 => self.lose_disk(node, kind == 106),
             108 => self.power_loss(b),
             _ => self.administer(kind, node, shard, b),
@@ -79,7 +78,7 @@ impl World {
         self.state.node(key(node.0)).map_or(0, |node| node.epoch)
     }
 
-    /// Every broker that is down is started, and let in as far as it may be.
+    /// Restarts every stopped broker and puts it into service if possible.
     pub(super) fn come_back(&mut self) {
         for node in (1..=NODES).map(NodeId) {
             self.start(node);
@@ -90,8 +89,8 @@ impl World {
         self.tick(false);
     }
 
-    /// The leader of a shard is cut off and goes on writing; another is elected, and writes less.
-    fn overtake(&mut self, id: ShardId) {
+    /// Partitions a shard's leader, which keeps writing; a new leader is elected and writes less.
+    fn partition_leader(&mut self, id: ShardId) {
         let leader = |world: &World| world.state.shard(id)?.leader.map(|leader| leader.node);
         let Some(old) = leader(self) else {
             return;
@@ -106,9 +105,8 @@ impl World {
         }
     }
 
-    /// More copies are asked for a commit. The leader of a shard goes on without its followers before it hears of that,
-    /// and then it fails.
-    fn ask_for_more(&mut self, id: ShardId) {
+    /// Raises `min_isr`. The shard's leader drops its followers before it learns of the change, then fails.
+    fn raise_min_isr(&mut self, id: ShardId) {
         let Some(replicas) = self
             .state
             .group(id.group)
@@ -133,7 +131,7 @@ impl World {
         }
     }
 
-    /// The power fails wherever a shard has copies. It comes back, but what was in memory does not.
+    /// All replicas of a shard lose power and their unsynced records, then restart.
     fn black_out(&mut self, id: ShardId, lost: u8) {
         let nodes: Vec<NodeId> = self
             .state
@@ -150,7 +148,7 @@ impl World {
         self.recover(id, false);
     }
 
-    /// A broker crashes and is back before anybody has dealt with what it had.
+    /// A broker crashes and is back before its failover has run.
     fn bounce(&mut self, node: NodeId, lost: usize) {
         self.stop(node, false, lost);
         let epoch = self.epoch(node);
@@ -168,7 +166,7 @@ impl World {
         self.brokers.entry(node).or_default().reachable = reachable;
     }
 
-    /// What people ask for.
+    /// Administrative commands.
     fn administer(&mut self, kind: u8, node: NodeId, shard: Option<ShardId>, b: u8) {
         let at = key(node.0);
         let command = match (kind, b % 4, shard) {
@@ -198,7 +196,7 @@ impl World {
                 node: at,
                 force: b >= 128,
             },
-            // A second process of the same node.
+            // A second process of the same broker.
             (94, _, _) => {
                 Command::RegisterNode(registration(node.0, u128::MAX - u128::from(b), "a"))
             }
@@ -246,7 +244,7 @@ impl World {
             },
             _ => return,
         };
-        // Some arrive late.
+        // Some commands are delayed.
         if b.is_multiple_of(5) {
             self.wire.push(command)
         } else {
@@ -254,7 +252,7 @@ impl World {
         }
     }
 
-    /// Whoever believes to lead writes a record.
+    /// The broker appends records if it believes that it leads.
     fn produce(&mut self, id: ShardId, node: NodeId) {
         let (Some(broker), Some(data)) = (self.brokers.get_mut(&node), self.data.get_mut(&id))
         else {
@@ -272,7 +270,7 @@ impl World {
         }
     }
 
-    /// A follower copies from whom it believes to lead, if that one believes so too.
+    /// A follower fetches from the leader in its view, if that broker agrees that it leads.
     fn fetch(&mut self, id: ShardId, follower: NodeId, most: usize) {
         let broker = &self.brokers[&follower];
         let Some(view) = broker
@@ -306,7 +304,7 @@ impl World {
         }
     }
 
-    /// A leader reports who has caught up. `choice` leaves some out who are slow, and may delay the report.
+    /// A leader reports which followers have caught up. `choice` drops some as slow, and may delay the report.
     fn report(&mut self, id: ShardId, choice: u8) {
         let leads = |(node, broker): &(&NodeId, &mut super::world::Broker)| {
             let own = Leader {
@@ -386,7 +384,7 @@ impl World {
         }
     }
 
-    /// A leader hears that its proposal was accepted, and nothing else that may have changed.
+    /// A leader learns that its proposal was accepted, but no other change.
     fn accept(&mut self, id: ShardId, leader: NodeId) {
         let broker = self.brokers.get_mut(&leader);
         let view = broker.and_then(|broker| broker.views.get_mut(&id));
@@ -395,7 +393,7 @@ impl World {
         }
     }
 
-    /// Somebody gives up on complete copies.
+    /// An administrator approves an unclean election.
     fn recover(&mut self, id: ShardId, waited: bool) {
         let Some((shard, data)) = self.state.shard(id).zip(self.data.get(&id)) else {
             return;
@@ -437,12 +435,12 @@ impl World {
             let chosen = chosen.map(|report| (report.last_epoch, report.end));
             assert_eq!(
                 chosen, best,
-                "shard {id}: another copy has a later epoch, or more of the same"
+                "shard {id}: another replica has a later epoch or a longer log"
             );
         }
     }
 
-    /// Commands arrive: in any order, some twice, some never.
+    /// Delivers delayed commands in any order, duplicating some and dropping others.
     fn pump(&mut self, a: u8, b: u8) {
         for turn in 0..=usize::from(a % 4) {
             if self.wire.is_empty() {

@@ -1,5 +1,5 @@
-//! A small world around the model: brokers with logs that copy from each other, a network that loses,
-//! doubles and reorders commands, and a center whose leader crashes and whose clock jumps.
+//! A simulated environment for the scheduler: brokers that replicate logs, a network that drops, duplicates and
+//! reorders commands, and a center whose leader crashes and whose clock jumps.
 
 mod data;
 mod disasters;

@@ -1,4 +1,4 @@
-//! Brokers, network and center. Every command is followed by a look at all rules.
+//! The simulated brokers, network and center. All invariants are checked after every command.
 
 use super::data::{Data, View};
 use crate::entity::*;
@@ -9,22 +9,22 @@ use std::collections::BTreeMap;
 
 pub const NODES: u32 = 6;
 
-/// A broker process, or the disk that is left of it.
+/// A broker process and its disk.
 #[derive(Default)]
 pub struct Broker {
     pub up: bool,
     pub reachable: bool,
     pub incarnation: Incarnation,
     pub epoch: NodeEpoch,
-    /// Knows the state of the cluster up to its registration.
+    /// Whether it has received the cluster's state up to its registration.
     pub caught_up: bool,
-    /// Revision of the state that it was told last.
+    /// The last revision that it applied.
     pub acted_on: u64,
-    /// Revision of the state in which it changed last, or what it carries.
+    /// The last revision that changed its record or its load.
     pub changed: u64,
     pub clean_shutdown_of: Option<NodeEpoch>,
     pub views: BTreeMap<ShardId, View>,
-    /// Its identity file; none: it was built before there were any.
+    /// Its identity file; `None` for a broker version without one.
     pub claim: Option<IdentityClaim>,
 }
 
@@ -124,7 +124,7 @@ impl World {
             .collect()
     }
 
-    /// Applies a command, and looks at every rule.
+    /// Applies a command and checks every invariant.
     pub fn apply(&mut self, command: Command) -> Reply {
         self.index += 1;
         self.now += 1;
@@ -157,7 +157,7 @@ impl World {
         outcome.reply
     }
 
-    /// Whether a command names an epoch that has passed.
+    /// Whether a command carries a stale epoch.
     fn is_stale(&self, command: &Command) -> bool {
         let session = |session: &Session| {
             self.state
@@ -187,7 +187,7 @@ impl World {
         }
     }
 
-    /// What the change of a shard means for its records.
+    /// Checks and updates the log model for the changed shards.
     fn follow(&mut self, changes: &[Key]) {
         for change in changes {
             let Key::Shard(id) = change else {
@@ -207,7 +207,7 @@ impl World {
             };
             if shard.recovering && before.is_some_and(|old| !old.recovering || old.leader.is_none())
             {
-                // The only election that may give up records, and it says so.
+                // Only an unclean election may lose records, and it sets `recovering`.
                 let log = data.logs.get(&leader.node).cloned().unwrap_or_default();
                 let kept = log
                     .iter()
@@ -227,7 +227,7 @@ impl World {
         }
     }
 
-    /// Starts a new run of a broker.
+    /// Starts a new incarnation of a broker.
     pub fn start(&mut self, node: NodeId) {
         let incarnation = u128::from(self.index) + 1;
         let Some(broker) = self.brokers.get_mut(&node).filter(|broker| !broker.up) else {
@@ -241,7 +241,7 @@ impl World {
         self.register(node);
     }
 
-    /// A broker that does not know its epoch asks for it.
+    /// Registers a broker that has no epoch yet.
     pub fn register(&mut self, node: NodeId) {
         let broker = &self.brokers[&node];
         if !broker.up || !broker.reachable || broker.epoch > 0 {
@@ -266,7 +266,7 @@ impl World {
         }
     }
 
-    /// Stops a broker. If it had no time to write, its logs lose up to `lost` records each.
+    /// Stops a broker. After a crash, a non-durable broker loses up to `lost` records per log.
     pub fn stop(&mut self, node: NodeId, clean: bool, lost: usize) {
         let broker = self.brokers.entry(node).or_default();
         if !broker.up {
@@ -275,7 +275,7 @@ impl World {
         let wrote = broker.epoch > 0;
         broker.up = false;
         broker.clean_shutdown_of = Some(broker.epoch).filter(|epoch| clean && *epoch > 0).or(
-            // A run that never registered has written nothing.
+            // An incarnation that never registered has written nothing.
             broker.clean_shutdown_of.filter(|_| broker.epoch == 0),
         );
         if !clean && wrote && !broker.is_durable() {
@@ -287,7 +287,7 @@ impl World {
         }
     }
 
-    /// Tells a broker the state of the cluster.
+    /// Delivers the cluster's state to a broker.
     pub fn deliver(&mut self, node: NodeId) {
         let broker = self.brokers.entry(node).or_default();
         if !broker.up || !broker.reachable || broker.epoch == 0 {
@@ -323,11 +323,11 @@ impl World {
         broker.views.retain(|id, _| self.state.shard(*id).is_some());
         self.shard_ids()
             .into_iter()
-            .for_each(|id| self.check_beliefs(id));
+            .for_each(|id| self.check_single_leader(id));
     }
 
-    /// Two brokers with a lease never believe both to lead a shard.
-    fn check_beliefs(&self, id: ShardId) {
+    /// Asserts that at most one broker with a lease believes that it leads a shard.
+    fn check_single_leader(&self, id: ShardId) {
         let leads = |(node, broker): &(&NodeId, &Broker)| {
             let (node, epoch) = (**node, broker.epoch);
             let known = self
@@ -352,7 +352,7 @@ impl World {
         (1..=NODES).for_each(|node| self.deliver(NodeId(node)));
     }
 
-    /// What the leader of the center observes of the brokers.
+    /// The Raft leader's liveness observations.
     fn soft(&self) -> Soft {
         let mut soft = Soft::default();
         for (node, broker) in &self.brokers {
@@ -385,7 +385,7 @@ impl World {
         soft
     }
 
-    /// The leader of the center looks at everything, and asks for what is due; perhaps that takes time.
+    /// Runs the checkers and applies their commands, or queues them if `delayed`.
     pub fn tick(&mut self, delayed: bool) {
         let commands = checkers(&self.state, &self.soft(), self.now);
         if delayed {
@@ -397,7 +397,7 @@ impl World {
         }
     }
 
-    /// The leader of the center looks at everything, and what it asks for last arrives first.
+    /// Runs the checkers and applies their commands in reverse order.
     pub fn tick_backwards(&mut self) {
         for command in checkers(&self.state, &self.soft(), self.now)
             .into_iter()
@@ -407,7 +407,7 @@ impl World {
         }
     }
 
-    /// After a quiet time the leader of the center evens out the load.
+    /// Runs an automatic rebalance after a stable period.
     pub fn even_out(&mut self) {
         self.now += 60_000;
         if self.state.calm(CLUSTER, self.now).is_none() {
@@ -420,7 +420,7 @@ impl World {
         self.tick(false);
     }
 
-    /// With the network whole and the center awake, every shard that can has a live leader.
+    /// Lets the cluster converge, then asserts that every shard with a live candidate has a live leader.
     pub fn settle(&mut self) {
         self.wire.clear();
         for _ in 0..8 {
