@@ -2,7 +2,7 @@
 
 use crate::entity::*;
 use crate::state::State;
-use scheduler::entity::{is_unsaid, late};
+use scheduler::entity::{is_default, late};
 use serde::{Deserialize, Serialize};
 
 /// A requested change. A rejected command (see [`Refusal`](crate::Refusal)) changes nothing, nor does one whose effect
@@ -155,7 +155,7 @@ pub struct Registration {
     /// Barrier size: the number of instances at which the service counts as gathered; 0 sets no barrier.
     pub gather: u32,
     /// See [`Instance::incarnation`].
-    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_unsaid")]
+    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_default")]
     pub incarnation: Incarnation,
 }
 

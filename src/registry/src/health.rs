@@ -1,8 +1,8 @@
 //! Turns consecutive probe results into health changes. Does no I/O and reads no clock.
 
-use crate::apply::FALLS_MAX;
+use crate::apply::FLAPS_MAX;
 use crate::entity::{Check, Health, Instance};
-use crate::mutation::planted;
+use crate::mutation::mutant;
 
 /// Consecutive probes of one instance with the same result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -24,12 +24,12 @@ impl Streak {
                 failures: self.failures.saturating_add(1),
             },
         };
-        let is_well = self.successes >= successes_needed(check, instance);
-        let failures_needed = u32::from(check.unhealthy_after) - u32::from(planted!(FailureTooFew));
-        let is_ill = self.failures >= failures_needed;
+        let is_healthy = self.successes >= successes_needed(check, instance);
+        let failures_needed = u32::from(check.unhealthy_after) - u32::from(mutant!(FailureTooFew));
+        let is_unhealthy = self.failures >= failures_needed;
         match instance.health {
-            Health::Initial | Health::Unhealthy if is_well => Some(true),
-            Health::Initial | Health::Healthy if is_ill => Some(false),
+            Health::Initial | Health::Unhealthy if is_healthy => Some(true),
+            Health::Initial | Health::Healthy if is_unhealthy => Some(false),
             _ => None,
         }
     }
@@ -37,5 +37,5 @@ impl Streak {
 
 /// Consecutive successes that make an instance healthy; doubled for each recent flap.
 pub fn successes_needed(check: &Check, instance: &Instance) -> u32 {
-    u32::from(check.healthy_after) << instance.falls.min(FALLS_MAX)
+    u32::from(check.healthy_after) << instance.flaps.min(FLAPS_MAX)
 }

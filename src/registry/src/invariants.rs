@@ -42,9 +42,9 @@ pub struct Previous {
 
 /// Collects violations.
 #[derive(Default)]
-struct Broken(Vec<Violation>);
+struct Violations(Vec<Violation>);
 
-impl Broken {
+impl Violations {
     /// `how` is lazy because nearly all checks pass.
     fn require(&mut self, rule: Rule, holds: bool, how: impl FnOnce() -> String) {
         if !holds {
@@ -61,7 +61,7 @@ impl Previous {
         events: &[Event],
         lease_lives: impl Fn(i64) -> bool,
     ) -> Vec<Violation> {
-        let mut broken = Broken::default();
+        let mut violations = Violations::default();
         let lives = |cluster: ClusterId, owner: &Owner| match *owner {
             Owner::Lease(lease) => lease_lives(lease),
             Owner::Node(node, epoch) => {
@@ -74,32 +74,32 @@ impl Previous {
         for (place, entry) in state.entries() {
             let owners = entry.owners();
             let all_live = owners.iter().all(|owner| lives(place.cluster, owner));
-            broken.require(Rule::OwnersLive, all_live, || {
+            violations.require(Rule::OwnersLive, all_live, || {
                 format!("{place:?}: {entry:?}")
             });
         }
         for event in events {
-            self.tokens(event, &mut broken);
-            changes(event, &lives, &mut broken);
+            self.tokens(event, &mut violations);
+            changes(event, &lives, &mut violations);
         }
-        counted(state, &mut broken);
-        self.restarts(state, events, &mut broken);
+        counted(state, &mut violations);
+        self.restarts(state, events, &mut violations);
         let entries = state
             .entries()
             .map(|(place, entry)| (place.clone(), Arc::clone(entry)));
         let restored = State::restore_shared(state.counters(), entries);
-        broken.require(Rule::Restorable, restored.as_ref() == Ok(state), || {
+        violations.require(Rule::Restorable, restored.as_ref() == Ok(state), || {
             "another state".to_owned()
         });
         let is_complete = self.follow(state, events);
-        broken.require(Rule::EventsComplete, is_complete, || format!("{events:?}"));
+        violations.require(Rule::EventsComplete, is_complete, || format!("{events:?}"));
         if !is_complete {
             self.state = state.clone();
         }
-        broken.0
+        violations.0
     }
 
-    fn tokens(&mut self, event: &Event, broken: &mut Broken) {
+    fn tokens(&mut self, event: &Event, violations: &mut Violations) {
         let same_holder = match (event.before.as_deref(), event.after.as_deref()) {
             (Some(Entry::Claim(before)), Some(Entry::Claim(after))) => {
                 let (before, after) = (&before.holder, &after.holder);
@@ -115,13 +115,13 @@ impl Previous {
         let is_instance = matches!(event.before.as_deref(), Some(Entry::Instance(_)));
         let greatest = self.tokens.entry(event.place.clone()).or_default();
         let holds = token > *greatest || token == *greatest && (same_holder || is_instance);
-        broken.require(Rule::TokensRise, holds, || {
+        violations.require(Rule::TokensRise, holds, || {
             format!("{greatest}, then {event:?}")
         });
         *greatest = token.max(*greatest);
     }
 
-    fn restarts(&self, state: &State, events: &[Event], broken: &mut Broken) {
+    fn restarts(&self, state: &State, events: &[Event], violations: &mut Violations) {
         let fell = |event: &Event| match (event.before.as_deref(), event.after.as_deref()) {
             (Some(Entry::Presence(before)), after) => {
                 before.up && after != Some(&Entry::Presence(*before))
@@ -131,7 +131,7 @@ impl Previous {
         let mut running = BTreeMap::new();
         for (cluster, id, restart) in state.all_running() {
             let others = running.insert(cluster, id);
-            broken.require(Rule::OneByOne, others.is_none(), || {
+            violations.require(Rule::OneByOne, others.is_none(), || {
                 format!("{others:?} and {id} run")
             });
             let turn = restart.turn().map(|(node, _)| Key::Node(node));
@@ -140,7 +140,7 @@ impl Previous {
                 .filter(|event| event.place.cluster == cluster && fell(event));
             let was_running = self.state.running(cluster).is_some();
             let alone = dead.all(|event| Some(&event.place.key) == turn.as_ref());
-            broken.require(Rule::OneByOne, alone || !was_running, || {
+            violations.require(Rule::OneByOne, alone || !was_running, || {
                 format!("{restart:?} after {events:?}")
             });
             for node in &restart.done {
@@ -151,7 +151,7 @@ impl Previous {
                 let up = state
                     .presence(cluster, *node)
                     .is_some_and(|presence| presence.up);
-                broken.require(Rule::OneByOne, was_done || up, || {
+                violations.require(Rule::OneByOne, was_done || up, || {
                     format!("node {node} is not back")
                 });
             }
@@ -175,7 +175,7 @@ impl Previous {
 }
 
 /// Checks the invariants on a single change.
-fn changes(event: &Event, lives: &impl Fn(ClusterId, &Owner) -> bool, broken: &mut Broken) {
+fn changes(event: &Event, lives: &impl Fn(ClusterId, &Owner) -> bool, violations: &mut Violations) {
     match (event.before.as_deref(), event.after.as_deref()) {
         (Some(Entry::Claim(before)), Some(Entry::Claim(after)))
             if !before.holder.is(&after.holder) =>
@@ -183,23 +183,23 @@ fn changes(event: &Event, lives: &impl Fn(ClusterId, &Owner) -> bool, broken: &m
             let mut waiting = before.waiting.iter().map(|waiter| &waiter.holder);
             let next = waiting.find(|holder| lives(event.place.cluster, &holder.owner));
             let in_order = next == Some(&after.holder);
-            broken.require(Rule::FirstComeFirstServed, in_order, || {
+            violations.require(Rule::FirstComeFirstServed, in_order, || {
                 format!("{event:?}")
             });
         }
         (Some(Entry::Instance(before)), Some(Entry::Instance(after))) => {
             let is_same = before.owner == after.owner;
-            broken.require(Rule::NotStolen, is_same, || format!("{event:?}"));
+            violations.require(Rule::NotStolen, is_same, || format!("{event:?}"));
         }
         (Some(Entry::Broadcast(before)), Some(_)) => {
-            broken.require(Rule::ClosedForGood, !before.closed, || format!("{event:?}"));
+            violations.require(Rule::ClosedForGood, !before.closed, || format!("{event:?}"));
         }
         _ => {}
     }
 }
 
 /// Recounts the instances of every service.
-fn counted(state: &State, broken: &mut Broken) {
+fn counted(state: &State, violations: &mut Violations) {
     let mut counts: BTreeMap<(ClusterId, &str), [u32; 3]> = BTreeMap::new();
     for (place, entry) in state.entries() {
         if let (Key::Instance(service, _), Entry::Instance(instance)) = (&place.key, &**entry) {
@@ -214,13 +214,13 @@ fn counted(state: &State, broken: &mut Broken) {
             let count = counts
                 .remove(&(place.cluster, name.as_str()))
                 .unwrap_or_default();
-            let told = [service.instances, service.healthy, service.unhealthy];
-            broken.require(Rule::Counted, told == count, || {
-                format!("{name}: {told:?}, not {count:?}")
+            let stored = [service.instances, service.healthy, service.unhealthy];
+            violations.require(Rule::Counted, stored == count, || {
+                format!("{name}: {stored:?}, not {count:?}")
             });
         }
     }
-    broken.require(Rule::Counted, counts.is_empty(), || {
+    violations.require(Rule::Counted, counts.is_empty(), || {
         format!("{counts:?} are without a service")
     });
 }

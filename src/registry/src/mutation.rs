@@ -2,27 +2,27 @@
 //! simulator; in production `planted!` is `false`. The active mutant is thread-local.
 
 #[cfg(any(test, feature = "mutants"))]
-pub(crate) use plant::is_planted;
+pub(crate) use plant::is_active_mutant;
 #[cfg(any(test, feature = "mutants"))]
 pub use plant::{Mutation, plant};
 
 /// Whether the mutant is active.
 #[cfg(any(test, feature = "mutants"))]
-macro_rules! planted {
+macro_rules! mutant {
     ($name:ident) => {
-        $crate::mutation::is_planted($crate::mutation::Mutation::$name)
+        $crate::mutation::is_active_mutant($crate::mutation::Mutation::$name)
     };
 }
 
 /// Always `false` in production.
 #[cfg(not(any(test, feature = "mutants")))]
-macro_rules! planted {
+macro_rules! mutant {
     ($name:ident) => {
         false
     };
 }
 
-pub(crate) use planted;
+pub(crate) use mutant;
 
 #[cfg(any(test, feature = "mutants"))]
 mod plant {
@@ -78,15 +78,15 @@ mod plant {
     }
 
     thread_local! {
-        static PLANTED: Cell<Option<Mutation>> = const { Cell::new(None) };
+        static ACTIVE: Cell<Option<Mutation>> = const { Cell::new(None) };
     }
 
     /// Activates a mutant on this thread, replacing the previous one.
     pub fn plant(mutation: Option<Mutation>) {
-        PLANTED.set(mutation);
+        ACTIVE.set(mutation);
     }
 
-    pub(crate) fn is_planted(mutation: Mutation) -> bool {
-        PLANTED.get() == Some(mutation)
+    pub(crate) fn is_active_mutant(mutation: Mutation) -> bool {
+        ACTIVE.get() == Some(mutation)
     }
 }

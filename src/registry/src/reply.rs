@@ -82,10 +82,10 @@ pub enum Refusal {
     #[error("there is no {0}")]
     Unknown(String),
     /// The broker is not serving.
-    #[error("node {0} does not serve")]
+    #[error("broker {0} is not serving")]
     NotServing(NodeId),
     /// The broker has registered again since.
-    #[error("node {node} is at epoch {current} by now")]
+    #[error("stale epoch: broker {node} is at epoch {current}")]
     StaleNode {
         /// The broker.
         node: NodeId,
@@ -93,10 +93,10 @@ pub enum Refusal {
         current: NodeEpoch,
     },
     /// Another owner has an instance with this id.
-    #[error("another owner has an instance {0:?}, and has to end first")]
+    #[error("instance {0:?} belongs to another owner")]
     Taken(String),
     /// The instance has registered again since.
-    #[error("the instance is at epoch {0} by now")]
+    #[error("stale epoch: the instance is at epoch {0}")]
     StaleInstance(u64),
     /// The counter does not have the expected value.
     #[error("the counter is at {0}")]
@@ -105,16 +105,16 @@ pub enum Refusal {
     #[error("limit reached: {0}")]
     Limit(String),
     /// Another rolling restart is running.
-    #[error("restart {0} runs")]
+    #[error("restart {0} is still running")]
     Busy(u64),
     /// The operation has ended or its deadline has passed.
     #[error("it has ended already")]
     Ended,
     /// The current broker of a rolling restart is not back yet.
-    #[error("node {0} has not been started again")]
+    #[error("broker {0} has not restarted yet")]
     Waiting(NodeId),
     /// The broker is an observer and cannot own entries.
-    #[error("node {0} is hidden: it may look and watch, and owns nothing")]
+    #[error("broker {0} is hidden: it may only read and watch")]
     Hidden(NodeId),
     /// The owner was registered by a different user than the caller.
     #[error("this owner belongs to another user")]

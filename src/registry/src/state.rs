@@ -16,7 +16,7 @@ pub struct State {
     /// Index of entries by deadline.
     due: BTreeSet<(Millis, Place)>,
     /// Index of the services that have settings.
-    told: BTreeSet<Place>,
+    configured: BTreeSet<Place>,
     /// Total entry size per cluster.
     sizes: BTreeMap<ClusterId, usize>,
 }
@@ -35,7 +35,7 @@ pub struct Counters {
 pub enum RestoreError {
     /// Two records have the same key.
     #[error("{0:?} is duplicated")]
-    Doubled(Place),
+    Duplicate(Place),
 }
 
 impl State {
@@ -94,7 +94,7 @@ impl State {
 
     /// The services that have a health check or a protection threshold, in key order.
     pub fn told_services(&self) -> impl Iterator<Item = (&Place, &Service)> {
-        self.told
+        self.configured
             .iter()
             .filter_map(|place| match &**self.get(place)? {
                 Entry::Service(service) => Some((place, service)),
@@ -187,7 +187,7 @@ impl State {
             Some(entry) => self.entries.insert(place.clone(), Arc::clone(entry)),
             None => self.entries.remove(place),
         };
-        let (was, is) = (Traits::of(old.as_deref()), Traits::of(entry.as_deref()));
+        let (was, is) = (Indexed::of(old.as_deref()), Indexed::of(entry.as_deref()));
         // Update only the difference: a claim may have thousands of waiters, and usually just one changes.
         for owner in was.owners.difference(&is.owners) {
             self.owned.remove(&(*owner, place.clone()));
@@ -200,13 +200,13 @@ impl State {
             }
             self.due.extend(is.due.map(|due| (due, place.clone())));
         }
-        if was.is_told != is.is_told {
-            match is.is_told {
-                true => self.told.insert(place.clone()),
-                false => self.told.remove(place),
+        if was.is_configured != is.is_configured {
+            match is.is_configured {
+                true => self.configured.insert(place.clone()),
+                false => self.configured.remove(place),
             };
         }
-        let total = self.size(place.cluster) + is.room(place) - was.room(place);
+        let total = self.size(place.cluster) + is.charged_size(place) - was.charged_size(place);
         match total {
             0 => self.sizes.remove(&place.cluster),
             total => self.sizes.insert(place.cluster, total),
@@ -240,7 +240,7 @@ impl State {
         };
         for (place, entry) in entries {
             if state.replace(&place, Some(entry)).is_some() {
-                return Err(RestoreError::Doubled(place));
+                return Err(RestoreError::Duplicate(place));
             }
         }
         Ok(state)
@@ -249,26 +249,26 @@ impl State {
 
 /// The indexed properties of an entry.
 #[derive(Default)]
-struct Traits {
+struct Indexed {
     owners: BTreeSet<Owner>,
     due: Option<Millis>,
-    is_told: bool,
+    is_configured: bool,
     /// `None` if there is no entry.
     size: Option<usize>,
 }
 
-impl Traits {
-    fn of(entry: Option<&Entry>) -> Traits {
-        entry.map_or_else(Traits::default, |entry| Traits {
+impl Indexed {
+    fn of(entry: Option<&Entry>) -> Indexed {
+        entry.map_or_else(Indexed::default, |entry| Indexed {
             owners: entry.owners().into_iter().collect(),
             due: entry.due(),
-            is_told: matches!(entry, Entry::Service(service) if service.is_told()),
+            is_configured: matches!(entry, Entry::Service(service) if service.is_configured()),
             size: Some(entry.size()),
         })
     }
 
     /// Size charged to the quota. The owner index repeats the key once per owner.
-    fn room(&self, place: &Place) -> usize {
+    fn charged_size(&self, place: &Place) -> usize {
         let named = 1 + self.owners.len();
         self.size.map_or(0, |size| size + named * place.size())
     }

@@ -7,13 +7,13 @@ use crate::command::NewPlan;
 use crate::entity::*;
 use crate::planner::{self, Reason};
 use crate::proposal::Outline;
-use crate::state::{Carrier, State, Tally};
+use crate::state::{NodeEntry, State, Tally};
 use std::collections::BTreeSet;
 
 /// How long the brokers must be stable before a rebalance.
-const CALM: Millis = 10_000;
+const STABLE_PERIOD: Millis = 10_000;
 /// Percentage of a broker's replicas that must be in sync before it counts as recovered.
-const BACK_PERCENT: u64 = 99;
+const RECOVERED_PERCENT: u64 = 99;
 
 /// The layout and loads of a cluster. While they are unchanged, planning again gives the same result.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,18 +31,18 @@ impl State {
             let group = self.group(operator.shard.group);
             group.is_some_and(|group| group.cluster == id)
         };
-        let rests = self.balance(id) == Balance::Automatic
-            && self.plan_under_way(id).is_none()
+        let is_idle = self.balance(id) == Balance::Automatic
+            && self.active_plan(id).is_none()
             && !self.running().any(here)
-            && self.carriers(id).all(|at| at.is_stable(cluster, now));
-        if !rests {
+            && self.node_entries(id).all(|at| at.is_stable(cluster, now));
+        if !is_idle {
             return None;
         }
         let mut moves = Vec::new();
-        moves::wanted(self, cluster, &Soft::default(), now, &mut moves);
+        moves::propose(self, cluster, &Soft::default(), now, &mut moves);
         moves.is_empty().then(|| Standing {
             layout: cluster.layout,
-            loads: self.carriers(id).map(|at| at.tally).collect(),
+            loads: self.node_entries(id).map(|at| at.tally).collect(),
         })
     }
 
@@ -62,25 +62,25 @@ impl Outline {
     pub fn rebalance(&self) -> Option<NewPlan> {
         let plan = planner::plan(&self.problem).ok()?;
         // Every leader change disturbs clients, so spreading leaders within groups does not justify a plan by itself.
-        let wish = |reason| matches!(reason, Reason::GroupLeaders { .. });
-        if plan.moves.iter().all(|part| wish(part.reason)) {
+        let is_cosmetic = |reason| matches!(reason, Reason::GroupLeaders { .. });
+        if plan.moves.iter().all(|plan_move| is_cosmetic(plan_move.reason)) {
             return None;
         }
         self.proposal(&plan)
     }
 }
 
-impl Carrier {
+impl NodeEntry {
     /// Whether the broker is serving steadily, or has been down so long that it is no longer expected back.
     fn is_stable(&self, cluster: &Cluster, now: Millis) -> bool {
-        let Carrier { node, tally } = self;
+        let NodeEntry { node, tally } = self;
         let age = now.saturating_sub(node.since);
         let waited = age >= cluster.limits.replace_after;
         match node.liveness {
             Liveness::Serving => {
-                let (in_sync, copies) = (u64::from(tally.in_sync), u64::from(tally.replicas));
-                let is_back = waited || in_sync * 100 >= copies * BACK_PERCENT;
-                age >= CALM && is_back && !node.stopping && node.maintenance.is_none()
+                let (in_sync, replicas) = (u64::from(tally.in_sync), u64::from(tally.replicas));
+                let is_back = waited || in_sync * 100 >= replicas * RECOVERED_PERCENT;
+                age >= STABLE_PERIOD && is_back && !node.stopping && node.maintenance.is_none()
             }
             Liveness::Registered | Liveness::Fenced => {
                 tally.replicas == 0 || waited && node.maintenance.is_none()

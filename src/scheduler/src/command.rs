@@ -266,7 +266,7 @@ pub struct GroupChange {
     /// As in [`Command::UpdateGroup`].
     pub shards: Option<u32>,
     /// Required current shard count; `None` matches any.
-    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_unsaid")]
+    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_default")]
     pub expected_shards: Option<u32>,
 }
 
@@ -361,7 +361,7 @@ pub struct Registration {
     /// The epoch that last shut down cleanly, as the broker recorded it on disk.
     pub clean_shutdown_of: Option<NodeEpoch>,
     /// Further details of the process.
-    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_unsaid")]
+    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_default")]
     pub run: Run,
 }
 

@@ -2,9 +2,9 @@
 //! and what the next move waits for. Calls the scheduler's own decision functions, so it cannot disagree with them.
 
 use crate::entity::*;
-use crate::placement::{Homes, Usage};
-use crate::reply::{Obstacle, Refusal};
-use crate::state::{Carrier, State};
+use crate::constraints::{TargetCheck, Usage};
+use crate::reply::{Constraint, Refusal};
+use crate::state::{NodeEntry, State};
 use serde::{Deserialize, Serialize};
 
 /// The explanation of one shard's placement.
@@ -28,9 +28,9 @@ pub struct Reason {
     /// Its replica, if it has one.
     pub copy: Option<Slot>,
     /// Why it cannot become leader. Set only for brokers with a replica.
-    pub cannot_lead: Option<Obstacle>,
+    pub cannot_lead: Option<Constraint>,
     /// Why it cannot receive a replica. Set only for brokers without one.
-    pub cannot_hold: Option<Obstacle>,
+    pub cannot_hold: Option<Constraint>,
     /// The explanation as text.
     pub words: String,
     /// Number of shards that it leads.
@@ -50,17 +50,17 @@ impl State {
         let usage = Usage::of(self, cluster);
         let limit = usage.spent(self, cluster, leaving);
         let operator = self.operator_of(id);
-        let case = Case {
+        let case = Explainer {
             state: self,
             group,
             shard,
             operator,
             leaving,
-            homes: Homes::of(self, id, leaving)?,
+            targets: TargetCheck::of(self, id, leaving)?,
             // A cluster-wide limit is reported once, not for each broker.
             usage: limit.is_none().then_some(usage),
         };
-        let nodes = self.carriers(cluster).map(|carrier| case.reason(carrier));
+        let nodes = self.node_entries(cluster).map(|entry| case.reason(entry));
         Some(Explanation {
             leader: shard.leader,
             nodes: nodes.collect(),
@@ -77,37 +77,37 @@ impl State {
 }
 
 /// The per-shard context shared by the explanations of all brokers.
-struct Case<'a> {
+struct Explainer<'a> {
     state: &'a State,
     group: &'a Group,
     shard: &'a Shard,
     operator: Option<&'a Operator>,
     /// The broker whose replica is being removed or must move.
     leaving: Option<NodeId>,
-    homes: Homes<'a>,
+    targets: TargetCheck<'a>,
     usage: Option<Usage>,
 }
 
-impl Case<'_> {
-    fn reason(&self, carrier: &Carrier) -> Reason {
-        let Carrier { node, tally } = carrier;
+impl Explainer<'_> {
+    fn reason(&self, entry: &NodeEntry) -> Reason {
+        let NodeEntry { node, tally } = entry;
         let copy = self.shard.slot(node.id).copied();
-        let cannot_lead = copy.and_then(|_| self.lead_obstacle(node.id));
+        let cannot_lead = copy.and_then(|_| self.leader_constraint(node.id));
         let cannot_hold = match copy {
             Some(_) => None,
-            None => self.homes.obstacle(node.id),
+            None => self.targets.constraint(node.id),
         };
         let words = match (copy, cannot_hold) {
             (Some(slot), _) if slot.role == Role::Learner => self.explain_replica(slot, node),
             (Some(slot), _) => {
                 let lead = match cannot_lead {
-                    Some(Obstacle::LeadsAlready) => self.explain_leader(node.id),
-                    Some(obstacle) => format!("cannot take over the lead: {obstacle}"),
+                    Some(Constraint::LeadsAlready) => self.explain_leader(node.id),
+                    Some(constraint) => format!("cannot take over the lead: {constraint}"),
                     None => "could take over the lead".to_owned(),
                 };
                 format!("{lead}; {}", self.explain_replica(slot, node))
             }
-            (None, Some(obstacle)) => format!("cannot get a copy: {obstacle}"),
+            (None, Some(constraint)) => format!("ineligible target: {constraint}"),
             (None, None) => self.explain_target(node),
         };
         Reason {
@@ -121,10 +121,10 @@ impl Case<'_> {
         }
     }
 
-    fn lead_obstacle(&self, node: NodeId) -> Option<Obstacle> {
+    fn leader_constraint(&self, node: NodeId) -> Option<Constraint> {
         let cluster = self.group.cluster;
         self.state
-            .lead_obstacle(self.shard, NodeKey { cluster, node })
+            .leader_constraint(self.shard, NodeKey { cluster, node })
     }
 
     /// Explains the choice of leader.
@@ -132,17 +132,17 @@ impl Case<'_> {
         let preferred = self.shard.preferred;
         if let Some(handover) = &self.shard.handover {
             let old = handover.from.node;
-            return format!("leads as soon as node {old} knows that it no longer does");
+            return format!("leads as soon as broker {old} has stepped down");
         }
         if self.shard.recovering {
-            return "was chosen to lead although records may be missing".to_owned();
+            return "leads after an unclean election; records may be missing".to_owned();
         }
         if leader == preferred {
-            return "leads, as is preferred".to_owned();
+            return "leads as the preferred replica".to_owned();
         }
-        match self.lead_obstacle(preferred) {
-            Some(obstacle) => format!("leads in place of node {preferred}, which {obstacle}"),
-            None => format!("leads in place of node {preferred}, which could take over"),
+        match self.leader_constraint(preferred) {
+            Some(constraint) => format!("leads in place of broker {preferred}, which {constraint}"),
+            None => format!("leads in place of broker {preferred}, which could take over"),
         }
     }
 
@@ -150,10 +150,10 @@ impl Case<'_> {
     fn explain_replica(&self, slot: Slot, node: &Node) -> String {
         match (slot.role, self.operator) {
             (Role::Learner | Role::Adding, Some(operator)) => {
-                format!("its copy is being made by {}", describe_operator(operator))
+                format!("its replica is being added by {}", describe_operator(operator))
             }
-            (Role::Removing, Some(operator)) => format!("its copy goes by {}", describe_operator(operator)),
-            _ if self.leaving == Some(node.id) => "its copy has to go elsewhere".to_owned(),
+            (Role::Removing, Some(operator)) => format!("its replica is being removed by {}", describe_operator(operator)),
+            _ if self.leaving == Some(node.id) => "its replica must move to another broker".to_owned(),
             _ => self.explain_spread(node),
         }
     }
@@ -161,17 +161,17 @@ impl Case<'_> {
     /// Describes how many replicas share a broker's failure domain.
     fn explain_spread(&self, node: &Node) -> String {
         if self.shard.slots().len() == 1 {
-            return "the only copy".to_owned();
+            return "the only replica".to_owned();
         }
         let Some(place) = self.place(node) else {
-            return "a copy apart from the others".to_owned();
+            return "a replica in its own failure domain".to_owned();
         };
-        match self.homes.near(node) {
-            0 | 1 => format!("the only copy {place}"),
-            copies if copies <= self.homes.allowed() => {
-                format!("one of {copies} copies {place}, as few as can be")
+        match self.targets.near(node) {
+            0 | 1 => format!("the only replica {place}"),
+            replicas if replicas <= self.targets.allowed() => {
+                format!("one of {replicas} replicas {place}, the fewest possible")
             }
-            copies => format!("one of {copies} copies {place}, more than necessary"),
+            replicas => format!("one of {replicas} replicas {place}, more than necessary"),
         }
     }
 
@@ -190,14 +190,14 @@ impl Case<'_> {
     fn explain_target(&self, node: &Node) -> String {
         let (cluster, to) = (self.group.cluster, Some(node.id));
         let exceeded = |usage: &Usage| usage.exceeded(self.state, cluster, self.leaving, to);
-        let mut words = "could get a copy".to_owned();
+        let mut words = "eligible target".to_owned();
         if let Some(limit) = self.usage.as_ref().and_then(exceeded) {
             words.push_str(&format!(" once there are fewer than {limit}"));
         }
         let place = self.place(node);
-        if let Some(place) = place.filter(|_| self.homes.near(node) >= self.homes.allowed()) {
+        if let Some(place) = place.filter(|_| self.targets.near(node) >= self.targets.allowed()) {
             words.push_str(&format!(
-                ", best instead of one {place}, where there are enough"
+                ", preferably replacing a replica {place}"
             ));
         }
         words
@@ -207,14 +207,14 @@ impl Case<'_> {
 /// Describes an operator and its purpose.
 fn describe_operator(operator: &Operator) -> String {
     let why = match (operator.kind, operator.from, operator.to) {
-        (Kind::Repair, Some(from), Some(_)) => format!("the copy of node {from} is lost"),
-        (Kind::Repair, None, _) => "a copy is missing".to_owned(),
-        (Kind::Repair, _, None) => "there is a copy too many".to_owned(),
-        (Kind::Drain, Some(from), _) => format!("node {from} is being drained"),
-        (Kind::Drain, None, _) => "a node is being drained".to_owned(),
-        (Kind::Spread, ..) => "copies stand closer together than necessary".to_owned(),
-        (Kind::Balance, ..) => "the load is evened out".to_owned(),
-        (Kind::Manual, ..) => "an administrator asked for it".to_owned(),
+        (Kind::Repair, Some(from), Some(_)) => format!("the replica on broker {from} is lost"),
+        (Kind::Repair, None, _) => "a replica is missing".to_owned(),
+        (Kind::Repair, _, None) => "the shard has a surplus replica".to_owned(),
+        (Kind::Drain, Some(from), _) => format!("broker {from} is being drained"),
+        (Kind::Drain, None, _) => "a broker is being drained".to_owned(),
+        (Kind::Spread, ..) => "replicas share a failure domain unnecessarily".to_owned(),
+        (Kind::Balance, ..) => "rebalancing".to_owned(),
+        (Kind::Manual, ..) => "requested by an administrator".to_owned(),
     };
     format!("operator {}: {why}", operator.id.0)
 }

@@ -6,7 +6,7 @@ mod blockers;
 use crate::availability::DownNodes;
 use crate::command::Session;
 use crate::entity::*;
-use crate::state::{Carrier, State};
+use crate::state::{NodeEntry, State};
 use blockers::Blocker;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -114,7 +114,7 @@ impl Intent {
 }
 
 /// The inputs from which a cluster's intents are derived.
-struct Survey<'a> {
+struct IntentContext<'a> {
     state: &'a State,
     cluster: &'a Cluster,
     down: &'a DownNodes,
@@ -128,25 +128,25 @@ impl State {
         let Some(cluster) = self.cluster(cluster) else {
             return Vec::new();
         };
-        let survey = Survey {
+        let context = IntentContext {
             state: self,
             cluster,
             down,
             now,
         };
-        let nodes = self.carriers(cluster.id);
-        let nodes = nodes.flat_map(|it| [survey.evacuation(it), survey.maintenance(it)]);
+        let nodes = self.node_entries(cluster.id);
+        let nodes = nodes.flat_map(|it| [context.evacuation(it), context.maintenance(it)]);
         let mut intents: Vec<Intent> = nodes.flatten().collect();
-        intents.extend(survey.replica_counts());
-        intents.extend(survey.rebalance());
-        intents.extend(survey.moves());
+        intents.extend(context.replica_counts());
+        intents.extend(context.rebalance());
+        intents.extend(context.moves());
         intents
     }
 }
 
-impl Survey<'_> {
+impl IntentContext<'_> {
     /// The drain of a broker, or the repair of one that is down.
-    fn evacuation(&self, Carrier { node, tally }: &Carrier) -> Option<Intent> {
+    fn evacuation(&self, NodeEntry { node, tally }: &NodeEntry) -> Option<Intent> {
         let id = node.id;
         let is_gone = node.liveness == Liveness::Removed;
         let is_down = node.liveness != Liveness::Serving && node.maintenance.is_none();
@@ -168,14 +168,14 @@ impl Survey<'_> {
         Some(intent.blocked_by(blocker))
     }
 
-    fn maintenance(&self, Carrier { node, tally }: &Carrier) -> Option<Intent> {
+    fn maintenance(&self, NodeEntry { node, tally }: &NodeEntry) -> Option<Intent> {
         node.maintenance?;
         let (id, cluster) = (node.id, self.cluster.id);
         let session = Session {
             node: NodeKey { cluster, node: id },
             epoch: node.epoch,
         };
-        let left = tally.leaders as usize + self.state.waiting_for(session, u64::MAX).count();
+        let left = tally.leaders as usize + self.state.handovers_from(session, u64::MAX).count();
         let title = format!("prepare broker {id} for maintenance");
         let mut intent = Intent::new(IntentKind::Maintenance, id.0.into(), title, left);
         intent.node = Some(id);
@@ -184,7 +184,7 @@ impl Survey<'_> {
 
     fn replica_counts(&self) -> impl Iterator<Item = Intent> {
         let mut groups: BTreeMap<GroupId, (usize, Vec<ShardId>)> = BTreeMap::new();
-        for id in self.state.pressing() {
+        for id in self.state.urgent() {
             let Some((group, shard)) = self.shard(id) else {
                 continue;
             };
@@ -210,7 +210,7 @@ impl Survey<'_> {
         let cluster = self.cluster.id;
         let mut plans = self.state.plans().rev();
         let ended = plans.find(|it| it.cluster == cluster && it.state != PlanState::Proposed);
-        let plan = self.state.plan_under_way(cluster).or(ended)?;
+        let plan = self.state.active_plan(cluster).or(ended)?;
         let running = || self.operators().filter(|it| it.plan == Some(plan.id));
         let title = format!("rebalance by plan {}", plan.id.0);
         let remaining = plan.moves.len() + running().count();
@@ -223,7 +223,7 @@ impl Survey<'_> {
         let mut operators = self.operators().map(|it| self.operator_blocker(it));
         let blocker = match plan.moves.is_empty() {
             true => blockers::first_of_all(running().map(|it| self.operator_blocker(it))),
-            false if self.state.is_ripe(plan) || operators.any(|it| it.is_none()) => None,
+            false if self.state.can_advance(plan) || operators.any(|it| it.is_none()) => None,
             false => {
                 let operators = self.operators().map(|it| self.operator_blocker(it));
                 operators.chain(leaders).flatten().next()
@@ -268,7 +268,7 @@ impl Survey<'_> {
             Liveness::Fenced => {
                 format!("start it, or replace them now: `placement-ctl node drain {id}`")
             }
-            _ => "it has registered and does not serve yet: read its log".to_owned(),
+            _ => "it has registered but is not serving yet: check its log".to_owned(),
         };
         let reason = format!("broker {id} has {seconds} s left to return (replace_after_ms)");
         (is_waited_for && seconds > 0).then_some((reason, remedy))

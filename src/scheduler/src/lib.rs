@@ -9,14 +9,14 @@ pub mod planner;
 
 mod apply;
 mod availability;
-mod calm;
+mod stability;
 mod checkers;
 mod command;
 mod explain;
 mod intents;
 mod mutation;
 mod owners;
-mod placement;
+mod constraints;
 mod proposal;
 mod record;
 mod reply;
@@ -27,16 +27,16 @@ mod state;
 mod tests;
 
 pub use availability::{Availability, DownNodes, ShardCounts};
-pub use calm::Standing;
+pub use stability::Standing;
 pub use checkers::{Soft, checkers};
 pub use command::*;
 pub use explain::{Explanation, Reason};
 pub use intents::{Intent, IntentKind, IntentState};
 #[cfg(any(test, feature = "mutants"))]
 pub use mutation::{Mutation, plant};
-pub use placement::{Spread, place};
+pub use constraints::{Spread, place};
 pub use proposal::{Outline, left_out};
 pub use record::{Counters, Key, Record};
-pub use reply::{Missing, Obstacle, Outcome, Refusal, Reply};
+pub use reply::{Missing, Constraint, Outcome, Refusal, Reply};
 pub use simulate::WhatIf;
 pub use state::{RestoreError, State, StrayVerdict, Tally};

@@ -80,16 +80,16 @@ mod plant {
     }
 
     thread_local! {
-        static PLANTED: Cell<Option<Mutation>> = const { Cell::new(None) };
+        static ACTIVE: Cell<Option<Mutation>> = const { Cell::new(None) };
     }
 
     /// Activates a mutant on this thread, replacing the previous one.
     pub fn plant(mutation: Option<Mutation>) {
-        PLANTED.set(mutation);
+        ACTIVE.set(mutation);
     }
 
-    pub(crate) fn is_planted(mutation: Mutation) -> bool {
-        PLANTED.get() == Some(mutation)
+    pub(crate) fn is_active_mutant(mutation: Mutation) -> bool {
+        ACTIVE.get() == Some(mutation)
     }
 }
 
@@ -97,22 +97,22 @@ mod plant {
 pub use plant::{Mutation, plant};
 
 #[cfg(any(test, feature = "mutants"))]
-pub(crate) use plant::is_planted;
+pub(crate) use plant::is_active_mutant;
 
 /// Whether the mutant is active.
 #[cfg(any(test, feature = "mutants"))]
-macro_rules! planted {
+macro_rules! mutant {
     ($name:ident) => {
-        $crate::mutation::is_planted($crate::mutation::Mutation::$name)
+        $crate::mutation::is_active_mutant($crate::mutation::Mutation::$name)
     };
 }
 
 /// Always `false` in production.
 #[cfg(not(any(test, feature = "mutants")))]
-macro_rules! planted {
+macro_rules! mutant {
     ($name:ident) => {
         false
     };
 }
 
-pub(crate) use planted;
+pub(crate) use mutant;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::command::{MOVES_MAX, NewPlan};
 use crate::entity::*;
-use crate::placement::Place;
+use crate::constraints::FailureDomain;
 use crate::planner::{self, Change, Hold, Problem, Racks, Replica, UNLIMITED, WEIGHT_MAX};
 use crate::state::State;
 
@@ -137,7 +137,7 @@ pub(crate) fn copies(moves: &[Move]) -> u64 {
 /// Maps the failure domain of each broker to a rack index.
 pub(crate) fn racks(nodes: &[&Node], domain: Domain) -> Vec<u32> {
     let mut numbers = BTreeMap::new();
-    let places = nodes.iter().map(|node| Place::of(node, domain));
+    let places = nodes.iter().map(|node| FailureDomain::of(node, domain));
     let number = places.map(|place| {
         let next = numbers.len() as u32;
         *numbers.entry(place).or_insert(next)

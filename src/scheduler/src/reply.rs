@@ -14,7 +14,7 @@ pub struct Outcome {
     pub changes: Vec<Key>,
     /// The replicas that the command removed, except those of deleted groups. Their brokers must be notified, although
     /// the shard no longer lists them.
-    pub parted: Vec<(ShardId, NodeId)>,
+    pub removed_replicas: Vec<(ShardId, NodeId)>,
 }
 
 /// The reply to a command.
@@ -77,10 +77,10 @@ pub enum Refusal {
     #[error("there is no {0}")]
     Unknown(Missing),
     /// Another incarnation of the broker may be alive until its lease expires.
-    #[error("node {0} is alive in another process; its lease has to end first")]
+    #[error("broker {0} is running in another process; wait until its lease expires")]
     AlreadyAlive(NodeId),
     /// The broker has registered again since.
-    #[error("node {node} is at epoch {current} by now")]
+    #[error("stale epoch: broker {node} is at epoch {current}")]
     StaleNodeEpoch {
         /// The broker.
         node: NodeId,
@@ -88,7 +88,7 @@ pub enum Refusal {
         current: NodeEpoch,
     },
     /// The broker is not serving.
-    #[error("node {node} does not serve: {}", variant_name(liveness))]
+    #[error("broker {node} is not serving: {}", variant_name(liveness))]
     NotServing {
         /// The broker.
         node: NodeId,
@@ -96,7 +96,7 @@ pub enum Refusal {
         liveness: Liveness,
     },
     /// The broker cannot serve until its failover is complete.
-    #[error("{shards} shards still count on the last run of node {node}")]
+    #[error("{shards} shards have not failed over from broker {node} yet")]
     ElectionsPending {
         /// The broker.
         node: NodeId,
@@ -104,7 +104,7 @@ pub enum Refusal {
         shards: u32,
     },
     /// The caller presented an epoch that has not been issued: it reached the wrong center, or is faulty.
-    #[error("epoch {claimed} has not been given yet, the newest is {current}")]
+    #[error("epoch {claimed} has not been issued yet; the current one is {current}")]
     EpochAhead {
         /// The epoch in the command.
         claimed: u64,
@@ -112,13 +112,13 @@ pub enum Refusal {
         current: u64,
     },
     /// The shard's leader or replica set has changed since.
-    #[error("leader epoch {current} has begun")]
+    #[error("stale epoch: the shard is at leader epoch {current}")]
     StaleLeaderEpoch {
         /// The current leader epoch.
         current: u64,
     },
     /// The shard has changed since.
-    #[error("the shard is at epoch {current} by now")]
+    #[error("stale epoch: the shard is at epoch {current}")]
     StaleShardEpoch {
         /// The current shard epoch.
         current: u64,
@@ -132,18 +132,18 @@ pub enum Refusal {
         current: u64,
     },
     /// The caller is not the shard's leader.
-    #[error("node {0} does not lead the shard")]
+    #[error("broker {0} does not lead the shard")]
     NotLeader(NodeId),
     /// A constraint rules out the broker.
-    #[error("node {node}: {obstacle}")]
+    #[error("broker {node}: {constraint}")]
     Node {
         /// The broker.
         node: NodeId,
         /// The constraint.
-        obstacle: Obstacle,
+        constraint: Constraint,
     },
     /// Too few brokers can take a replica.
-    #[error("{wanted} copies need as many nodes, {eligible} may take one")]
+    #[error("not enough brokers for {wanted} replicas: {eligible} eligible")]
     TooFewNodes {
         /// Replicas per shard.
         wanted: u32,
@@ -152,7 +152,7 @@ pub enum Refusal {
     },
     /// The policy is strict, and the racks, zones or hosts are too few or too small.
     #[error(
-        "{wanted} copies cannot be spread evenly over {domains} of {}: {possible} have a place",
+        "cannot spread {wanted} replicas evenly over {domains} {}s: only {possible} fit",
         variant_name(domain)
     )]
     TooFewDomains {
@@ -166,13 +166,13 @@ pub enum Refusal {
         domain: Domain,
     },
     /// The brokers' caps leave no room for this shard.
-    #[error("the caps of the nodes leave no place for a copy of shard {0}")]
+    #[error("the brokers' caps leave no room for a replica of shard {0}")]
     CapsReached(u32),
     /// A limit of the cluster is reached.
     #[error("limit reached: {0}")]
     Limit(String),
     /// Another operator is running on the shard.
-    #[error("operator {} works on the shard", .0.0)]
+    #[error("operator {} is already running on the shard", .0.0)]
     Busy(OperatorId),
     /// The operator or plan has ended.
     #[error("it has ended already")]
@@ -181,10 +181,10 @@ pub enum Refusal {
     #[error("waiting: {0}")]
     Waiting(String),
     /// Another broker of the cluster is under maintenance.
-    #[error("node {0} is under maintenance")]
+    #[error("broker {0} is under maintenance")]
     MaintenanceTaken(NodeId),
     /// The broker has replicas or a pending handover.
-    #[error("node {node} has {replicas} replicas: drain it first")]
+    #[error("broker {node} has {replicas} replicas: drain it first")]
     NotEmpty {
         /// The broker.
         node: NodeId,
@@ -192,7 +192,7 @@ pub enum Refusal {
         replicas: u32,
     },
     /// Too few in-sync replicas would remain.
-    #[error("{left} copies in sync would be left, {needed} are needed")]
+    #[error("only {left} in-sync replicas would remain; {needed} are required")]
     TooFewInSync {
         /// In-sync replicas that would remain.
         left: u32,
@@ -200,16 +200,16 @@ pub enum Refusal {
         needed: u32,
     },
     /// No unclean election is needed: the shard has a leader or an eligible replica.
-    #[error("no record has to be given up")]
+    #[error("no unclean election is needed: the shard has a leader or an eligible replica")]
     NotLost,
     /// The policy forbids an unclean election, or requires approval.
-    #[error("the policy for incomplete copies is {}", variant_name(.0))]
+    #[error("the group's unclean election policy is {}", variant_name(.0))]
     UncleanForbidden(Unclean),
     /// A replica of the last known ISR has not reported its log.
-    #[error("node {0} was in sync last and has not answered")]
+    #[error("broker {0} was last in sync and has not reported its log")]
     ReportMissing(NodeId),
     /// The cluster's layout has changed since the plan was computed.
-    #[error("the plan was made on revision {base}, the cluster is at {layout}")]
+    #[error("stale plan: computed at revision {base}, but the cluster is at {layout}")]
     StalePlan {
         /// See [`Plan::base`].
         base: u64,
@@ -220,10 +220,10 @@ pub enum Refusal {
     #[error("the policy of the group has changed since")]
     StalePolicy,
     /// Automatic rebalancing would undo the command.
-    #[error("the center balances the cluster by itself: make its balance manual first")]
+    #[error("the cluster is rebalanced automatically: set its balance to manual first")]
     Automatic,
     /// The broker is an observer and cannot serve.
-    #[error("node {0} is hidden: it may look and watch, and owns nothing")]
+    #[error("broker {0} is hidden: it may only read and watch")]
     Hidden(NodeId),
     /// The broker's data belongs to another cluster or broker.
     #[error(
@@ -266,15 +266,15 @@ pub enum Missing {
 
 /// A constraint that rules out a broker as a leader, ISR member or replica target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Obstacle {
+pub enum Constraint {
     /// Not registered.
     #[error("unknown")]
     Unknown,
     /// Registered, fenced or removed.
-    #[error("does not serve")]
+    #[error("is not serving")]
     NotServing,
     /// The given broker epoch is not current.
-    #[error("registered again since")]
+    #[error("has a stale epoch")]
     StaleEpoch,
     /// About to shut down.
     #[error("is shutting down")]
@@ -289,31 +289,31 @@ pub enum Obstacle {
     #[error("is under maintenance")]
     Maintenance,
     /// Already has a replica.
-    #[error("has a copy")]
-    HasCopy,
+    #[error("already has a replica")]
+    HasReplica,
     /// Has no replica, or only a learner.
-    #[error("has no copy that counts")]
-    NoCopy,
+    #[error("has no replica, or only a learner")]
+    NoReplica,
     /// Is not in sync.
     #[error("is not in sync")]
     NotInSync,
     /// Is the leader, and is missing from its own ISR proposal.
-    #[error("leads and must be in sync")]
+    #[error("is the leader and must be in the ISR")]
     Leads,
     /// Is already the leader.
-    #[error("leads already")]
+    #[error("is already the leader")]
     LeadsAlready,
     /// Has reached its replica cap.
-    #[error("carries as many replicas as it may")]
+    #[error("is at its replica cap")]
     ReplicaCap,
     /// Has reached its leader cap.
-    #[error("leads as many shards as it may")]
+    #[error("is at its leader cap")]
     LeaderCap,
     /// Its rack, zone or host already has its share of the replicas.
-    #[error("its rack, zone or host has enough copies")]
+    #[error("its rack, zone or host has enough replicas")]
     Domain,
     /// The leader is recovering from an unclean election, and stays the only ISR member until it is done.
-    #[error("has to wait until the leader has recovered")]
+    #[error("must wait until the leader has recovered")]
     Recovering,
     /// Registered as an observer.
     #[error("is hidden")]

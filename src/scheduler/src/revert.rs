@@ -15,7 +15,7 @@ impl State {
     /// When the plan is unknown, unfinished or has nothing to undo, or when automatic rebalancing is on.
     pub fn revert(&self, id: PlanId) -> Result<NewPlan, Refusal> {
         let plan = self.plan(id).ok_or(Refusal::Unknown(Missing::Plan(id)))?;
-        if plan.is_under_way() || plan.state == PlanState::Proposed {
+        if plan.is_active() || plan.state == PlanState::Proposed {
             let wanted = "the plan has not ended: cancel it first";
             return Err(Refusal::Waiting(wanted.to_owned()));
         }
@@ -24,24 +24,24 @@ impl State {
         }
         let unknown = Refusal::Unknown(Missing::Cluster(plan.cluster));
         let base = self.cluster(plan.cluster).ok_or(unknown)?.layout;
-        let mut homes: BTreeMap<ShardId, BTreeSet<NodeId>> = BTreeMap::new();
+        let mut holders: BTreeMap<ShardId, BTreeSet<NodeId>> = BTreeMap::new();
         let mut moves = Vec::new();
-        for Begun { part, leader } in plan.begun.iter().rev() {
-            let Some(now) = self.shard(part.shard()) else {
+        for StartedMove { plan_move, leader } in plan.started.iter().rev() {
+            let Some(now) = self.shard(plan_move.shard()) else {
                 continue;
             };
             let slots = || now.slots().iter().map(|slot| slot.node).collect();
-            let homes = homes.entry(part.shard()).or_insert_with(slots);
-            match (*part, *leader) {
+            let holders = holders.entry(plan_move.shard()).or_insert_with(slots);
+            match (*plan_move, *leader) {
                 (Move::Replica { shard, from, to }, _)
-                    if !homes.contains(&from) && homes.remove(&to) =>
+                    if !holders.contains(&from) && holders.remove(&to) =>
                 {
-                    homes.insert(from);
+                    holders.insert(from);
                     let (from, to) = (to, from);
                     moves.push(Move::Replica { shard, from, to });
                 }
                 (Move::Leader { shard, to }, Some(before))
-                    if now.is_led_by(to) && homes.contains(&before) =>
+                    if now.is_led_by(to) && holders.contains(&before) =>
                 {
                     moves.push(Move::Leader { shard, to: before });
                 }
@@ -50,7 +50,7 @@ impl State {
         }
         moves.truncate(MOVES_MAX);
         if moves.is_empty() {
-            let nothing = "nothing that the plan has moved can be brought back";
+            let nothing = "the plan has no moves that can be reverted";
             return Err(Refusal::Invalid(nothing.to_owned()));
         }
         Ok(NewPlan {

@@ -37,8 +37,8 @@ pub fn decode_placed(bytes: &[u8]) -> Option<Placed> {
 }
 
 /// Encodes a message about brokers that is sent between members. Never stored.
-pub fn encode_told<T: Serialize>(told: &T) -> Bytes {
-    encode(told).into()
+pub fn encode_told<T: Serialize>(message: &T) -> Bytes {
+    encode(message).into()
 }
 
 /// Decodes a message from another member; `None` if the bytes are malformed.
@@ -71,9 +71,9 @@ pub(super) fn encode_page(first: ShardId, shards: &[Shard]) -> Vec<u8> {
 
 /// Decodes a row: a single record, or the shards of a page.
 pub(super) fn decode_row(bytes: &[u8]) -> Result<Vec<Record>, Error> {
-    let damaged = || Error::Corrupt(format!("a page of shards is corrupt, in {}", PLACEMENT.0));
+    let corrupt = || Error::Corrupt(format!("a page of shards is corrupt, in {}", PLACEMENT.0));
     match bytes {
-        [PAGE, page @ ..] => decode_page(page).ok_or_else(damaged),
+        [PAGE, page @ ..] => decode_page(page).ok_or_else(corrupt),
         _ => Ok(vec![decode_record(bytes)?]),
     }
 }

@@ -4,9 +4,9 @@
 //! Entries derive from the Raft log alone, so all members have the same entries at the same revisions, back to the time
 //! each member started.
 
-mod words;
+mod draft;
 
-pub(super) use words::Draft;
+pub(super) use draft::Draft;
 
 use std::collections::VecDeque;
 
@@ -51,10 +51,10 @@ pub(super) struct Journal {
 impl Journal {
     /// Creates an empty journal that starts after `revision`.
     pub(super) fn new(revision: u64) -> Journal {
-        Journal::with_room(revision, ENTRIES_MAX)
+        Journal::with_capacity(revision, ENTRIES_MAX)
     }
 
-    fn with_room(revision: u64, count_max: usize) -> Journal {
+    fn with_capacity(revision: u64, count_max: usize) -> Journal {
         Journal {
             entries: VecDeque::new(),
             floor: revision,
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn resume_returns_missed_entries_or_reports_gap() {
-        let mut journal = Journal::with_room(10, 3);
+        let mut journal = Journal::with_capacity(10, 3);
         for revision in [12, 13, 15, 18] {
             journal.add(entry(revision));
         }

@@ -12,12 +12,12 @@
 //! A broker counts its lease from the moment it sent a heartbeat. The center counts from the moment the heartbeat
 //! arrived and adds the clock drift allowance, so the old leader has stopped before a new one starts.
 
-mod census;
+mod snapshot;
 mod expiry;
 mod handovers;
 
-use census::Facts;
-pub use census::{Census, config_version};
+use snapshot::BrokerInfo;
+pub use snapshot::{Census, config_version};
 pub use expiry::Lapse;
 use handovers::Handovers;
 use scheduler::entity::{ClusterId, Liveness, Millis, NodeKey, NodeState};
@@ -114,29 +114,29 @@ pub struct Verdict {
 /// Heartbeat sessions of all brokers.
 #[derive(Debug)]
 pub struct Sessions {
-    patience: Patience,
+    config: Patience,
     /// Raft term in which this member leads; `None` while it does not.
     term: Option<u64>,
     /// Placement revision of the last snapshot passed to `learn`.
-    known: u64,
+    revision: u64,
     /// Time of the last call of `listens`; `None` if stall detection is not in use.
-    listened: Option<u64>,
-    brokers: BTreeMap<NodeKey, Broker>,
+    last_tick: Option<u64>,
+    brokers: BTreeMap<NodeKey, BrokerSession>,
     handovers: Handovers,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Broker {
-    facts: Facts,
-    /// Placement revision at which the current `facts` were first observed.
-    found_in: u64,
+struct BrokerSession {
+    info: BrokerInfo,
+    /// Placement revision at which the current `info` were first observed.
+    info_revision: u64,
     /// When the current liveness was first observed.
-    turned: u64,
+    state_since: u64,
     /// How long the broker had already been in that state by then. Only this offset comes from log time, which runs
     /// slow while it is ahead of the clock.
-    before: u64,
+    state_offset: u64,
     /// Time of the last heartbeat that renewed the session, or of the session's start.
-    heard: u64,
+    renewed_at: u64,
     /// Last heartbeat received in this term.
     pulse: Option<Pulse>,
     /// When the last lease that the broker may hold expires, including drift.
@@ -145,7 +145,7 @@ struct Broker {
     earlier_until: u64,
     probe: Probe,
     /// Reported for fencing: heartbeats no longer renew the lease, so a late one cannot race with the fence.
-    condemned: bool,
+    pending_fence: bool,
     /// A new process has tried to register since the last heartbeat.
     restarted: bool,
     /// Due for fencing, but held back by `fence_percent`.
@@ -154,20 +154,20 @@ struct Broker {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Probe {
-    Unasked,
-    Asked,
+    NotStarted,
+    Pending,
     /// Whether the broker accepted a connection.
-    Told(bool),
+    Done(bool),
 }
 
 impl Sessions {
     /// Creates an empty tracker for a member that is not the leader yet.
-    pub fn new(patience: Patience) -> Sessions {
+    pub fn new(config: Patience) -> Sessions {
         Sessions {
-            patience,
+            config,
             term: None,
-            known: 0,
-            listened: None,
+            revision: 0,
+            last_tick: None,
             brokers: BTreeMap::new(),
             handovers: Handovers::default(),
         }
@@ -176,10 +176,10 @@ impl Sessions {
     /// Stall detector; call it more often than every [`STALL_MS`]. A longer gap means that this process was paused or
     /// starved and could not receive heartbeats, so the gap does not count against any broker.
     pub fn listens(&mut self, now: u64) {
-        let stalled = now.saturating_sub(self.listened.replace(now).unwrap_or(now));
+        let stalled = now.saturating_sub(self.last_tick.replace(now).unwrap_or(now));
         if stalled > STALL_MS {
             for broker in self.brokers.values_mut() {
-                broker.heard = now.min(broker.heard + stalled);
+                broker.renewed_at = now.min(broker.renewed_at + stalled);
             }
         }
     }
@@ -198,12 +198,12 @@ impl Sessions {
     /// leader may have just renewed it. `stamp` is the current log time.
     pub fn promote(&mut self, term: u64, state: &State, now: u64, stamp: Millis) {
         self.term = Some(term);
-        self.known = 0;
+        self.revision = 0;
         self.handovers = Handovers::default();
         self.brokers.clear();
         self.learn(Census::take(state), now);
         for broker in self.brokers.values_mut() {
-            broker.before = stamp.saturating_sub(broker.facts.since);
+            broker.state_offset = stamp.saturating_sub(broker.info.since);
         }
     }
 
@@ -215,29 +215,29 @@ impl Sessions {
 
     /// Whether the placement state is unchanged since the last snapshot.
     pub fn is_current(&self, state: &State) -> bool {
-        self.known == state.revision() && self.known > 0
+        self.revision == state.revision() && self.revision > 0
     }
 
     /// Updates the sessions from a snapshot of the placement state. New and re-registered brokers get a full lease.
-    pub fn learn(&mut self, census: Census, now: u64) {
-        if census.revision < self.known {
+    pub fn learn(&mut self, snapshot: Census, now: u64) {
+        if snapshot.revision < self.revision {
             return;
         }
-        let revision = census.revision;
-        self.known = revision;
-        self.handovers.learn(census.relieved, now);
+        let revision = snapshot.revision;
+        self.revision = revision;
+        self.handovers.update(snapshot.deposed, now);
         let known = self.brokers.keys();
-        if known.eq(census.facts.iter().map(|(key, _)| key)) {
-            for (broker, (_, facts)) in self.brokers.values_mut().zip(census.facts) {
-                *broker = broker.after(facts, revision, now, &self.patience);
+        if known.eq(snapshot.info.iter().map(|(key, _)| key)) {
+            for (broker, (_, info)) in self.brokers.values_mut().zip(snapshot.info) {
+                *broker = broker.updated(info, revision, now, &self.config);
             }
             return;
         }
         let old = std::mem::take(&mut self.brokers);
-        let brokers = census.facts.into_iter().map(|(key, facts)| {
+        let brokers = snapshot.info.into_iter().map(|(key, info)| {
             let broker = match old.get(&key) {
-                Some(broker) => broker.after(facts, revision, now, &self.patience),
-                None => Broker::new(facts, revision, now, &self.patience),
+                Some(broker) => broker.updated(info, revision, now, &self.config),
+                None => BrokerSession::new(info, revision, now, &self.config),
             };
             (key, broker)
         });
@@ -248,10 +248,10 @@ impl Sessions {
     /// snapshot for each would block all heartbeats. An older snapshot must not be applied afterwards.
     pub fn meet(&mut self, state: &State, key: NodeKey, now: u64) {
         let Some(node) = state.node(key) else { return };
-        let (facts, revision) = (Facts::of(state, key, node), state.revision());
+        let (info, revision) = (BrokerInfo::of(state, key, node), state.revision());
         let broker = match self.brokers.get(&key) {
-            Some(broker) => broker.after(facts, revision, now, &self.patience),
-            None => Broker::new(facts, revision, now, &self.patience),
+            Some(broker) => broker.updated(info, revision, now, &self.config),
+            None => BrokerSession::new(info, revision, now, &self.config),
         };
         self.brokers.insert(key, broker);
     }
@@ -259,33 +259,33 @@ impl Sessions {
     /// Records a heartbeat and renews the lease. Returns `None` if the broker is removed or not tracked under this
     /// epoch; the placement state may be newer than the sessions.
     pub fn hear(&mut self, pulse: Pulse, now: u64) -> Option<Beat> {
-        let renews = self.handovers.allow(&pulse, now, &self.patience);
+        let renews = self.handovers.may_renew(&pulse, now, &self.config);
         let broker = self.brokers.get_mut(&pulse.session.node)?;
-        if broker.facts.epoch != pulse.session.epoch || broker.facts.liveness == Liveness::Removed {
+        if broker.info.epoch != pulse.session.epoch || broker.info.liveness == Liveness::Removed {
             return None;
         }
         broker.pulse = Some(pulse);
         if renews {
-            broker.heard = now;
-            broker.probe = Probe::Unasked;
+            broker.renewed_at = now;
+            broker.probe = Probe::NotStarted;
             (broker.restarted, broker.frozen) = (false, false);
         }
-        let Facts {
+        let BrokerInfo {
             liveness,
             state,
             leaders,
             config_version,
             ..
-        } = broker.facts;
-        let may_lead = liveness == Liveness::Serving && !broker.condemned;
-        let drift = self.patience.drift_ms;
+        } = broker.info;
+        let may_lead = liveness == Liveness::Serving && !broker.pending_fence;
+        let drift = self.config.drift_ms;
         if may_lead && renews {
-            broker.leased_until = now + self.patience.lease_ms + drift;
+            broker.leased_until = now + self.config.lease_ms + drift;
         }
         let left = broker.leased_until.saturating_sub(now + drift);
         Some(Beat {
             lease_ms: if may_lead { left } else { 0 },
-            state: if broker.condemned {
+            state: if broker.pending_fence {
                 NodeState::Fenced
             } else {
                 state
@@ -298,74 +298,74 @@ impl Sessions {
     /// Records whether a probed broker accepted a connection.
     pub fn probed(&mut self, session: Session, accepts: bool) {
         if let Some(broker) = self.brokers.get_mut(&session.node)
-            && broker.facts.epoch == session.epoch
-            && broker.probe == Probe::Asked
+            && broker.info.epoch == session.epoch
+            && broker.probe == Probe::Pending
         {
-            broker.probe = Probe::Told(accepts);
+            broker.probe = Probe::Done(accepts);
         }
     }
 
     /// Checks every session against its timeout, based on the last snapshot.
     pub fn judge(&mut self, now: u64) -> Verdict {
-        let mut verdict = Verdict {
-            ceased: self.ceased(now),
+        let mut report = Verdict {
+            ceased: self.stepped_down_leaders(now),
             ..Verdict::default()
         };
-        let mut allowance = self.allowance(now);
+        let mut fence_budget = self.fence_budget(now);
         // After a stall, heartbeats may still be queued, so nothing times out yet.
-        let is_deaf = self
-            .listened
-            .is_some_and(|listened| now.saturating_sub(listened) > STALL_MS);
+        let is_stalled = self
+            .last_tick
+            .is_some_and(|last_tick| now.saturating_sub(last_tick) > STALL_MS);
         for (key, broker) in &mut self.brokers {
             let session = Session {
                 node: *key,
-                epoch: broker.facts.epoch,
+                epoch: broker.info.epoch,
             };
-            let silent = now.saturating_sub(broker.heard);
-            let liveness = broker.facts.liveness;
+            let elapsed = now.saturating_sub(broker.renewed_at);
+            let liveness = broker.info.liveness;
             let may_return = matches!(liveness, Liveness::Registered | Liveness::Fenced);
             if may_return {
-                verdict.away.insert(*key, broker.stood_for(now));
+                report.away.insert(*key, broker.time_in_state(now));
             }
-            if !broker.facts.is_alive() {
-                if broker.has_caught_up() && silent < self.patience.lease_ms && !is_deaf {
-                    verdict.caught_up.push(session);
+            if !broker.info.is_alive() {
+                if broker.has_caught_up() && elapsed < self.config.lease_ms && !is_stalled {
+                    report.caught_up.push(session);
                 }
                 continue;
             }
-            if broker.condemned {
-                verdict.lapsed.push(session);
+            if broker.pending_fence {
+                report.lapsed.push(session);
                 continue;
             }
-            if broker.facts.liveness == Liveness::Registered && broker.has_caught_up() {
-                verdict.caught_up.push(session);
+            if broker.info.liveness == Liveness::Registered && broker.has_caught_up() {
+                report.caught_up.push(session);
             }
-            if is_deaf {
+            if is_stalled {
                 continue;
             }
-            let asks = self.patience.probe_ms > 0 && broker.probe == Probe::Unasked;
-            if asks && silent >= self.patience.lease_ms / 2 {
-                broker.probe = Probe::Asked;
-                verdict.suspects.push(session);
+            let needs_probe = self.config.probe_ms > 0 && broker.probe == Probe::NotStarted;
+            if needs_probe && elapsed >= self.config.lease_ms / 2 {
+                broker.probe = Probe::Pending;
+                report.suspects.push(session);
             }
-            if silent < broker.patience(&self.patience) {
+            if elapsed < broker.timeout(&self.config) {
                 continue;
             }
             // The fence limit guards against a fault in the center's own network. It does not apply to a broker that is
             // not serving yet or is shutting down, nor when a new process of the broker has reached the center.
-            if broker.facts.counts() && !broker.restarted {
-                let left = allowance.entry(key.cluster).or_default();
+            if broker.info.counts_toward_limit() && !broker.restarted {
+                let left = fence_budget.entry(key.cluster).or_default();
                 broker.frozen = *left == 0;
                 if broker.frozen {
-                    *verdict.frozen.entry(key.cluster).or_default() += 1;
+                    *report.frozen.entry(key.cluster).or_default() += 1;
                     continue;
                 }
                 *left -= 1;
             }
-            broker.condemned = true;
-            verdict.lapsed.push(session);
+            broker.pending_fence = true;
+            report.lapsed.push(session);
         }
-        verdict
+        report
     }
 
     /// The last heartbeat of each broker of a cluster that has sent one in this term.
@@ -374,29 +374,29 @@ impl Sessions {
             .brokers
             .iter()
             .filter(|(key, _)| key.cluster == cluster);
-        let heard = brokers.filter_map(|(_, broker)| {
+        let contacts = brokers.filter_map(|(_, broker)| {
             Some(Contact {
-                silent_ms: now.saturating_sub(broker.heard),
+                silent_ms: now.saturating_sub(broker.renewed_at),
                 pulse: broker.pulse?,
             })
         });
-        heard.collect()
+        contacts.collect()
     }
 
     /// How many more brokers of each cluster `fence_percent` allows to be fenced now.
-    fn allowance(&self, now: u64) -> BTreeMap<ClusterId, usize> {
+    fn fence_budget(&self, now: u64) -> BTreeMap<ClusterId, usize> {
         let mut counts: BTreeMap<ClusterId, (u64, u64)> = BTreeMap::new();
         for (key, broker) in &self.brokers {
-            let fenced = broker.facts.liveness == Liveness::Fenced
-                && !broker.facts.stopping
-                && broker.stood_for(now) < self.patience.window_ms;
-            let counts_on = broker.facts.counts();
+            let fenced = broker.info.liveness == Liveness::Fenced
+                && !broker.info.stopping
+                && broker.time_in_state(now) < self.config.window_ms;
+            let counts_toward_limit = broker.info.counts_toward_limit();
             let (all, spent) = counts.entry(key.cluster).or_default();
-            *all += u64::from(fenced || counts_on);
-            *spent += u64::from(fenced || broker.condemned && counts_on);
+            *all += u64::from(fenced || counts_toward_limit);
+            *spent += u64::from(fenced || broker.pending_fence && counts_toward_limit);
         }
         let left = counts.into_iter().map(|(cluster, (all, spent))| {
-            let most = (all * self.patience.fence_percent).div_ceil(100).max(1);
+            let most = (all * self.config.fence_percent).div_ceil(100).max(1);
             let left = most.saturating_sub(spent);
             (cluster, usize::try_from(left).unwrap_or(usize::MAX))
         });
@@ -404,44 +404,44 @@ impl Sessions {
     }
 }
 
-impl Broker {
-    /// Returns the session updated to new `facts`. A new epoch starts a new session.
-    fn after(self, facts: Facts, revision: u64, now: u64, patience: &Patience) -> Broker {
-        if self.facts == facts {
+impl BrokerSession {
+    /// Returns the session updated to new `info`. A new epoch starts a new session.
+    fn updated(self, info: BrokerInfo, revision: u64, now: u64, config: &Patience) -> BrokerSession {
+        if self.info == info {
             return self;
         }
-        if self.facts.epoch != facts.epoch {
+        if self.info.epoch != info.epoch {
             // The previous incarnation may keep leading until its lease expires.
-            return Broker {
+            return BrokerSession {
                 earlier_until: self.earlier_until.max(self.leased_until),
-                ..Broker::new(facts, revision, now, patience)
+                ..BrokerSession::new(info, revision, now, config)
             };
         }
-        let turns = self.facts.liveness != facts.liveness;
-        Broker {
-            facts,
-            found_in: revision,
-            turned: if turns { now } else { self.turned },
-            before: if turns { 0 } else { self.before },
-            condemned: self.condemned && facts.is_alive(),
+        let liveness_changed = self.info.liveness != info.liveness;
+        BrokerSession {
+            info,
+            info_revision: revision,
+            state_since: if liveness_changed { now } else { self.state_since },
+            state_offset: if liveness_changed { 0 } else { self.state_offset },
+            pending_fence: self.pending_fence && info.is_alive(),
             ..self
         }
     }
 
     /// Assumes a full lease: the previous Raft leader may have just granted one to this or an earlier incarnation.
-    fn new(facts: Facts, revision: u64, now: u64, patience: &Patience) -> Broker {
-        let leased_until = now + patience.lease_ms + patience.drift_ms;
-        Broker {
-            facts,
-            found_in: revision,
-            turned: now,
-            before: 0,
-            heard: now,
+    fn new(info: BrokerInfo, revision: u64, now: u64, config: &Patience) -> BrokerSession {
+        let leased_until = now + config.lease_ms + config.drift_ms;
+        BrokerSession {
+            info,
+            info_revision: revision,
+            state_since: now,
+            state_offset: 0,
+            renewed_at: now,
             pulse: None,
             leased_until,
             earlier_until: leased_until,
-            probe: Probe::Unasked,
-            condemned: false,
+            probe: Probe::NotStarted,
+            pending_fence: false,
             restarted: false,
             frozen: false,
         }
@@ -450,28 +450,28 @@ impl Broker {
     /// Whether the broker has applied enough to serve. A new incarnation needs only its own registration. A fenced
     /// broker may still think that it leads, so it must apply the last change that affected it.
     fn has_caught_up(&self) -> bool {
-        let wanted = match self.facts.liveness {
-            Liveness::Fenced => self.found_in,
-            _ => self.facts.epoch,
+        let wanted = match self.info.liveness {
+            Liveness::Fenced => self.info_revision,
+            _ => self.info.epoch,
         };
         self.pulse
             .is_some_and(|pulse| pulse.applied_revision >= wanted)
     }
 
     /// How long the broker has been in its current liveness state.
-    fn stood_for(&self, now: u64) -> u64 {
-        let since = now.saturating_sub(self.turned);
-        self.before.saturating_add(since)
+    fn time_in_state(&self, now: u64) -> u64 {
+        let since = now.saturating_sub(self.state_since);
+        self.state_offset.saturating_add(since)
     }
 
     /// How long the broker may miss heartbeats before it is fenced.
-    fn patience(&self, patience: &Patience) -> u64 {
-        let lease = patience.lease_ms + patience.drift_ms;
+    fn timeout(&self, config: &Patience) -> u64 {
+        let lease = config.lease_ms + config.drift_ms;
         match self.probe {
             // A probe would reach the new process, so it proves nothing about the old one.
             _ if self.restarted => lease,
-            Probe::Told(true) | Probe::Asked => lease + patience.probe_ms,
-            Probe::Told(false) | Probe::Unasked => lease,
+            Probe::Done(true) | Probe::Pending => lease + config.probe_ms,
+            Probe::Done(false) | Probe::NotStarted => lease,
         }
     }
 }

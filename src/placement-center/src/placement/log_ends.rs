@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Minimum time between two scans of the reports, in milliseconds.
-const LOOK_INTERVAL_MS: u64 = 1_000;
+const SCAN_INTERVAL_MS: u64 = 1_000;
 /// Most recoveries per scan: each takes a command and delays other commands.
 const DECISIONS_MAX: usize = 256;
 /// How long a shard waits after a restore for brokers that received its replicas after the backup.
@@ -31,12 +31,12 @@ pub struct LogEnd {
 /// The reports received, by shard.
 #[derive(Debug, Default)]
 pub struct LogEnds {
-    shards: BTreeMap<ShardId, Heard>,
-    looked: u64,
+    shards: BTreeMap<ShardId, ShardReports>,
+    last_scan: u64,
 }
 
 #[derive(Debug, Default)]
-struct Heard {
+struct ShardReports {
     /// When the first report arrived.
     since: u64,
     leader_epoch: u64,
@@ -56,16 +56,16 @@ impl LogEnds {
             {
                 continue;
             }
-            let heard = self.shards.entry(log.shard).or_default();
-            if heard.leader_epoch != log.leader_epoch {
-                *heard = Heard {
+            let reported = self.shards.entry(log.shard).or_default();
+            if reported.leader_epoch != log.leader_epoch {
+                *reported = ShardReports {
                     since: now,
                     leader_epoch: log.leader_epoch,
                     reports: Vec::new(),
                 };
             }
-            heard.reports.retain(|report| report.node != node.node);
-            heard.reports.push(LogReport {
+            reported.reports.retain(|report| report.node != node.node);
+            reported.reports.push(LogReport {
                 node: node.node,
                 node_epoch: epoch,
                 last_epoch: log.last_epoch,
@@ -76,35 +76,35 @@ impl LogEnds {
 
     /// The reports of a leaderless shard's replicas that could lead now.
     pub fn of(&self, state: &State, shard: ShardId) -> Vec<LogReport> {
-        let heard = self.shards.get(&shard);
-        let heard = heard.filter(|heard| is_leaderless_in_epoch(state, shard, heard.leader_epoch));
-        heard.map_or(Vec::new(), |heard| state.that_count(shard, &heard.reports))
+        let reported = self.shards.get(&shard);
+        let reported = reported.filter(|reported| is_leaderless_in_epoch(state, shard, reported.leader_epoch));
+        reported.map_or(Vec::new(), |reported| state.valid_reports(shard, &reported.reports))
     }
 
     /// Returns the unclean elections that are due and allowed by group policy: every live or last in-sync replica has
     /// reported, or `wait` milliseconds have passed since the first report.
     pub fn decide(&mut self, state: &State, now: u64, wait: u64) -> Vec<Recovery> {
-        if self.shards.is_empty() || now < self.looked + LOOK_INTERVAL_MS {
+        if self.shards.is_empty() || now < self.last_scan + SCAN_INTERVAL_MS {
             return Vec::new();
         }
-        self.looked = now;
+        self.last_scan = now;
         self.shards
-            .retain(|shard, heard| is_leaderless_in_epoch(state, *shard, heard.leader_epoch));
-        let due = self.shards.iter().filter_map(|(shard, heard)| {
-            let elapsed = now.saturating_sub(heard.since);
+            .retain(|shard, reported| is_leaderless_in_epoch(state, *shard, reported.leader_epoch));
+        let due = self.shards.iter().filter_map(|(shard, reported)| {
+            let elapsed = now.saturating_sub(reported.since);
             let waited = elapsed >= wait;
             // Empty logs may mean that all replicas have moved, so they get the whole wait.
-            let has_records = heard.reports.iter().any(|report| report.end > 0);
+            let has_records = reported.reports.iter().any(|report| report.end > 0);
             let is_settled = waited || has_records && elapsed >= CLAIM_WAIT_MS;
             if !is_settled && state.shard(*shard)?.is_unverified() {
                 return None;
             }
-            state.recovery(*shard, &heard.reports, waited)
+            state.recovery(*shard, &reported.reports, waited)
         });
         let due: Vec<Recovery> = due.take(DECISIONS_MAX).collect();
         if due.len() == DECISIONS_MAX {
             // There may be more, so do not delay the next scan.
-            self.looked = 0;
+            self.last_scan = 0;
         }
         due
     }

@@ -6,7 +6,7 @@ mod codec;
 mod journal;
 mod liveness;
 mod log_ends;
-mod published;
+mod reader;
 mod raise;
 mod recent;
 mod rows;
@@ -20,11 +20,11 @@ pub use liveness::{
     config_version,
 };
 pub use log_ends::{LogEnd, LogEnds};
-pub use published::Published;
+pub use reader::Published;
 pub use raise::{raise_revision, skip_ids};
 pub use recent::{Delta, Interest, Subject};
 pub use scan::{Scan, count_shards};
-pub use store::{Standing, Store};
+pub use store::{BrokerStatus, Store};
 
 use scheduler::Reply;
 use storage::Family;

@@ -2,7 +2,7 @@
 //! too many to copy, so readers hold the lock briefly and read in small pages.
 
 use super::journal::{Draft, Journal, Page};
-use super::recent::{Changed, Delta, Interest, Recent};
+use super::recent::{Changed, Delta, Interest, ChangeHistory};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use scheduler::entity::NodeKey;
 use scheduler::{Command, Outcome, Refusal, Reply, State};
@@ -12,7 +12,7 @@ use tokio::sync::watch;
 /// Shared handle to the placement state as of the last applied command.
 #[derive(Debug)]
 pub struct Published {
-    model: RwLock<Model>,
+    inner: RwLock<Inner>,
     /// Revision of the newest change that is committed to the state store.
     revision: watch::Sender<u64>,
     /// See [`Published::take_restarted`].
@@ -20,16 +20,16 @@ pub struct Published {
 }
 
 #[derive(Debug)]
-struct Model {
+struct Inner {
     state: State,
-    recent: Recent,
+    recent: ChangeHistory,
     journal: Journal,
 }
 
-impl Model {
-    fn new(state: State) -> Model {
-        Model {
-            recent: Recent::new(state.revision()),
+impl Inner {
+    fn new(state: State) -> Inner {
+        Inner {
+            recent: ChangeHistory::new(state.revision()),
             journal: Journal::new(state.revision()),
             state,
         }
@@ -40,30 +40,30 @@ impl Published {
     pub(super) fn new(state: State) -> Published {
         Published {
             revision: watch::Sender::new(state.revision()),
-            model: RwLock::new(Model::new(state)),
+            inner: RwLock::new(Inner::new(state)),
             restarted: Mutex::default(),
         }
     }
 
-    /// Runs `look` under the read lock, which blocks the apply thread: copy out one page, then encode and send it after
+    /// Runs `read` under the read lock, which blocks the apply thread: copy out one page, then encode and send it after
     /// returning. Not reentrant.
-    pub fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
-        look(&self.model.read().state)
+    pub fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        read(&self.inner.read().state)
     }
 
     /// Returns the changes after revision `after` that match `interest`: whole revisions, with at least `wanted`
     /// subjects if there are that many. `None` if the history no longer reaches back to `after`.
     pub fn since(&self, after: u64, interest: Interest, wanted: usize) -> Option<Delta> {
-        let model = self.model.read();
-        let newest = model.state.revision();
-        model.recent.since(after, newest, interest, wanted)
+        let inner = self.inner.read();
+        let newest = inner.state.revision();
+        inner.recent.since(after, newest, interest, wanted)
     }
 
     /// Returns the journal entries after a revision. 0 starts at the oldest retained entry.
     pub fn journal(&self, after: u64, wanted: usize) -> Page {
-        let model = self.model.read();
-        let newest = model.state.revision();
-        model.journal.after(after, newest, wanted)
+        let inner = self.inner.read();
+        let newest = inner.state.revision();
+        inner.journal.after(after, newest, wanted)
     }
 
     /// The brokers of which a new process was refused since the last call, because the previous one is not fenced.
@@ -96,9 +96,9 @@ impl Published {
         time: u64,
         command: Command,
     ) -> (Outcome, impl std::ops::Deref<Target = State>) {
-        let mut model = self.model.write();
+        let mut inner = self.inner.write();
         let gone = match &command {
-            Command::DeleteGroup { group } => model.state.group(*group).map(|group| group.cluster),
+            Command::DeleteGroup { group } => inner.state.group(*group).map(|group| group.cluster),
             Command::DeleteCluster { cluster, .. } => Some(*cluster),
             _ => None,
         };
@@ -106,19 +106,19 @@ impl Published {
             Command::RegisterNode(it) | Command::RegisterIdentified(_, it) => Some(it.node),
             _ => None,
         };
-        let draft = Draft::of(&model.state, &command);
-        let outcome = model.state.apply(index, time, command);
+        let draft = Draft::of(&inner.state, &command);
+        let outcome = inner.state.apply(index, time, command);
         if matches!(outcome.reply, Reply::Refused(Refusal::AlreadyAlive(_))) {
             self.restarted.lock().extend(registers);
         }
-        let Model {
+        let Inner {
             state,
             recent,
             journal,
-        } = &mut *model;
+        } = &mut *inner;
         let changed = Changed {
             keys: &outcome.changes,
-            parted: &outcome.parted,
+            removed_replicas: &outcome.removed_replicas,
             gone,
         };
         recent.add(state, &changed);
@@ -127,21 +127,21 @@ impl Published {
             journal.add(entry);
         }
         // Encoding the changes takes longer than applying them, and need not block readers.
-        let model = RwLockWriteGuard::downgrade(model);
-        (outcome, RwLockReadGuard::map(model, |model| &model.state))
+        let inner = RwLockWriteGuard::downgrade(inner);
+        (outcome, RwLockReadGuard::map(inner, |inner| &inner.state))
     }
 
     /// Replaces the state, as after installing a snapshot.
     pub(super) fn replace(&self, state: State) {
-        let old = std::mem::replace(&mut *self.model.write(), Model::new(state));
+        let old = std::mem::replace(&mut *self.inner.write(), Inner::new(state));
         // Freeing a large state is slow, so do it after the lock is released.
         drop(old);
-        self.ring();
+        self.notify();
     }
 
     /// Notifies subscribers of the committed revision.
-    pub(super) fn ring(&self) {
-        let newest = self.model.read().state.revision();
+    pub(super) fn notify(&self) {
+        let newest = self.inner.read().state.revision();
         self.revision.send_if_modified(|revision| {
             let is_new = *revision != newest;
             *revision = newest;

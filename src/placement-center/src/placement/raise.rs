@@ -17,7 +17,7 @@ pub fn raise_revision(batch: &mut ApplyBatch<'_>, raised: impl FnOnce(u64) -> u6
     let mut records = vec![Record::Counters(counters)];
     let mut stored = Records::of(batch)?;
     while let Some(record) = stored.next()? {
-        records.extend(renewed(record, counters.revision));
+        records.extend(with_revision(record, counters.revision));
     }
     drop(stored);
     for record in &records {
@@ -54,7 +54,7 @@ fn load_counters(batch: &ApplyBatch<'_>) -> Result<Counters> {
 }
 
 /// Returns the record with its epochs or version set to `revision`; `None` if it has neither.
-fn renewed(mut record: Record, revision: u64) -> Option<Record> {
+fn with_revision(mut record: Record, revision: u64) -> Option<Record> {
     match &mut record {
         Record::Config(_, config) => config.version = revision,
         Record::Shard(_, shard) => {

@@ -12,7 +12,7 @@ use std::num::Wrapping;
 const CHANGES_MAX: usize = 500_000;
 /// Above this length the buffer reserves its full capacity, which costs no memory until it is used. Doubling it during
 /// a failover would copy megabytes while commands wait.
-const GROWN_MAX: usize = 4_096;
+const RESERVE_ABOVE: usize = 4_096;
 
 /// A record whose changes are sent to the watchers of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -40,19 +40,19 @@ pub struct Delta {
 type Serial = Wrapping<u32>;
 
 #[derive(Debug)]
-pub(super) struct Recent {
+pub(super) struct ChangeHistory {
     changes: VecDeque<Change>,
     /// Sequence number of the oldest retained change.
     first: Serial,
     /// The changes other than those of shards. With the per-broker index in `shards`, this serves a broker that watches
     /// only its own shards: after 100,000 elections each of 100 brokers scans a few thousand changes.
-    few: VecDeque<Change>,
+    non_shard: VecDeque<Change>,
     shards: FxHashMap<NodeKey, VecDeque<Serial>>,
     /// All changes above this revision are retained.
     floor: u64,
     count_max: usize,
     /// Changes evicted since the per-broker indexes were last trimmed.
-    uncut: usize,
+    untrimmed: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -66,7 +66,7 @@ struct Change {
 pub(super) struct Changed<'a> {
     pub(super) keys: &'a [Key],
     /// Brokers that lost a replica of a shard.
-    pub(super) parted: &'a [(ShardId, NodeId)],
+    pub(super) removed_replicas: &'a [(ShardId, NodeId)],
     /// The cluster of the deleted group, if the command deleted one.
     pub(super) gone: Option<ClusterId>,
 }
@@ -80,41 +80,41 @@ pub struct Interest {
     pub only: Option<NodeId>,
 }
 
-impl Recent {
+impl ChangeHistory {
     /// Creates an empty history that starts after `revision`.
-    pub(super) fn new(revision: u64) -> Recent {
-        Recent::with_room(revision, CHANGES_MAX)
+    pub(super) fn new(revision: u64) -> ChangeHistory {
+        ChangeHistory::with_capacity(revision, CHANGES_MAX)
     }
 
-    fn with_room(revision: u64, count_max: usize) -> Recent {
-        Recent {
+    fn with_capacity(revision: u64, count_max: usize) -> ChangeHistory {
+        ChangeHistory {
             changes: VecDeque::new(),
             // Wraps almost immediately, so that tests cover it.
             first: Wrapping(u32::MAX - 8),
-            few: VecDeque::new(),
+            non_shard: VecDeque::new(),
             shards: FxHashMap::default(),
             floor: revision,
             count_max,
-            uncut: 0,
+            untrimmed: 0,
         }
     }
 
     /// Records the changes of one command.
     pub(super) fn add(&mut self, state: &State, changed: &Changed<'_>) {
         let revision = state.revision();
-        if self.changes.len() > GROWN_MAX {
-            let room = self.count_max + GROWN_MAX;
+        if self.changes.len() > RESERVE_ABOVE {
+            let room = self.count_max + RESERVE_ABOVE;
             self.changes
                 .reserve_exact(room.saturating_sub(self.changes.len()));
         }
-        let home = |group: GroupId| state.group(group).map(|group| group.cluster);
+        let cluster_of = |group: GroupId| state.group(group).map(|group| group.cluster);
         for key in changed.keys {
             let (cluster, subject) = match *key {
                 Key::Config(scope) => (Some(scope.cluster), Subject::Config(scope)),
                 Key::Node(node) => (Some(node.cluster), Subject::Node(node)),
-                Key::Group(group) => (home(group).or(changed.gone), Subject::Group(group)),
+                Key::Group(group) => (cluster_of(group).or(changed.gone), Subject::Group(group)),
                 // Shards of a deleted group are implied by the group's change.
-                Key::Shard(shard) => (home(shard.group), Subject::Shard(shard)),
+                Key::Shard(shard) => (cluster_of(shard.group), Subject::Shard(shard)),
                 Key::Counters
                 | Key::Cluster(_)
                 | Key::Operator(_)
@@ -132,26 +132,26 @@ impl Recent {
             };
             let serial = self.push(change);
             let Subject::Shard(id) = subject else {
-                self.few.push_back(change);
+                self.non_shard.push_back(change);
                 continue;
             };
             let slots = state.shard(id).into_iter().flat_map(|shard| shard.slots());
             for slot in slots {
-                self.concern(cluster, slot.node, serial);
+                self.index_for_broker(cluster, slot.node, serial);
             }
         }
-        for (id, node) in changed.parted {
-            if let Some(cluster) = home(id.group) {
+        for (id, node) in changed.removed_replicas {
+            if let Some(cluster) = cluster_of(id.group) {
                 let subject = Subject::Shard(*id);
                 let serial = self.push(Change {
                     revision,
                     cluster,
                     subject,
                 });
-                self.concern(cluster, *node, serial);
+                self.index_for_broker(cluster, *node, serial);
             }
         }
-        self.forget();
+        self.evict();
     }
 
     fn push(&mut self, change: Change) -> Serial {
@@ -160,12 +160,12 @@ impl Recent {
         serial
     }
 
-    fn concern(&mut self, cluster: ClusterId, node: NodeId, change: Serial) {
+    fn index_for_broker(&mut self, cluster: ClusterId, node: NodeId, change: Serial) {
         let shards = self.shards.entry(NodeKey { cluster, node });
         shards.or_default().push_back(change);
     }
 
-    fn forget(&mut self) {
+    fn evict(&mut self) {
         let before = self.changes.len();
         while self.changes.len() > self.count_max {
             // A revision is retained completely or not at all.
@@ -176,13 +176,13 @@ impl Recent {
         let floor = self.floor;
         let is_old = |change: &mut Change| change.revision <= floor;
         while self.changes.pop_front_if(is_old).is_some() {}
-        while self.few.pop_front_if(is_old).is_some() {}
-        let forgotten = before - self.changes.len();
-        self.first += forgotten as u32;
+        while self.non_shard.pop_front_if(is_old).is_some() {}
+        let evicted = before - self.changes.len();
+        self.first += evicted as u32;
         // Trim only occasionally, because it visits every broker's index.
-        self.uncut += forgotten;
-        if self.uncut > self.count_max / 8 {
-            self.uncut = 0;
+        self.untrimmed += evicted;
+        if self.untrimmed > self.count_max / 8 {
+            self.untrimmed = 0;
             self.shards.retain(|_, shards| {
                 shards.drain(..count_before(shards, self.first));
                 !shards.is_empty()
@@ -211,21 +211,21 @@ impl Recent {
             delta.take(changes_after(&self.changes, after, cluster), after, wanted);
             return Some(delta);
         };
-        let mut few = changes_after(&self.few, after, cluster).peekable();
+        let mut non_shard = changes_after(&self.non_shard, after, cluster).peekable();
         let own = self.shards.get(&NodeKey { cluster, node });
-        let told = self
+        let seen = self
             .changes
             .partition_point(|change| change.revision <= after);
-        let next = self.first + Wrapping(told as u32);
+        let next = self.first + Wrapping(seen as u32);
         let mut own = own
             .into_iter()
             .flat_map(|shards| shards.range(count_before(shards, next)..))
             .map(|serial| self.changes[(serial - self.first).0 as usize])
             .map(|change| (change.revision, change.subject))
             .peekable();
-        let merged = std::iter::from_fn(|| match (few.peek(), own.peek()) {
-            (Some((revision, _)), Some((own, _))) if revision <= own => few.next(),
-            (_, None) => few.next(),
+        let merged = std::iter::from_fn(|| match (non_shard.peek(), own.peek()) {
+            (Some((revision, _)), Some((own, _))) if revision <= own => non_shard.next(),
+            (_, None) => non_shard.next(),
             (_, Some(_)) => own.next(),
         });
         delta.take(merged, after, wanted);
@@ -290,7 +290,7 @@ mod tests {
     /// A placement state with two clusters, and its change history.
     struct Rig {
         state: State,
-        recent: Recent,
+        recent: ChangeHistory,
     }
 
     impl Rig {
@@ -300,7 +300,7 @@ mod tests {
                 let (name, kind) = (name.to_owned(), "log".to_owned());
                 state.apply(0, 0, Command::CreateCluster { name, kind });
             }
-            let recent = Recent::with_room(state.revision(), count_max);
+            let recent = ChangeHistory::with_capacity(state.revision(), count_max);
             Rig { state, recent }
         }
 
@@ -318,7 +318,7 @@ mod tests {
             let outcome = self.state.apply(0, 0, command);
             let changed = Changed {
                 keys: &outcome.changes,
-                parted: &outcome.parted,
+                removed_replicas: &outcome.removed_replicas,
                 gone: None,
             };
             self.recent.add(&self.state, &changed);
@@ -420,7 +420,7 @@ mod tests {
     /// Starts a replica move and cancels it. Returns the revisions before, between and after.
     fn move_and_cancel(rig: &mut Rig, shard: ShardId, to: u32) -> [u64; 3] {
         let before = rig.state.revision();
-        let wish = scheduler::MoveRequest {
+        let request = scheduler::MoveRequest {
             shard,
             expected: rig.state.shard(shard).expect("it is there").shard_epoch,
             kind: Kind::Manual,
@@ -428,7 +428,7 @@ mod tests {
             to: Some(NodeId(to)),
             plan: None,
         };
-        let between = rig.apply(Command::StartMove(wish));
+        let between = rig.apply(Command::StartMove(request));
         let operator = rig.state.operator_of(shard).expect("it has begun").id;
         let reason = String::new();
         let changes_after = rig.apply(Command::CancelOperator { operator, reason });
@@ -470,10 +470,10 @@ mod tests {
         let (mut rig, shard) = one_shard(16);
         for to in [2, 3].into_iter().cycle().take(200) {
             let [before, _, changes_after] = move_and_cancel(&mut rig, shard, to);
-            let told = |node, after| rig.seen_by(Some(node), after, 9).expect("known").subjects;
-            assert_eq!(told(to, before), [Subject::Shard(shard)]);
-            assert_eq!(told(to, changes_after), []);
-            assert_eq!(told(5 - to, before), []);
+            let seen = |node, after| rig.seen_by(Some(node), after, 9).expect("known").subjects;
+            assert_eq!(seen(to, before), [Subject::Shard(shard)]);
+            assert_eq!(seen(to, changes_after), []);
+            assert_eq!(seen(5 - to, before), []);
         }
         let kept: usize = rig.recent.shards.values().map(VecDeque::len).sum();
         assert!(kept <= 3 * (16 + 16 / 8 + 2), "{kept}");

@@ -5,7 +5,7 @@ use scheduler::entity::{ClusterId, GroupId, Shard, ShardId};
 use scheduler::{DownNodes, ShardCounts, State};
 
 /// Most shards visited per step; less than a millisecond of work.
-const LOOKED_MAX: usize = 20_000;
+const VISITED_MAX: usize = 20_000;
 
 /// Position of a scan, ordered by group and shard number. Shards created ahead of it during the scan are visited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,13 +22,13 @@ impl Scan {
             group: group.unwrap_or(GroupId(0)),
             number: 0,
         };
-        let behind = after.map(|shard| ShardId {
+        let next_id = after.map(|shard| ShardId {
             number: shard.number.saturating_add(1),
             ..shard
         });
         Scan {
             cluster,
-            next: behind.map_or(start, |behind| start.max(behind)),
+            next: next_id.map_or(start, |next_id| start.max(next_id)),
             last: group.unwrap_or(GroupId(u32::MAX)),
         }
     }
@@ -40,7 +40,7 @@ impl Scan {
         wanted: usize,
         mut take: impl FnMut(ShardId, &Shard) -> bool,
     ) -> bool {
-        let (mut looked, mut taken) = (0, 0);
+        let (mut visited, mut taken) = (0, 0);
         if self.next.group > self.last {
             return false;
         }
@@ -60,11 +60,11 @@ impl Scan {
                     group: group.id,
                     number,
                 };
-                if taken == wanted || looked == LOOKED_MAX {
+                if taken == wanted || visited == VISITED_MAX {
                     self.next = id;
                     return true;
                 }
-                looked += 1;
+                visited += 1;
                 taken += usize::from(take(id, shard));
             }
         }

@@ -17,14 +17,14 @@ pub struct Store {
     published: Arc<Published>,
     changed: bool,
     /// Brokers that changed since the last `take_nodes`, with their new status.
-    nodes: Vec<(NodeKey, Option<Standing>)>,
+    nodes: Vec<(NodeKey, Option<BrokerStatus>)>,
     /// The cluster that the last command deleted, until it is taken.
     deleted: Option<ClusterId>,
 }
 
 /// Whether a broker is serving, and under which epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct BrokerStatus {
     /// See [`Node::epoch`].
     pub epoch: NodeEpoch,
     /// Whether it is serving.
@@ -69,12 +69,12 @@ impl Store {
             .apply(context.index, context.time_ms, command);
         for key in &outcome.changes {
             if let Key::Node(key) = key {
-                let standing = state.node(*key).map(|node| Standing {
+                let status = state.node(*key).map(|node| BrokerStatus {
                     epoch: node.epoch,
                     serves: node.liveness == Liveness::Serving,
                     hidden: node.run.hidden,
                 });
-                self.nodes.push((*key, standing));
+                self.nodes.push((*key, status));
             } else if let Key::Cluster(id) = key
                 && state.cluster(*id).is_none()
             {
@@ -90,7 +90,7 @@ impl Store {
     }
 
     /// Takes the brokers that changed since the last call, with their new status; `None` if deleted.
-    pub fn take_nodes(&mut self) -> Vec<(NodeKey, Option<Standing>)> {
+    pub fn take_nodes(&mut self) -> Vec<(NodeKey, Option<BrokerStatus>)> {
         std::mem::take(&mut self.nodes)
     }
 
@@ -117,7 +117,7 @@ impl Store {
     /// Notifies readers after the batch is committed.
     pub fn publish(&mut self) {
         if std::mem::take(&mut self.changed) {
-            self.published.ring();
+            self.published.notify();
         }
     }
 

@@ -145,13 +145,13 @@ fn stored_state_matches_memory_after_each_command() {
 fn rejected_command_stores_nothing_and_does_not_notify() {
     let mut rig = Rig::populated();
     let before = rig.state();
-    let bell = rig.store.published().subscribe();
+    let subscriber = rig.store.published().subscribe();
     let placed = rig.apply(&Command::CreateGroup(group("orders", 1)));
-    let refusal = Refusal::NameTaken("orders".to_owned());
-    assert_eq!(placed.reply, Reply::Refused(refusal));
+    let rejection = Refusal::NameTaken("orders".to_owned());
+    assert_eq!(placed.reply, Reply::Refused(rejection));
     assert_eq!(placed.revision, before.revision());
     assert_eq!(rig.stored(), before);
-    assert!(!bell.has_changed().expect("the store lives"));
+    assert!(!subscriber.has_changed().expect("the store lives"));
 }
 
 #[test]
@@ -200,12 +200,12 @@ fn journal_records_group_updates_and_rebalances() {
     }));
     assert_eq!(placed.reply, Reply::Plan(PlanId(1)));
     let page = rig.store.published().journal(before, 9);
-    let told = page.entries.iter();
-    let told: Vec<_> = told.map(|entry| (entry.kind, &*entry.text)).collect();
-    let begun = "plan 1 with 1 move evens out the load";
+    let entries = page.entries.iter();
+    let entries: Vec<_> = entries.map(|entry| (entry.kind, &*entry.text)).collect();
+    let started = "plan 1 with 1 move started rebalancing";
     assert_eq!(
-        told,
-        [("group", "group orders was changed"), ("plan", begun)]
+        entries,
+        [("group", "group orders was changed"), ("plan", started)]
     );
 }
 
@@ -214,12 +214,12 @@ fn restore_replaces_state_and_notifies() {
     let source = Rig::populated();
     let mut other = Rig::new();
     let published = other.store.published();
-    let bell = published.subscribe();
+    let subscriber = published.subscribe();
     let view = source.stores.state.view();
     other.store.restore(&view).expect("a readable state");
     assert_eq!(published.read(State::clone), source.state());
     assert_eq!(published.revision(), source.state().revision());
-    assert!(bell.has_changed().expect("the store lives"));
+    assert!(subscriber.has_changed().expect("the store lives"));
 }
 
 #[test]

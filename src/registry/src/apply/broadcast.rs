@@ -1,17 +1,17 @@
 //! Publishing broadcasts and recording the brokers' acknowledgements.
 
-use super::{Answer, Edit, check_length, check_name};
+use super::{ApplyResult, Edit, check_length, check_name};
 use crate::entity::*;
-use crate::mutation::planted;
+use crate::mutation::mutant;
 use crate::reply::{Refusal, Reply};
 
 /// Maximum payload size in bytes. The payload is sent to watchers again with every acknowledgement.
 const PAYLOAD_MAX: usize = 16 * 1024;
 const ERROR_MAX: usize = 256;
 /// Broadcasts retained per cluster.
-const KEPT: usize = 100;
+const RETAINED: usize = 100;
 /// Maximum timeout of a broadcast or of a restart step.
-pub(super) const PATIENCE_MAX: Millis = 24 * 60 * 60 * 1000;
+pub(super) const TIMEOUT_MAX: Millis = 24 * 60 * 60 * 1000;
 
 impl Edit<'_> {
     pub(super) fn publish(
@@ -20,11 +20,11 @@ impl Edit<'_> {
         subject: String,
         payload: String,
         patience: Millis,
-    ) -> Answer {
+    ) -> ApplyResult {
         check_name(&subject)?;
         check_length("a payload", &payload, PAYLOAD_MAX)?;
-        check_patience(patience)?;
-        self.check_room(cluster, payload.len())?;
+        check_timeout(patience)?;
+        self.check_quota(cluster, payload.len())?;
         let nodes = self.state.presences(cluster);
         let nodes = nodes.filter(|(_, presence)| !presence.hidden);
         let receipts = nodes.map(|(node, _)| Receipt { node, word: None });
@@ -39,11 +39,11 @@ impl Edit<'_> {
         };
         let key = Key::Broadcast(self.revision);
         self.put(&Place { cluster, key }, Entry::Broadcast(broadcast));
-        self.forget_oldest(cluster, KEPT, |key| matches!(key, Key::Broadcast(_)));
+        self.evict_oldest(cluster, RETAINED, |key| matches!(key, Key::Broadcast(_)));
         Ok(Reply::Made(self.revision))
     }
 
-    pub(super) fn acknowledge(&mut self, place: &Place, node: NodeId, word: Word) -> Answer {
+    pub(super) fn acknowledge(&mut self, place: &Place, node: NodeId, word: Word) -> ApplyResult {
         if let Word::Failed(error) = &word {
             check_length("an error", error, ERROR_MAX)?;
         }
@@ -57,7 +57,7 @@ impl Edit<'_> {
         if receipt.word.is_some() {
             return Ok(Reply::Done);
         }
-        if broadcast.closed && !planted!(LateAnswers) {
+        if broadcast.closed && !mutant!(LateAnswers) {
             return Err(Refusal::Ended);
         }
         receipt.word = Some(word);
@@ -79,10 +79,10 @@ impl Edit<'_> {
     }
 }
 
-pub(super) fn check_patience(patience: Millis) -> Result<(), Refusal> {
-    if (1..=PATIENCE_MAX).contains(&patience) {
+pub(super) fn check_timeout(patience: Millis) -> Result<(), Refusal> {
+    if (1..=TIMEOUT_MAX).contains(&patience) {
         return Ok(());
     }
-    let wanted = format!("a time is from 1 to {PATIENCE_MAX} milliseconds");
-    Err(Refusal::Invalid(wanted))
+    let message = format!("a timeout must be from 1 to {TIMEOUT_MAX} milliseconds");
+    Err(Refusal::Invalid(message))
 }

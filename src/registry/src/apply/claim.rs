@@ -1,9 +1,9 @@
 //! Acquiring and releasing claims, and passing them to the next waiter.
 
-use super::{ADDRESS_MAX, Answer, Edit, check_length, check_name};
+use super::{ADDRESS_MAX, ApplyResult, Edit, check_length, check_name};
 use crate::command::Bid;
 use crate::entity::*;
-use crate::mutation::planted;
+use crate::mutation::mutant;
 use crate::reply::{Refusal, Reply};
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const WAITING_MAX: usize = 1_000;
 const CLAIM_MAX: usize = 512 * 1024;
 
 impl Edit<'_> {
-    pub(super) fn acquire(&mut self, bid: Bid) -> Answer {
+    pub(super) fn acquire(&mut self, bid: Bid) -> ApplyResult {
         let Bid {
             cluster,
             purpose,
@@ -32,7 +32,7 @@ impl Edit<'_> {
         check_length("an address", &holder.identity.address, ADDRESS_MAX)?;
         if hold == Some(0) {
             return Err(Refusal::Invalid(
-                "nobody holds a claim for no time".to_owned(),
+                "the hold time must be greater than 0".to_owned(),
             ));
         }
         let key = Key::Claim(purpose, name);
@@ -49,7 +49,7 @@ impl Edit<'_> {
             .size()
             .saturating_sub(known.map_or(0, |known| known.size()));
         if more > 0 {
-            self.check_room(cluster, more)?;
+            self.check_quota(cluster, more)?;
         }
         if known != Some(&claim) {
             self.put(&place, Entry::Claim(claim.clone()));
@@ -72,13 +72,13 @@ impl Edit<'_> {
     fn reacquired(&self, claim: Claim, by: &Waiter) -> Claim {
         let is_other = by.holder.identity.is_other(&claim.holder.identity);
         let mut holder = by.holder.clone();
-        let (said, known) = (&holder.identity, &claim.holder.identity);
+        let (reported, known) = (&holder.identity, &claim.holder.identity);
         // A request without an incarnation does not erase the recorded identity.
-        if !said.is_said() || said.incarnation == 0 && known.incarnation != 0 {
+        if !reported.is_said() || reported.incarnation == 0 && known.incarnation != 0 {
             holder.identity = claim.holder.identity;
         }
         Claim {
-            token: match is_other && !planted!(SuccessorUnnoticed) {
+            token: match is_other && !mutant!(SuccessorUnnoticed) {
                 true => self.revision,
                 false => claim.token,
             },
@@ -88,7 +88,7 @@ impl Edit<'_> {
         }
     }
 
-    pub(super) fn release(&mut self, place: &Place, holder: &Holder, token: Option<u64>) -> Answer {
+    pub(super) fn release(&mut self, place: &Place, holder: &Holder, token: Option<u64>) -> ApplyResult {
         let Some(Entry::Claim(mut claim)) = self.entry(place) else {
             return Ok(Reply::Released(false));
         };
@@ -97,7 +97,7 @@ impl Edit<'_> {
         if claim.holder.is(holder) {
             let is_meant = is_own(&claim.holder) && token.is_none_or(|token| token == claim.token);
             if is_meant {
-                self.pass_on(place, claim);
+                self.pass_to_next(place, claim);
             }
             return Ok(Reply::Released(is_meant));
         }
@@ -111,25 +111,25 @@ impl Edit<'_> {
     }
 
     /// Passes the claim to the next waiter, or removes it if there is none.
-    pub(super) fn pass_on(&mut self, place: &Place, mut claim: Claim) {
+    pub(super) fn pass_to_next(&mut self, place: &Place, mut claim: Claim) {
         if claim.waiting.is_empty() {
             self.remove(place);
             return;
         }
-        let next = match planted!(LastComesFirst) {
+        let next = match mutant!(LastComesFirst) {
             true => claim.waiting.len() - 1,
             false => 0,
         };
         let next = claim.waiting.remove(next);
         let mut passed = self.granted(next, claim.waiting);
-        if planted!(TokenKept) {
+        if mutant!(TokenKept) {
             passed.token = claim.token;
         }
         self.put(place, Entry::Claim(passed));
     }
 
     /// Removes ended owners from a claim. `ends` gives the revision at which each one ended.
-    pub(super) fn take_from(
+    pub(super) fn remove_owners(
         &mut self,
         place: &Place,
         mut claim: Claim,
@@ -138,7 +138,7 @@ impl Edit<'_> {
         let end = |waiter: &Waiter| ends.get(&waiter.holder.owner).copied();
         let mut waiting = std::mem::take(&mut claim.waiting).into_iter();
         while let Some(ended) = ends.get(&claim.holder.owner)
-            && !planted!(DeadKeepClaims)
+            && !mutant!(DeadKeepClaims)
         {
             // Skip waiters that had ended by then. One that ends later holds the claim until it does.
             let next = waiting.find(|waiter| end(waiter).is_none_or(|end| end > *ended));
@@ -151,7 +151,7 @@ impl Edit<'_> {
                 ..self.granted(next, Vec::new())
             };
         }
-        let waiting = waiting.filter(|waiter| end(waiter).is_none() || planted!(DeadWait));
+        let waiting = waiting.filter(|waiter| end(waiter).is_none() || mutant!(DeadWait));
         claim.waiting = waiting.collect();
         self.put(place, Entry::Claim(claim));
     }
@@ -183,7 +183,7 @@ fn queued(mut claim: Claim, waiter: &Waiter, waits: bool) -> Result<Claim, Refus
         (false, _) => return Ok(claim),
     }
     if waits && (claim.waiting.len() > WAITING_MAX || claim.size() > CLAIM_MAX) {
-        let limit = format!("{WAITING_MAX} who wait, and {CLAIM_MAX} bytes of them");
+        let limit = format!("{WAITING_MAX} waiters or {CLAIM_MAX} bytes per claim");
         return Err(Refusal::Limit(limit));
     }
     Ok(claim)

@@ -7,7 +7,7 @@ mod owner;
 mod restart;
 mod service;
 
-pub(crate) use service::FALLS_MAX;
+pub(crate) use service::FLAPS_MAX;
 
 use crate::command::Command;
 use crate::entity::*;
@@ -21,11 +21,11 @@ const ADDRESS_MAX: usize = 256;
 /// Maximum length of a name, in bytes.
 const NAME_MAX: usize = 256;
 /// Quota for the entries of one cluster, in bytes.
-const ROOM: usize = 64 * 1024 * 1024;
+const QUOTA: usize = 64 * 1024 * 1024;
 /// Maximum expirations per command. The leader proposes `Expire` again while more are due.
 const DUE_MAX: usize = 1_000;
 
-type Answer = Result<Reply, Refusal>;
+type ApplyResult = Result<Reply, Refusal>;
 
 /// The log position and time of a command, and the external state that it depends on.
 #[derive(Clone, Copy)]
@@ -49,10 +49,10 @@ impl State {
             }
             edit.run(command)
         };
-        let (answer, own) = self.edit(turn, run);
+        let (result, own) = self.edit(turn, run);
         events.extend(own);
         Outcome {
-            reply: answer.unwrap_or_else(Reply::Refused),
+            reply: result.unwrap_or_else(Reply::Refused),
             events,
         }
     }
@@ -110,7 +110,7 @@ struct Edit<'a> {
 }
 
 impl Edit<'_> {
-    fn run(&mut self, command: Command) -> Answer {
+    fn run(&mut self, command: Command) -> ApplyResult {
         match command {
             Command::Acquire(bid) => self.acquire(bid),
             Command::Release {
@@ -139,7 +139,7 @@ impl Edit<'_> {
                 check,
                 protect,
             } => self.set_service(cluster, name, check, protect),
-            Command::Examined(finding) => self.examined(finding),
+            Command::Examined(finding) => self.report_health(finding),
             Command::Add {
                 cluster,
                 name,
@@ -185,9 +185,9 @@ impl Edit<'_> {
     fn expire(&mut self) {
         for place in self.state.due_by(self.now, DUE_MAX) {
             match self.entry(&place) {
-                Some(Entry::Claim(claim)) => self.pass_on(&place, claim),
+                Some(Entry::Claim(claim)) => self.pass_to_next(&place, claim),
                 Some(Entry::Broadcast(broadcast)) => self.close(&place, broadcast),
-                Some(Entry::Restart(restart)) => self.give_up(&place, restart),
+                Some(Entry::Restart(restart)) => self.time_out(&place, restart),
                 _ => {}
             }
         }
@@ -238,7 +238,7 @@ impl Edit<'_> {
     }
 
     /// Adds to a counter.
-    fn add(&mut self, cluster: ClusterId, name: String, add: i64, expected: Option<i64>) -> Answer {
+    fn add(&mut self, cluster: ClusterId, name: String, add: i64, expected: Option<i64>) -> ApplyResult {
         check_name(&name)?;
         let key = Key::Counter(name);
         let place = Place { cluster, key };
@@ -250,28 +250,28 @@ impl Edit<'_> {
             return Err(Refusal::Unexpected(value));
         }
         let Some(sum) = value.checked_add(add) else {
-            return Err(Refusal::Limit("a counter has 64 bits".to_owned()));
+            return Err(Refusal::Limit("the counter would overflow 64 bits".to_owned()));
         };
         if sum == 0 {
             self.remove(&place);
         } else if sum != value {
-            self.check_room(cluster, 0)?;
+            self.check_quota(cluster, 0)?;
             self.put(&place, Entry::Counter(sum));
         }
         Ok(Reply::Counter(sum))
     }
 
     /// Rejects the command if `bytes` more would exceed the cluster's quota.
-    fn check_room(&self, cluster: ClusterId, bytes: usize) -> Result<(), Refusal> {
-        if self.state.size(cluster) + bytes <= ROOM {
+    fn check_quota(&self, cluster: ClusterId, bytes: usize) -> Result<(), Refusal> {
+        if self.state.size(cluster) + bytes <= QUOTA {
             return Ok(());
         }
-        let limit = format!("{ROOM} bytes in the registry of a cluster");
+        let limit = format!("{QUOTA} bytes in the registry of a cluster");
         Err(Refusal::Limit(limit))
     }
 
     /// Removes the oldest entries that match `is_one`, keeping the newest `kept`.
-    fn forget_oldest(&mut self, cluster: ClusterId, kept: usize, is_one: fn(&Key) -> bool) {
+    fn evict_oldest(&mut self, cluster: ClusterId, kept: usize, is_one: fn(&Key) -> bool) {
         let first = std::ops::Bound::Included(Key::Broadcast(0));
         let entries = self.state.entries_from(cluster, first);
         let places = entries.filter(|(place, _)| is_one(&place.key));
@@ -287,8 +287,8 @@ impl Edit<'_> {
 fn check_name(name: &str) -> Result<(), Refusal> {
     let printable = name.chars().all(|character| !character.is_control());
     if name.is_empty() || name.len() > NAME_MAX || !printable {
-        let wanted = format!("a name has 1 to {NAME_MAX} bytes without control characters");
-        return Err(Refusal::Invalid(wanted));
+        let message = format!("a name must be 1 to {NAME_MAX} bytes without control characters");
+        return Err(Refusal::Invalid(message));
     }
     Ok(())
 }
@@ -298,6 +298,6 @@ fn check_length(what: &str, text: &str, bytes_max: usize) -> Result<(), Refusal>
     if text.len() <= bytes_max {
         return Ok(());
     }
-    let wanted = format!("{what} has at most {bytes_max} bytes");
-    Err(Refusal::Invalid(wanted))
+    let message = format!("{what} must be at most {bytes_max} bytes");
+    Err(Refusal::Invalid(message))
 }

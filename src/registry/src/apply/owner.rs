@@ -2,7 +2,7 @@
 
 use super::{Edit, Turn};
 use crate::entity::*;
-use crate::mutation::planted;
+use crate::mutation::mutant;
 use crate::reply::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,11 +24,11 @@ impl Edit<'_> {
         if presence.hidden {
             return Err(Refusal::Hidden(node));
         }
-        if presence.epoch != epoch && !planted!(StaleOwnerAccepted) {
+        if presence.epoch != epoch && !mutant!(StaleOwnerAccepted) {
             let current = presence.epoch;
             return Err(Refusal::StaleNode { node, current });
         }
-        if !presence.up && !planted!(FencedOwnerAccepted) {
+        if !presence.up && !mutant!(FencedOwnerAccepted) {
             return Err(Refusal::NotServing(node));
         }
         Ok(())
@@ -51,7 +51,7 @@ impl Edit<'_> {
             return;
         };
         self.end_owners(Some(cluster), [Owner::Node(node, old.epoch)]);
-        self.lost(cluster, node);
+        self.on_broker_lost(cluster, node);
     }
 
     /// Removes the owners' claims, instances and queue positions. Equivalent to ending each owner in its own revision,
@@ -73,8 +73,8 @@ impl Edit<'_> {
         }
         for place in places {
             match self.entry(&place) {
-                Some(Entry::Claim(claim)) => self.take_from(&place, claim, &ends),
-                Some(Entry::Instance(_)) => self.take_out(&place),
+                Some(Entry::Claim(claim)) => self.remove_owners(&place, claim, &ends),
+                Some(Entry::Instance(_)) => self.remove_instance(&place),
                 _ => {}
             }
         }

@@ -1,15 +1,16 @@
-//! Rolling restarts: advancing to the next broker, and stopping on failure.
+//! Rolling restarts: advancing to the next broker, and stopping on failure. The stop reasons are replicated state, so
+//! their wording must be the same in every version.
 
-use super::broadcast::check_patience;
-use super::{Answer, Edit, check_length};
+use super::broadcast::check_timeout;
+use super::{ApplyResult, Edit, check_length};
 use crate::entity::*;
-use crate::mutation::planted;
+use crate::mutation::mutant;
 use crate::reply::{Refusal, Reply};
 use std::collections::BTreeSet;
 
 const REASON_MAX: usize = 1_024;
 /// Restarts retained per cluster.
-const KEPT: usize = 20;
+const RETAINED: usize = 20;
 
 impl Edit<'_> {
     pub(super) fn start_restart(
@@ -17,8 +18,8 @@ impl Edit<'_> {
         cluster: ClusterId,
         nodes: Vec<NodeId>,
         patience: Millis,
-    ) -> Answer {
-        check_patience(patience)?;
+    ) -> ApplyResult {
+        check_timeout(patience)?;
         if let Some((running, _)) = self.state.running(cluster) {
             return Err(Refusal::Busy(running));
         }
@@ -31,14 +32,14 @@ impl Edit<'_> {
             return Err(Refusal::NotServing(*node));
         }
         if nodes.iter().collect::<BTreeSet<_>>().len() < nodes.len() {
-            return Err(Refusal::Invalid("a node is named twice".to_owned()));
+            return Err(Refusal::Invalid("a broker is listed twice".to_owned()));
         }
         let waiting = match nodes.is_empty() {
             true => serving.into_iter().collect(),
             false => nodes,
         };
         if waiting.is_empty() {
-            return Err(Refusal::Unknown("node that serves".to_owned()));
+            return Err(Refusal::Unknown("serving broker".to_owned()));
         }
         let restart = Restart {
             course: Course::Done,
@@ -47,27 +48,27 @@ impl Edit<'_> {
             patience,
         };
         let key = Key::Restart(self.revision);
-        self.go_on(&Place { cluster, key }, restart);
-        self.forget_oldest(cluster, KEPT, |key| matches!(key, Key::Restart(_)));
+        self.advance_restart(&Place { cluster, key }, restart);
+        self.evict_oldest(cluster, RETAINED, |key| matches!(key, Key::Restart(_)));
         Ok(Reply::Made(self.revision))
     }
 
-    pub(super) fn proceed(&mut self, cluster: ClusterId, restart: u64, node: NodeId) -> Answer {
+    pub(super) fn proceed(&mut self, cluster: ClusterId, restart: u64, node: NodeId) -> ApplyResult {
         let (place, mut restart) = self.restart(cluster, restart)?;
         let Some((turn, epoch)) = restart.turn().filter(|(turn, _)| *turn == node) else {
             return Err(Refusal::Ended);
         };
         let presence = self.state.presence(cluster, turn);
         let is_back = presence.is_some_and(|presence| presence.up && presence.epoch > epoch);
-        if !is_back && !planted!(NextBeforeBack) {
+        if !is_back && !mutant!(NextBeforeBack) {
             return Err(Refusal::Waiting(turn));
         }
         restart.done.push(turn);
-        self.go_on(&place, restart);
+        self.advance_restart(&place, restart);
         Ok(Reply::Done)
     }
 
-    pub(super) fn stop_restart(&mut self, cluster: ClusterId, id: u64, reason: String) -> Answer {
+    pub(super) fn stop_restart(&mut self, cluster: ClusterId, id: u64, reason: String) -> ApplyResult {
         check_length("a reason", &reason, REASON_MAX)?;
         let (place, restart) = self.restart(cluster, id)?;
         if restart.turn().is_none() {
@@ -78,14 +79,14 @@ impl Edit<'_> {
     }
 
     /// Stops a restart whose current broker has timed out.
-    pub(super) fn give_up(&mut self, place: &Place, restart: Restart) {
+    pub(super) fn time_out(&mut self, place: &Place, restart: Restart) {
         if let Some((node, _)) = restart.turn() {
             self.stop(place, restart, format!("node {node} took too long"));
         }
     }
 
     /// Stops the running restart if a broker other than the current one stopped serving.
-    pub(super) fn lost(&mut self, cluster: ClusterId, node: NodeId) {
+    pub(super) fn on_broker_lost(&mut self, cluster: ClusterId, node: NodeId) {
         let running = self
             .state
             .running(cluster)
@@ -93,7 +94,7 @@ impl Edit<'_> {
         let Some((id, restart)) = running else {
             return;
         };
-        if restart.turn().is_some_and(|(turn, _)| turn != node) && !planted!(DeathIgnored) {
+        if restart.turn().is_some_and(|(turn, _)| turn != node) && !mutant!(DeathIgnored) {
             let key = Key::Restart(id);
             let reason = format!("node {node} stopped serving, and it was not its turn");
             self.stop(&Place { cluster, key }, restart, reason);
@@ -106,7 +107,7 @@ impl Edit<'_> {
     }
 
     /// Advances to the next broker.
-    fn go_on(&mut self, place: &Place, mut restart: Restart) {
+    fn advance_restart(&mut self, place: &Place, mut restart: Restart) {
         restart.course = match restart.waiting.first().copied() {
             None => Course::Done,
             Some(node) => match self.state.presence(place.cluster, node) {

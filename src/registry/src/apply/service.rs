@@ -1,23 +1,23 @@
 //! Services and their instances.
 
-use super::{ADDRESS_MAX, Answer, Edit, check_length, check_name};
+use super::{ADDRESS_MAX, ApplyResult, Edit, check_length, check_name};
 use crate::command::{Finding, Registration};
 use crate::entity::*;
-use crate::mutation::planted;
+use crate::mutation::mutant;
 use crate::reply::{Refusal, Reply};
 
 const WEIGHT_MAX: u8 = 100;
 /// Maximum entries and maximum total bytes of an instance's metadata.
 const METADATA_MAX: (usize, usize) = (64, 8 * 1024);
 /// Maximum length of a health check's output, in bytes.
-const SEEN_MAX: usize = 256;
+const OUTPUT_MAX: usize = 256;
 /// An instance that fails within this many check intervals of becoming healthy is flapping.
-const SOON_INTERVALS: u64 = 10;
-/// Cap on [`Instance::falls`]. Each flap doubles the successes needed to become healthy.
-pub(crate) const FALLS_MAX: u8 = 3;
+const FLAP_INTERVALS: u64 = 10;
+/// Cap on [`Instance::flaps`]. Each flap doubles the successes needed to become healthy.
+pub(crate) const FLAPS_MAX: u8 = 3;
 
 impl Edit<'_> {
-    pub(super) fn register(&mut self, registration: Registration) -> Answer {
+    pub(super) fn register(&mut self, registration: Registration) -> ApplyResult {
         check_registration(&registration)?;
         let Registration {
             cluster,
@@ -34,7 +34,7 @@ impl Edit<'_> {
         let texts = metadata
             .iter()
             .map(|(name, value)| name.len() + value.len());
-        self.check_room(cluster, texts.sum())?;
+        self.check_quota(cluster, texts.sum())?;
         let key = Key::Instance(name.clone(), id.clone());
         let place = Place { cluster, key };
         let known = match self.entry(&place) {
@@ -42,7 +42,7 @@ impl Edit<'_> {
             _ => None,
         };
         let is_others = known.as_ref().is_some_and(|known| known.owner != owner);
-        if is_others && !planted!(InstanceStolen) {
+        if is_others && !mutant!(InstanceStolen) {
             return Err(Refusal::Taken(id));
         }
         let is_same = |known: &Instance| {
@@ -59,14 +59,14 @@ impl Edit<'_> {
             None => Instance {
                 epoch: self.revision,
                 owner,
-                health: self.service(&place).1.first_health(&address),
+                health: self.service(&place).1.initial_health(&address),
                 address,
                 weight,
                 metadata,
                 process,
                 seen: String::new(),
                 since: self.now,
-                falls: 0,
+                flaps: 0,
                 incarnation,
             },
         };
@@ -80,18 +80,18 @@ impl Edit<'_> {
         Ok(Reply::Registered(epoch))
     }
 
-    pub(super) fn unregister(&mut self, place: &Place, epoch: Option<u64>) -> Answer {
+    pub(super) fn unregister(&mut self, place: &Place, epoch: Option<u64>) -> ApplyResult {
         let Some(Entry::Instance(instance)) = self.entry(place) else {
             return Ok(Reply::Done);
         };
         if epoch.is_some_and(|epoch| epoch != instance.epoch) {
             return Err(Refusal::StaleInstance(instance.epoch));
         }
-        self.take_out(place);
+        self.remove_instance(place);
         Ok(Reply::Done)
     }
 
-    pub(super) fn take_out(&mut self, place: &Place) {
+    pub(super) fn remove_instance(&mut self, place: &Place) {
         self.edit_instance(place, None);
     }
 
@@ -101,15 +101,15 @@ impl Edit<'_> {
         name: String,
         check: Option<Check>,
         protect: u8,
-    ) -> Answer {
+    ) -> ApplyResult {
         check_name(&name)?;
         check.as_ref().map_or(Ok(()), check_health_check)?;
         if protect > 100 {
             return Err(Refusal::Invalid(
-                "a share is at most 100 percent".to_owned(),
+                "the protection threshold must be at most 100 percent".to_owned(),
             ));
         }
-        self.check_room(cluster, 0)?;
+        self.check_quota(cluster, 0)?;
         let key = Key::Service(name.clone());
         let place = Place { cluster, key };
         let known = match self.entry(&place) {
@@ -135,7 +135,7 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    pub(super) fn examined(&mut self, finding: Finding) -> Answer {
+    pub(super) fn report_health(&mut self, finding: Finding) -> ApplyResult {
         let Finding {
             cluster,
             service,
@@ -156,9 +156,9 @@ impl Edit<'_> {
             return Err(Refusal::Ended);
         };
         if instance.health == Health::Healthy && !is_healthy {
-            let soon = check.interval.saturating_mul(SOON_INTERVALS);
-            instance.falls = match self.now.saturating_sub(instance.since) < soon {
-                true => (instance.falls + 1).min(FALLS_MAX),
+            let flap_window = check.interval.saturating_mul(FLAP_INTERVALS);
+            instance.flaps = match self.now.saturating_sub(instance.since) < flap_window {
+                true => (instance.flaps + 1).min(FLAPS_MAX),
                 false => 0,
             };
         }
@@ -166,7 +166,7 @@ impl Edit<'_> {
             true => Health::Healthy,
             false => Health::Unhealthy,
         };
-        seen.truncate(seen.floor_char_boundary(SEEN_MAX));
+        seen.truncate(seen.floor_char_boundary(OUTPUT_MAX));
         self.edit_health(&place, instance, health, seen);
         Ok(Reply::Done)
     }
@@ -192,15 +192,15 @@ impl Edit<'_> {
         let (service_place, mut service) = self.service(place);
         if let Some(old) = &old {
             service.instances -= 1;
-            if let Some(count) = service.tally(old.health) {
+            if let Some(count) = service.health_counter(old.health) {
                 *count -= 1;
             }
         }
         if let Some(instance) = &instance {
             service.instances += 1;
             if let Some(count) = service
-                .tally(instance.health)
-                .filter(|_| !planted!(HealthUncounted))
+                .health_counter(instance.health)
+                .filter(|_| !mutant!(HealthUncounted))
             {
                 *count += 1;
             }
@@ -217,7 +217,7 @@ impl Edit<'_> {
 
     /// Stores a service, or removes it if it has neither instances nor settings.
     fn store_service(&mut self, place: &Place, service: Service) {
-        if service.instances > 0 || service.is_told() {
+        if service.instances > 0 || service.is_configured() {
             self.put(place, Entry::Service(service));
         } else {
             self.remove(place);
@@ -255,11 +255,11 @@ fn check_registration(registration: &Registration) -> Result<(), Refusal> {
         .chars()
         .any(|character| character.is_control() || character.is_whitespace());
     if !address.is_empty() && (port.is_none() || is_odd) {
-        return Err(Refusal::Invalid("an address is host:port".to_owned()));
+        return Err(Refusal::Invalid("an address must be host:port".to_owned()));
     }
     if !(1..=WEIGHT_MAX).contains(&registration.weight) {
         return Err(Refusal::Invalid(format!(
-            "a weight is from 1 to {WEIGHT_MAX}"
+            "a weight must be from 1 to {WEIGHT_MAX}"
         )));
     }
     let (entries_max, bytes_max) = METADATA_MAX;
@@ -268,26 +268,26 @@ fn check_registration(registration: &Registration) -> Result<(), Refusal> {
         .iter()
         .map(|(name, value)| name.len() + value.len());
     if registration.metadata.len() > entries_max || texts.sum::<usize>() > bytes_max {
-        let wanted = format!("metadata has at most {entries_max} entries and {bytes_max} bytes");
-        return Err(Refusal::Invalid(wanted));
+        let message = format!("metadata is limited to {entries_max} entries and {bytes_max} bytes");
+        return Err(Refusal::Invalid(message));
     }
     Ok(())
 }
 
 fn check_health_check(check: &Check) -> Result<(), Refusal> {
-    let refused = |wanted: &str| Err(Refusal::Invalid(wanted.to_owned()));
+    let refused = |message: &str| Err(Refusal::Invalid(message.to_owned()));
     if !(2_000..=60_000).contains(&check.interval) {
-        return refused("checks are 2000 to 60000 milliseconds apart");
+        return refused("the check interval must be from 2000 to 60000 milliseconds");
     }
     if !(1..=check.interval).contains(&check.timeout) {
-        return refused("a check has to end before the next, and takes at least a millisecond");
+        return refused("the check timeout must be from 1 millisecond to the check interval");
     }
     let thresholds = [check.unhealthy_after, check.healthy_after];
     if !thresholds
         .iter()
         .all(|threshold| (2..=10).contains(threshold))
     {
-        return refused("thresholds are from 2 to 10");
+        return refused("thresholds must be from 2 to 10");
     }
     match &check.probe {
         Probe::Tcp => Ok(()),
@@ -295,11 +295,11 @@ fn check_health_check(check: &Check) -> Result<(), Refusal> {
             check_length("a path", path, 1_024)?;
             let is_plain = path.bytes().all(|byte| byte.is_ascii_graphic());
             if !path.starts_with('/') || !is_plain {
-                return refused("a path begins with / and is printable ASCII without blanks");
+                return refused("a path must start with / and be printable ASCII without spaces");
             }
             match (100..=599).contains(status) {
                 true => Ok(()),
-                false => refused("a status is from 100 to 599"),
+                false => refused("a status must be from 100 to 599"),
             }
         }
         Probe::Grpc { service } => check_length("the name of a service", service, 256),

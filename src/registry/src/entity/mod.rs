@@ -15,7 +15,7 @@ pub use restart::{Course, Restart};
 pub use scheduler::entity::{ClusterId, Incarnation, Millis, NodeEpoch, NodeId};
 pub use service::{Check, Health, Instance, Probe, Process, Service};
 
-use scheduler::entity::{is_unsaid, late};
+use scheduler::entity::{is_default, late};
 use serde::{Deserialize, Serialize};
 
 /// The broker session or lease that an entry belongs to and ends with.
@@ -104,7 +104,7 @@ pub struct Presence {
     /// Whether it is serving, and so may own entries.
     pub up: bool,
     /// Whether it is an observer, which only reads and watches and never owns entries.
-    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_unsaid")]
+    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_default")]
     pub hidden: bool,
 }
 

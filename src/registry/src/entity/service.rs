@@ -1,7 +1,7 @@
 //! Services, their instances and their health checks.
 
 use super::{Incarnation, Millis, Owner};
-use scheduler::entity::{is_unsaid, late};
+use scheduler::entity::{is_default, late};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -89,9 +89,9 @@ pub struct Instance {
     /// When `health` last changed.
     pub since: Millis,
     /// Consecutive flaps: failures soon after becoming healthy.
-    pub falls: u8,
+    pub flaps: u8,
     /// Chosen at random when the process starts; 0 if not reported.
-    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_unsaid")]
+    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_default")]
     pub incarnation: Incarnation,
 }
 
@@ -106,7 +106,7 @@ pub struct Process {
 
 impl Service {
     /// Whether the service has settings. One without settings is removed with its last instance.
-    pub fn is_told(&self) -> bool {
+    pub fn is_configured(&self) -> bool {
         self.check.is_some() || self.protect > 0
     }
 
@@ -125,7 +125,7 @@ impl Service {
     }
 
     /// Health of a newly registered instance.
-    pub(crate) fn first_health(&self, address: &str) -> Health {
+    pub(crate) fn initial_health(&self, address: &str) -> Health {
         match self.check {
             Some(_) if !address.is_empty() => Health::Initial,
             _ => Health::Healthy,
@@ -133,7 +133,7 @@ impl Service {
     }
 
     /// The counter for instances of this health; `None` for `Initial`, which is not counted.
-    pub(crate) fn tally(&mut self, health: Health) -> Option<&mut u32> {
+    pub(crate) fn health_counter(&mut self, health: Health) -> Option<&mut u32> {
         match health {
             Health::Initial => None,
             Health::Healthy => Some(&mut self.healthy),

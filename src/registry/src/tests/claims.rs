@@ -10,10 +10,10 @@ fn failed_acquire_returns_current_holder() {
     let (first, second) = (fixture.node(1), Owner::Lease(1));
     let (acquired, claim) = fixture.bid(first, false);
     assert!(acquired);
-    let (acquired, told) = fixture.bid(second, false);
-    assert_eq!((acquired, &told), (false, &claim));
+    let (acquired, observed) = fixture.bid(second, false);
+    assert_eq!((acquired, &observed), (false, &claim));
     assert!(
-        told.waiting.is_empty(),
+        observed.waiting.is_empty(),
         "a non-waiting caller is not queued"
     );
     let again = fixture.apply(lock(first, false));

@@ -86,18 +86,18 @@ fn waiter_can_leave_when_quota_is_exhausted() {
         claim.holder.value = "x".repeat(65 * 1024 * 1024);
     }
     let mut state = state([(full, entry), queue("a", &[1, 2, 3])]);
-    let mut ask = |lease, waits| state.apply(&TURN, lock(Owner::Lease(lease), waits)).reply;
-    let refused = ask(9, true);
+    let mut acquire_as = |lease, waits| state.apply(&TURN, lock(Owner::Lease(lease), waits)).reply;
+    let refused = acquire_as(9, true);
     assert!(
         matches!(refused, Reply::Refused(Refusal::Limit(_))),
         "{refused:?}"
     );
-    let Reply::Claim { acquired, claim } = ask(2, false) else {
+    let Reply::Claim { acquired, claim } = acquire_as(2, false) else {
         panic!("it may leave");
     };
     assert!(!acquired);
     assert_eq!(claim.waiting.len(), 1, "{claim:?}");
-    let kept = ask(1, false);
+    let kept = acquire_as(1, false);
     assert!(
         matches!(kept, Reply::Claim { acquired, .. } if acquired),
         "{kept:?}"

@@ -34,7 +34,7 @@ impl Fixture {
     fn turn<T>(
         &mut self,
         step: impl FnOnce(&mut State, &Turn<'_>) -> T,
-        told: fn(&T) -> &[Event],
+        observed: fn(&T) -> &[Event],
     ) -> T {
         self.index += 1;
         let leases = &self.leases;
@@ -45,8 +45,8 @@ impl Fixture {
             lease_lives: &lease_lives,
         };
         let done = step(&mut self.state, &turn);
-        let violations = self.previous.advance(&self.state, told(&done), lease_lives);
-        assert_eq!(violations, [], "after {:?}", told(&done));
+        let violations = self.previous.advance(&self.state, observed(&done), lease_lives);
+        assert_eq!(violations, [], "after {:?}", observed(&done));
         done
     }
 
@@ -66,7 +66,7 @@ impl Fixture {
     pub fn done(&mut self, command: Command) -> Reply {
         let text = format!("{command:?}");
         match self.apply(command).reply {
-            Reply::Refused(refusal) => panic!("{text}: {refusal}"),
+            Reply::Refused(rejection) => panic!("{text}: {rejection}"),
             reply => reply,
         }
     }
@@ -75,7 +75,7 @@ impl Fixture {
     pub fn refused(&mut self, command: Command) -> Refusal {
         let text = format!("{command:?}");
         match self.apply(command).reply {
-            Reply::Refused(refusal) => refusal,
+            Reply::Refused(rejection) => rejection,
             reply => panic!("{text}: {reply:?}"),
         }
     }

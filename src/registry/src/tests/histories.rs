@@ -37,7 +37,7 @@ enum Step {
     Examined(u8, bool),
     SetService(bool),
     Publish,
-    Answer(Actor),
+    Acknowledge(Actor),
     StartRestart,
     Proceed(u32),
 }
@@ -68,7 +68,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         2 => (0..3u8, any::<bool>()).prop_map(|(id, well)| Step::Examined(id, well)),
         1 => any::<bool>().prop_map(Step::SetService),
         1 => Just(Step::Publish),
-        3 => actor().prop_map(Step::Answer),
+        3 => actor().prop_map(Step::Acknowledge),
         1 => Just(Step::StartRestart),
         2 => node().prop_map(Step::Proceed),
     ];
@@ -189,7 +189,7 @@ fn command(fixture: &mut Fixture, step: Step, made: &Made) -> Option<Command> {
             payload: String::new(),
             patience: 50,
         }),
-        Step::Answer(actor) => match owner(fixture, actor) {
+        Step::Acknowledge(actor) => match owner(fixture, actor) {
             Some(Owner::Node(node, epoch)) => Some(Command::Acknowledge {
                 cluster: CLUSTER,
                 node,
@@ -224,8 +224,8 @@ fn runner(cases: u32) -> TestRunner {
 
 #[test]
 fn random_histories_preserve_invariants() {
-    let asked = std::env::var("PROPTEST_CASES").ok();
-    let cases = asked.and_then(|cases| cases.parse().ok()).unwrap_or(CASES);
+    let configured = std::env::var("PROPTEST_CASES").ok();
+    let cases = configured.and_then(|cases| cases.parse().ok()).unwrap_or(CASES);
     let outcome = runner(cases).run(&steps(), |history| {
         run(&history);
         Ok(())

@@ -13,7 +13,7 @@ fn run(incarnation: u128) -> Identity {
 }
 
 /// Acquires the lock "a" under lease 1 as the given process.
-fn ask(fixture: &mut Fixture, identity: Identity) -> Claim {
+fn acquire_as(fixture: &mut Fixture, identity: Identity) -> Claim {
     let Command::Acquire(mut bid) = lock(Owner::Lease(1), false) else {
         panic!("a lock is acquired");
     };
@@ -30,14 +30,14 @@ fn ask(fixture: &mut Fixture, identity: Identity) -> Claim {
 #[test]
 fn successor_process_gets_a_new_token() {
     let mut fixture = Fixture::new();
-    let first = ask(&mut fixture, run(1));
-    assert_eq!(ask(&mut fixture, run(1)), first, "asked again");
-    let unsaid = ask(&mut fixture, Identity::default());
+    let first = acquire_as(&mut fixture, run(1));
+    assert_eq!(acquire_as(&mut fixture, run(1)), first, "asked again");
+    let unsaid = acquire_as(&mut fixture, Identity::default());
     assert_eq!(unsaid, first, "an empty identity changes nothing");
-    let vague = ask(&mut fixture, run(0));
+    let vague = acquire_as(&mut fixture, run(0));
     assert_eq!(vague, first, "nor does one without an incarnation");
     // Same address, PID and start time, as on a reimaged machine.
-    let second = ask(&mut fixture, run(2));
+    let second = acquire_as(&mut fixture, run(2));
     assert!(second.token > first.token);
     assert_eq!(second.holder.identity, run(2));
 }
@@ -45,9 +45,9 @@ fn successor_process_gets_a_new_token() {
 #[test]
 fn superseded_process_cannot_release_the_claim() {
     let mut fixture = Fixture::new();
-    ask(&mut fixture, run(1));
-    let claim = ask(&mut fixture, run(2));
-    let mut give_up = |identity| {
+    acquire_as(&mut fixture, run(1));
+    let claim = acquire_as(&mut fixture, run(2));
+    let mut time_out = |identity| {
         let mut command = release(Owner::Lease(1), None);
         if let Command::Release { holder, .. } = &mut command {
             holder.identity = identity;
@@ -55,8 +55,8 @@ fn superseded_process_cannot_release_the_claim() {
         fixture.done(command)
     };
     assert_eq!(claim.holder.identity, run(2));
-    assert_eq!(give_up(run(1)), Reply::Released(false));
-    assert_eq!(give_up(run(2)), Reply::Released(true));
+    assert_eq!(time_out(run(1)), Reply::Released(false));
+    assert_eq!(time_out(run(2)), Reply::Released(true));
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn superseded_process_cannot_dequeue_its_successor() {
     let mut fixture = Fixture::new();
     let owner = fixture.node(1);
     fixture.bid(owner, false);
-    let mut ask = |identity, waits| {
+    let mut acquire_as = |identity, waits| {
         let Command::Acquire(mut bid) = lock(Owner::Lease(1), waits) else {
             panic!("a lock is acquired");
         };
@@ -74,20 +74,20 @@ fn superseded_process_cannot_dequeue_its_successor() {
             reply => panic!("{reply:?}"),
         }
     };
-    assert_eq!(ask(run(1), true).len(), 1);
-    let waiting = ask(run(2), true);
+    assert_eq!(acquire_as(run(1), true).len(), 1);
+    let waiting = acquire_as(run(2), true);
     assert_eq!(waiting.len(), 1, "in the place of the first");
-    assert_eq!(ask(run(1), false), waiting);
-    assert_eq!(ask(run(2), false), []);
+    assert_eq!(acquire_as(run(1), false), waiting);
+    assert_eq!(acquire_as(run(2), false), []);
 }
 
 #[test]
 fn new_incarnation_gets_a_new_instance_epoch() {
     let mut fixture = Fixture::new();
     let mut register = |incarnation| {
-        let mut wanted = registration("s", "i", Some(Owner::Lease(1)));
-        wanted.incarnation = incarnation;
-        match fixture.done(Command::Register(wanted)) {
+        let mut message = registration("s", "i", Some(Owner::Lease(1)));
+        message.incarnation = incarnation;
+        match fixture.done(Command::Register(message)) {
             Reply::Registered(epoch) => epoch,
             reply => panic!("{reply:?}"),
         }
@@ -123,6 +123,6 @@ fn hidden_broker_owns_nothing_and_gets_no_receipt() {
     let Some(Entry::Broadcast(broadcast)) = fixture.entry(Key::Broadcast(id)) else {
         panic!("it is there");
     };
-    let told = broadcast.receipts.iter().map(|receipt| receipt.node.0);
-    assert_eq!(told.collect::<Vec<_>>(), [1, 2, 3], "no receipt for the hidden broker");
+    let observed = broadcast.receipts.iter().map(|receipt| receipt.node.0);
+    assert_eq!(observed.collect::<Vec<_>>(), [1, 2, 3], "no receipt for the hidden broker");
 }

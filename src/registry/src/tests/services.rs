@@ -113,7 +113,7 @@ fn protection_starts_below_the_healthy_threshold() {
 
 #[test]
 fn thresholds_are_exact() {
-    let instance = |health, falls| Instance {
+    let instance = |health, flaps| Instance {
         epoch: 1,
         owner: None,
         incarnation: 0,
@@ -124,11 +124,11 @@ fn thresholds_are_exact() {
         health,
         seen: String::new(),
         since: 0,
-        falls,
+        flaps,
     };
     for threshold in 2..=10 {
         let check = check(threshold, threshold);
-        let trials = |instance: &Instance, is_good: bool| {
+        let probes = |instance: &Instance, is_good: bool| {
             let mut streak = Streak::default();
             // Break the streak one probe short of the threshold: only consecutive results count.
             for _ in 1..threshold {
@@ -138,10 +138,10 @@ fn thresholds_are_exact() {
             (1..=200).find(|_| streak.see(&check, instance, is_good) == Some(is_good))
         };
         let needed = Some(u32::from(threshold));
-        assert_eq!(trials(&instance(Health::Healthy, 0), false), needed);
-        assert_eq!(trials(&instance(Health::Initial, 0), false), needed);
-        assert_eq!(trials(&instance(Health::Unhealthy, 0), true), needed);
-        let flapping = trials(&instance(Health::Unhealthy, 2), true);
+        assert_eq!(probes(&instance(Health::Healthy, 0), false), needed);
+        assert_eq!(probes(&instance(Health::Initial, 0), false), needed);
+        assert_eq!(probes(&instance(Health::Unhealthy, 0), true), needed);
+        let flapping = probes(&instance(Health::Unhealthy, 2), true);
         assert_eq!(flapping, Some(u32::from(threshold) * 4));
     }
 }
@@ -229,8 +229,8 @@ fn invalid_checks_and_addresses_are_rejected() {
             ..good.clone()
         },
     ] {
-        let refusal = fixture.refused(set(Some(wrong.clone()), 0));
-        assert!(matches!(refusal, Refusal::Invalid(_)), "{wrong:?}");
+        let rejection = fixture.refused(set(Some(wrong.clone()), 0));
+        assert!(matches!(rejection, Refusal::Invalid(_)), "{wrong:?}");
     }
     assert!(matches!(
         fixture.refused(set(None, 101)),
@@ -239,7 +239,7 @@ fn invalid_checks_and_addresses_are_rejected() {
     for address in ["a", "a:", ":1", "a:0", "a:65536", "a b:1", "a\n:1"] {
         let mut wrong = registration("s", "i", None);
         wrong.address = address.to_owned();
-        let refusal = fixture.refused(Command::Register(wrong));
-        assert!(matches!(refusal, Refusal::Invalid(_)), "{address:?}");
+        let rejection = fixture.refused(Command::Register(wrong));
+        assert!(matches!(rejection, Refusal::Invalid(_)), "{address:?}");
     }
 }

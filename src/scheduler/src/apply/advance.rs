@@ -1,10 +1,10 @@
 //! Executes active plans a few moves at a time, as the cluster's limits, the shards and earlier moves allow.
 
-use super::{Answer, Edit};
+use super::{ApplyResult, Edit};
 use crate::command::MoveRequest;
 use crate::entity::*;
-use crate::placement::{Spread, Usage};
-use crate::reply::{Obstacle, Refusal, Reply};
+use crate::constraints::{Spread, Usage};
+use crate::reply::{Constraint, Refusal, Reply};
 use crate::state::State;
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ const WINDOW: usize = 256;
 
 impl State {
     /// Whether an active plan has a move that can start, or is ready to be marked done.
-    pub(crate) fn is_ripe(&self, plan: &Plan) -> bool {
+    pub(crate) fn can_advance(&self, plan: &Plan) -> bool {
         let moving = self.has_running_moves(plan.id);
         if plan.moves.is_empty() {
             return !moving;
@@ -21,7 +21,7 @@ impl State {
         let usage = Usage::of(self, plan.cluster);
         let mut seen = BTreeSet::new();
         let mut window = plan.moves.iter().take(WINDOW);
-        window.any(|part| seen.insert(part.shard()) && !self.must_wait(part, &usage, moving))
+        window.any(|plan_move| seen.insert(plan_move.shard()) && !self.must_wait(plan_move, &usage, moving))
     }
 
     fn has_running_moves(&self, plan: PlanId) -> bool {
@@ -30,8 +30,8 @@ impl State {
 
     /// Whether a move must wait for its shard or for the cluster's limits. While other moves of its plan are running
     /// (`moving`), it also waits for the capacity that they may free.
-    fn must_wait(&self, part: &Move, usage: &Usage, moving: bool) -> bool {
-        let id = part.shard();
+    fn must_wait(&self, plan_move: &Move, usage: &Usage, moving: bool) -> bool {
+        let id = plan_move.shard();
         let Some((group, shard)) = self.group(id.group).zip(self.shard(id)) else {
             return false;
         };
@@ -39,24 +39,24 @@ impl State {
         if self.operator_of(id).is_some() || shard.leader.is_none() {
             return true;
         }
-        let obstacle = match *part {
+        let constraint = match *plan_move {
             Move::Replica { from, to, .. } => {
                 let limit = usage.exceeded(self, cluster, Some(from), Some(to));
                 if limit.is_some() {
                     return true;
                 }
-                self.copy_obstacle(id, Some(from), to)
+                self.replica_constraint(id, Some(from), to)
             }
-            Move::Leader { .. } if self.hands_over_many(cluster) => return true,
-            Move::Leader { to: node, .. } => self.lead_obstacle(shard, NodeKey { cluster, node }),
+            Move::Leader { .. } if self.is_at_handover_limit(cluster) => return true,
+            Move::Leader { to: node, .. } => self.leader_constraint(shard, NodeKey { cluster, node }),
         };
-        let passes = |obstacle| {
+        let passes = |constraint| {
             matches!(
-                obstacle,
-                Obstacle::ReplicaCap | Obstacle::LeaderCap | Obstacle::NotInSync
+                constraint,
+                Constraint::ReplicaCap | Constraint::LeaderCap | Constraint::NotInSync
             )
         };
-        moving && obstacle.is_some_and(passes)
+        moving && constraint.is_some_and(passes)
     }
 
     /// Classifies a replica move by the reason that the replica leaves `from`.
@@ -80,9 +80,9 @@ impl State {
 
 impl Edit<'_> {
     /// Starts the moves that can start. Moves that must wait keep their position; impossible ones are dropped.
-    pub(super) fn advance_plan(&mut self, id: PlanId) -> Answer {
+    pub(super) fn advance_plan(&mut self, id: PlanId) -> ApplyResult {
         let mut plan = self.plan(id)?.clone();
-        if !plan.is_under_way() {
+        if !plan.is_active() {
             return Err(Refusal::Ended);
         }
         let mut moving = self.state.has_running_moves(id);
@@ -91,42 +91,42 @@ impl Edit<'_> {
         let before = plan.moves.len();
         // One change per shard at a time, in plan order.
         let mut shards = BTreeSet::new();
-        plan.moves.retain(|part| {
-            if !shards.insert(part.shard()) || self.state.must_wait(part, &usage, moving) {
+        plan.moves.retain(|plan_move| {
+            if !shards.insert(plan_move.shard()) || self.state.must_wait(plan_move, &usage, moving) {
                 return true;
             }
-            let shard = self.state.shard(part.shard());
+            let shard = self.state.shard(plan_move.shard());
             let leader = shard
                 .and_then(|shard| shard.leader)
                 .map(|leader| leader.node);
-            if self.start_plan_move(*part, id).is_err() {
+            if self.start_plan_move(*plan_move, id).is_err() {
                 return false;
             }
-            let part = *part;
-            plan.begun.push(Begun { part, leader });
-            if let Move::Replica { from, to, .. } = part {
+            let plan_move = *plan_move;
+            plan.started.push(StartedMove { plan_move, leader });
+            if let Move::Replica { from, to, .. } = plan_move {
                 usage.add(self.state, plan.cluster, Some(from), Some(to));
                 moving = true;
             }
             false
         });
-        let begun = before - plan.moves.len();
+        let started = before - plan.moves.len();
         plan.moves.extend(later);
         if plan.moves.is_empty() && !moving {
             plan.state = PlanState::Done;
-        } else if begun == 0 {
-            return Err(Refusal::Waiting("moves are under way".to_owned()));
+        } else if started == 0 {
+            return Err(Refusal::Waiting("moves are in progress".to_owned()));
         }
-        self.keep_plan(plan);
+        self.put_plan(plan);
         Ok(Reply::Done)
     }
 
     /// Starts a move. A rejection means that the move is obsolete.
-    fn start_plan_move(&mut self, part: Move, plan: PlanId) -> Result<(), Refusal> {
-        let expected = self.shard(part.shard())?.shard_epoch;
-        match part {
+    fn start_plan_move(&mut self, plan_move: Move, plan: PlanId) -> Result<(), Refusal> {
+        let expected = self.shard(plan_move.shard())?.shard_epoch;
+        match plan_move {
             Move::Replica { shard, from, to } => {
-                let wish = MoveRequest {
+                let request = MoveRequest {
                     shard,
                     expected,
                     kind: self.state.kind_of_move(shard, from),
@@ -134,7 +134,7 @@ impl Edit<'_> {
                     to: Some(to),
                     plan: Some(plan),
                 };
-                self.start(&wish).map(drop)
+                self.start(&request).map(drop)
             }
             Move::Leader { shard, to } => self.transfer(shard, Some(to), Some(expected)).map(drop),
         }

@@ -1,6 +1,6 @@
 //! Cluster commands: creation, deletion, limits and broker configuration.
 
-use super::{Answer, Edit};
+use super::{ApplyResult, Edit};
 use crate::command::ConfigChange;
 use crate::entity::*;
 use crate::record::Key;
@@ -19,21 +19,21 @@ const SETTINGS_BYTES_MAX: usize = 1024 * 1024;
 pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     let printable = name.chars().all(|character| !character.is_control());
     if name.is_empty() || name.len() > NAME_MAX || !printable {
-        let wanted = format!("a name has 1 to {NAME_MAX} bytes without control characters");
+        let wanted = format!("a name must be 1 to {NAME_MAX} bytes without control characters");
         return Err(Refusal::Invalid(wanted));
     }
     Ok(())
 }
 
 impl Edit<'_> {
-    pub(super) fn create_cluster(&mut self, name: String, kind: String) -> Answer {
+    pub(super) fn create_cluster(&mut self, name: String, kind: String) -> ApplyResult {
         check_name(&name)?;
         check_name(&kind)?;
         if self.state.cluster_named(&kind, &name).is_some() {
             return Err(Refusal::NameTaken(name));
         }
         let Some(number) = self.state.counters.clusters.checked_add(1) else {
-            return Err(Refusal::Limit("clusters ever made".to_owned()));
+            return Err(Refusal::Limit("no cluster ids are left".to_owned()));
         };
         self.state.counters.clusters = number;
         let id = ClusterId(number);
@@ -53,7 +53,7 @@ impl Edit<'_> {
         Ok(Reply::Cluster(id))
     }
 
-    pub(super) fn delete_cluster(&mut self, id: ClusterId, force: bool) -> Answer {
+    pub(super) fn delete_cluster(&mut self, id: ClusterId, force: bool) -> ApplyResult {
         self.cluster(id)?;
         let groups: Vec<_> = self.state.groups_by_name(id, "").map(|it| it.id).collect();
         let nodes: Vec<_> = self.state.nodes(id).map(|it| it.id).collect();
@@ -94,7 +94,7 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    pub(super) fn set_limits(&mut self, id: ClusterId, limits: Limits) -> Answer {
+    pub(super) fn set_limits(&mut self, id: ClusterId, limits: Limits) -> ApplyResult {
         let old = self.cluster(id)?;
         let counts = [
             limits.node_in,
@@ -103,7 +103,7 @@ impl Edit<'_> {
             limits.cluster,
         ];
         if counts.contains(&0) || limits.operator_timeout == 0 {
-            let wanted = "limits are at least 1; to stop all moves, cordon the nodes";
+            let wanted = "limits must be at least 1; to stop all moves, cordon the brokers";
             return Err(Refusal::Invalid(wanted.to_owned()));
         }
         if old.limits != limits {
@@ -115,17 +115,17 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    pub(super) fn set_balance(&mut self, id: ClusterId, balance: Balance) -> Answer {
+    pub(super) fn set_balance(&mut self, id: ClusterId, balance: Balance) -> ApplyResult {
         self.cluster(id)?;
         if self.state.balance(id) != balance {
             self.state.balances.insert(id, balance);
             self.touched.push(Key::Balance(id));
-            self.call_off(id);
+            self.cancel_automatic_plan(id);
         }
         Ok(Reply::Done)
     }
 
-    pub(super) fn set_config(&mut self, change: ConfigChange) -> Answer {
+    pub(super) fn set_config(&mut self, change: ConfigChange) -> ApplyResult {
         let ConfigChange {
             scope,
             expected,
@@ -149,7 +149,7 @@ impl Edit<'_> {
             match value {
                 Some(value) if value.len() > VALUE_MAX => {
                     return Err(Refusal::Invalid(format!(
-                        "a value has at most {VALUE_MAX} bytes"
+                        "a value must be at most {VALUE_MAX} bytes"
                     )));
                 }
                 Some(value) => config.values.insert(name, value),

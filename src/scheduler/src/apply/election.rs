@@ -1,34 +1,34 @@
 //! Batched leader elections and ISR shrinks. Fencing a broker is one cheap command; the failover follows in small
 //! batches, so that other commands are not delayed.
 
-use super::{Answer, Edit};
+use super::{ApplyResult, Edit};
 use crate::command::{BATCH_MAX, Cursor, Session};
 use crate::entity::*;
 use crate::reply::{Refusal, Reply};
-use crate::state::{Debt, Debtor};
+use crate::state::{EvacuationKind, Evacuation};
 
 /// Most shards that one command scans.
 pub(crate) const SCAN_MAX: usize = 100_000;
 
 impl Edit<'_> {
-    pub(super) fn elect_batch(&mut self, key: NodeKey, after: Option<Cursor>) -> Answer {
-        self.batch(key, after, Debt::Leaderships)
+    pub(super) fn elect_batch(&mut self, key: NodeKey, after: Option<Cursor>) -> ApplyResult {
+        self.batch(key, after, EvacuationKind::Leaderships)
     }
 
-    pub(super) fn shrink_batch(&mut self, key: NodeKey, after: Option<Cursor>) -> Answer {
-        self.batch(key, after, Debt::Places)
+    pub(super) fn shrink_batch(&mut self, key: NodeKey, after: Option<Cursor>) -> ApplyResult {
+        self.batch(key, after, EvacuationKind::IsrMemberships)
     }
 
-    fn batch(&mut self, key: NodeKey, after: Option<Cursor>, debt: Debt) -> Answer {
+    fn batch(&mut self, key: NodeKey, after: Option<Cursor>, kind: EvacuationKind) -> ApplyResult {
         self.node(key)?;
-        let debtor = Debtor::new(self.state, key, debt);
+        let evacuation = Evacuation::new(self.state, key, kind);
         let mut wanted = Vec::new();
         let mut next = None;
-        for (looked, (cursor, shard)) in self.state.walk(key.cluster, after).enumerate() {
-            if debtor.owes(self.state, cursor.shard, shard) {
+        for (scanned, (cursor, shard)) in self.state.walk(key.cluster, after).enumerate() {
+            if evacuation.is_pending(self.state, cursor.shard, shard) {
                 wanted.push(cursor.shard);
             }
-            if wanted.len() == BATCH_MAX || looked + 1 == SCAN_MAX {
+            if wanted.len() == BATCH_MAX || scanned + 1 == SCAN_MAX {
                 next = Some(cursor);
                 break;
             }
@@ -37,7 +37,7 @@ impl Edit<'_> {
         for id in wanted {
             // Elect one shard at a time, because each election changes which broker leads the fewest.
             let shard = self.state.shard(id);
-            if let Some(after) = shard.and_then(|shard| debtor.settled(self.state, id, shard)) {
+            if let Some(after) = shard.and_then(|shard| evacuation.evacuated(self.state, id, shard)) {
                 changed += 1;
                 unavailable += u32::from(after.leader.is_none());
                 self.put_shard(id, after);
@@ -51,7 +51,7 @@ impl Edit<'_> {
     }
 
     pub(super) fn finish_handovers(&mut self, from: Session, revision: u64) -> Reply {
-        let waiting = self.state.waiting_for(from, revision);
+        let waiting = self.state.handovers_from(from, revision);
         let waiting: Vec<ShardId> = waiting.take(BATCH_MAX).collect();
         let changed = u32::try_from(waiting.len()).unwrap_or(u32::MAX);
         for id in waiting {
@@ -64,7 +64,7 @@ impl Edit<'_> {
         }
     }
 
-    pub(super) fn elect(&mut self, shards: &[ShardId]) -> Answer {
+    pub(super) fn elect(&mut self, shards: &[ShardId]) -> ApplyResult {
         if shards.len() > BATCH_MAX {
             return Err(Refusal::Invalid(format!("at most {BATCH_MAX} shards")));
         }
@@ -73,7 +73,7 @@ impl Edit<'_> {
             let Some(shard) = self.state.shard(*id).filter(|shard| shard.leader.is_none()) else {
                 continue;
             };
-            match self.state.revived(*id, shard) {
+            match self.state.after_elr_election(*id, shard) {
                 Some(after) => {
                     changed += 1;
                     self.put_shard(*id, after);

@@ -1,13 +1,13 @@
 //! Group commands: creation with shard placement, updates and deletion.
 
 use super::cluster::check_name;
-use super::{Answer, Edit};
+use super::{ApplyResult, Edit};
 use crate::command::{GroupChange, NewGroup, SHARDS_MAX};
 use crate::entity::*;
-use crate::mutation::planted;
-use crate::placement::{self, Allowance, Place};
+use crate::mutation::mutant;
+use crate::constraints::{self, DomainLimit, FailureDomain};
 use crate::record::Key;
-use crate::reply::{Obstacle, Refusal, Reply};
+use crate::reply::{Constraint, Refusal, Reply};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
@@ -16,14 +16,14 @@ const REPLICAS_MAX: u8 = 32;
 
 impl Edit<'_> {
     /// Creates a group under `id`, or else under the next unused one.
-    pub(super) fn create_group(&mut self, wanted: NewGroup, id: Option<GroupId>) -> Answer {
+    pub(super) fn create_group(&mut self, message: NewGroup, id: Option<GroupId>) -> ApplyResult {
         let NewGroup {
             cluster,
             name,
             policy,
             shards,
             assignment,
-        } = wanted;
+        } = message;
         let mut group = Group {
             id: GroupId(0),
             cluster,
@@ -42,18 +42,18 @@ impl Edit<'_> {
                 self.check_assignment(&group, shards, &assignment)?;
                 assignment
             }
-            None => placement::place(self.state, cluster, &group.policy, 0, shards)?,
+            None => constraints::place(self.state, cluster, &group.policy, 0, shards)?,
         };
         if id.is_none() {
             let next = self.state.counters.groups.checked_add(1);
-            let next = next.ok_or_else(|| Refusal::Limit("groups ever made".to_owned()))?;
+            let next = next.ok_or_else(|| Refusal::Limit("no group ids are left".to_owned()))?;
             self.state.counters.groups = next;
         }
         let id = id.unwrap_or(GroupId(self.state.counters.groups));
         group.id = id;
         self.state.insert_group(group);
         self.touched.push(Key::Group(id));
-        self.relaid.insert(cluster);
+        self.layout_changed.insert(cluster);
         self.add_shards(cluster, id, assignment);
         Ok(Reply::Group(id))
     }
@@ -63,7 +63,7 @@ impl Edit<'_> {
         id: GroupId,
         policy: Option<Policy>,
         shards: Option<u32>,
-    ) -> Answer {
+    ) -> ApplyResult {
         let old = self.group(id)?.clone();
         let policy = policy.unwrap_or_else(|| old.policy.clone());
         check_policy(&policy)?;
@@ -76,35 +76,35 @@ impl Edit<'_> {
             }
             None => {
                 return Err(Refusal::Invalid(format!(
-                    "the group has {has} shards and keeps them"
+                    "the group has {has} shards and cannot shrink"
                 )));
             }
         };
         // Without new shards, the update must not fail for lack of capacity.
         let assignment = match more {
             0 => Vec::new(),
-            more => placement::place(self.state, old.cluster, &policy, has, more)?,
+            more => constraints::place(self.state, old.cluster, &policy, has, more)?,
         };
         if policy != old.policy {
             self.state.set_policy(id, &policy);
             self.touched.push(Key::Group(id));
-            self.relaid.insert(old.cluster);
+            self.layout_changed.insert(old.cluster);
         }
         match policy.min_isr.cmp(&old.policy.min_isr) {
             Ordering::Less => self.clear_group_elr(id, &policy),
-            Ordering::Greater if !planted!(LeadersAskedUnheard) => self.fence_stale_proposals(id),
+            Ordering::Greater if !mutant!(LeadersAskedUnheard) => self.fence_stale_proposals(id),
             Ordering::Equal | Ordering::Greater => {}
         }
         if more > 0 {
             // Key routing depends on the shard count, which watchers receive with the group.
             self.touched.push(Key::Group(id));
-            self.relaid.insert(old.cluster);
+            self.layout_changed.insert(old.cluster);
             self.add_shards(old.cluster, id, assignment);
         }
         Ok(Reply::Done)
     }
 
-    pub(super) fn revise_group(&mut self, change: GroupChange) -> Answer {
+    pub(super) fn revise_group(&mut self, change: GroupChange) -> ApplyResult {
         let GroupChange {
             group,
             expected,
@@ -139,7 +139,7 @@ impl Edit<'_> {
             .extend(led.map(|number| Key::Shard(ShardId { group: id, number })));
     }
 
-    pub(super) fn delete_group(&mut self, id: GroupId) -> Answer {
+    pub(super) fn delete_group(&mut self, id: GroupId) -> ApplyResult {
         let cluster = self.group(id)?.cluster;
         let running = self
             .state
@@ -148,21 +148,21 @@ impl Edit<'_> {
         let running: Vec<Operator> = running.cloned().collect();
         for mut operator in running {
             operator.progress = Progress::Obsolete("the group was deleted".to_owned());
-            self.keep(operator);
+            self.store_operator(operator);
         }
         let shards = self.state.remove_group(id);
         self.touched
             .extend((0..shards).map(|number| Key::Shard(ShardId { group: id, number })));
         self.touched.push(Key::Group(id));
         self.record_deletion(cluster, id);
-        self.relaid.insert(cluster);
+        self.layout_changed.insert(cluster);
         Ok(Reply::Done)
     }
 
     /// Adds empty shards, whose replicas all start in sync.
     fn add_shards(&mut self, cluster: ClusterId, group: GroupId, assignment: Vec<Vec<NodeId>>) {
         // The revision exceeds every earlier epoch, including those of a deleted group with the same name.
-        let epoch = if planted!(EpochsBeginAgain) {
+        let epoch = if mutant!(EpochsBeginAgain) {
             1
         } else {
             self.revision
@@ -210,16 +210,16 @@ impl Edit<'_> {
                 assignment.len()
             )));
         }
-        let allowance = Allowance::of(self.state, group.cluster, policy);
+        let limit = DomainLimit::of(self.state, group.cluster, policy);
         let mut loads = BTreeMap::new();
         for (number, nodes) in (0..).zip(assignment) {
             if nodes.len() != usize::from(policy.replicas) {
-                let wanted = format!(
-                    "shard {number} has {} copies, not {}",
+                let message = format!(
+                    "shard {number} has {} replicas, not {}",
                     nodes.len(),
                     policy.replicas
                 );
-                return Err(Refusal::Invalid(wanted));
+                return Err(Refusal::Invalid(message));
             }
             let mut near = BTreeMap::new();
             for (at, node) in nodes.iter().enumerate() {
@@ -227,30 +227,30 @@ impl Edit<'_> {
                     cluster: group.cluster,
                     node: *node,
                 };
-                let refuse = |obstacle| {
+                let refuse = |constraint| {
                     Err(Refusal::Node {
                         node: *node,
-                        obstacle,
+                        constraint,
                     })
                 };
-                let Some(home) = self.state.node(key) else {
-                    return refuse(Obstacle::Unknown);
+                let Some(target) = self.state.node(key) else {
+                    return refuse(Constraint::Unknown);
                 };
                 if nodes[..at].contains(node) {
-                    return refuse(Obstacle::HasCopy);
+                    return refuse(Constraint::HasReplica);
                 }
-                if let Some(obstacle) = home.home_obstacle() {
-                    return refuse(obstacle);
+                if let Some(constraint) = target.target_constraint() {
+                    return refuse(constraint);
                 }
                 let load = loads.entry(*node).or_insert(self.state.tally(key).replicas);
                 *load += 1;
-                if home.caps.replicas.is_some_and(|cap| *load > cap) {
-                    return refuse(Obstacle::ReplicaCap);
+                if target.caps.replicas.is_some_and(|cap| *load > cap) {
+                    return refuse(Constraint::ReplicaCap);
                 }
-                let together = near.entry(Place::of(home, policy.spread)).or_insert(0);
+                let together = near.entry(FailureDomain::of(target, policy.spread)).or_insert(0);
                 *together += 1;
-                if policy.strictness == Strictness::Strict && *together > allowance.copies {
-                    return refuse(Obstacle::Domain);
+                if policy.strictness == Strictness::Strict && *together > limit.max_replicas {
+                    return refuse(Constraint::Domain);
                 }
             }
         }
@@ -261,15 +261,15 @@ impl Edit<'_> {
 fn check_policy(policy: &Policy) -> Result<(), Refusal> {
     if !(1..=REPLICAS_MAX).contains(&policy.replicas) {
         return Err(Refusal::Invalid(format!(
-            "a shard has 1 to {REPLICAS_MAX} copies"
+            "replicas must be from 1 to {REPLICAS_MAX}"
         )));
     }
     if !(1..=policy.replicas).contains(&policy.min_isr) {
-        let wanted = format!(
-            "from 1 to {} copies can be asked for a commit",
+        let message = format!(
+            "min_isr must be from 1 to {}",
             policy.replicas
         );
-        return Err(Refusal::Invalid(wanted));
+        return Err(Refusal::Invalid(message));
     }
     Ok(())
 }
@@ -279,6 +279,6 @@ fn check_shards(shards: u32) -> Result<(), Refusal> {
         return Ok(());
     }
     Err(Refusal::Invalid(format!(
-        "1 to {SHARDS_MAX} shards are made at a time"
+        "1 to {SHARDS_MAX} shards can be created at a time"
     )))
 }

@@ -1,9 +1,9 @@
 //! Maintains the identities of clusters and nodes, and the tombstones of groups.
 
-use super::{Answer, Edit};
+use super::{ApplyResult, Edit};
 use crate::command::Registration;
 use crate::entity::*;
-use crate::mutation::planted;
+use crate::mutation::mutant;
 use crate::record::Key;
 use crate::reply::Reply;
 
@@ -11,7 +11,7 @@ use crate::reply::Reply;
 const TOMBSTONES_MAX: usize = 100_000;
 
 impl Edit<'_> {
-    pub(super) fn identify_cluster(&mut self, id: ClusterId, uuid: String) -> Answer {
+    pub(super) fn identify_cluster(&mut self, id: ClusterId, uuid: String) -> ApplyResult {
         self.cluster(id)?;
         if self.state.cluster_identity(id).is_none() {
             let restored_at = 0;
@@ -36,7 +36,7 @@ impl Edit<'_> {
             return stopped_cleanly;
         };
         let is_same = known.directory == claim.directory && claim.last_epoch >= known.served_epoch;
-        (is_same || planted!(DirectoryUnchecked)) && (stopped_cleanly || known.durable)
+        (is_same || mutant!(DirectoryUnchecked)) && (stopped_cleanly || known.durable)
     }
 
     /// Records the identity that a broker presented when it registered.

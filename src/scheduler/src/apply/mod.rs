@@ -15,13 +15,13 @@ mod restored;
 
 use crate::command::{Command, Session};
 use crate::entity::*;
-use crate::mutation::planted;
+use crate::mutation::mutant;
 use crate::record::Key;
 use crate::reply::{Missing, Outcome, Refusal, Reply};
 use crate::state::State;
 use std::collections::BTreeSet;
 
-type Answer = Result<Reply, Refusal>;
+type ApplyResult = Result<Reply, Refusal>;
 
 impl State {
     /// Applies a command. `index` is its log index and `time` the timestamp set by the Raft leader; neither may be a
@@ -32,16 +32,16 @@ impl State {
             now: time.max(self.counters.time),
             state: self,
             touched: Vec::new(),
-            parted: Vec::new(),
-            relaid: BTreeSet::new(),
-            manned: BTreeSet::new(),
+            removed_replicas: Vec::new(),
+            layout_changed: BTreeSet::new(),
+            nodes_changed: BTreeSet::new(),
         };
         let reply = edit.run(command).unwrap_or_else(Reply::Refused);
-        let parted = std::mem::take(&mut edit.parted);
+        let removed_replicas = std::mem::take(&mut edit.removed_replicas);
         Outcome {
             reply,
             changes: edit.finish(),
-            parted,
+            removed_replicas,
         }
     }
 }
@@ -54,16 +54,16 @@ struct Edit<'a> {
     now: Millis,
     /// Keys of the changed records; unsorted, with duplicates.
     touched: Vec<Key>,
-    /// See [`Outcome::parted`].
-    parted: Vec<(ShardId, NodeId)>,
+    /// See [`Outcome::removed_replicas`].
+    removed_replicas: Vec<(ShardId, NodeId)>,
     /// Clusters whose layout changed, which makes earlier plans stale.
-    relaid: BTreeSet<ClusterId>,
+    layout_changed: BTreeSet<ClusterId>,
     /// Clusters in which a broker changed, which cancels their automatic rebalance.
-    manned: BTreeSet<ClusterId>,
+    nodes_changed: BTreeSet<ClusterId>,
 }
 
 impl Edit<'_> {
-    fn run(&mut self, command: Command) -> Answer {
+    fn run(&mut self, command: Command) -> ApplyResult {
         match command {
             Command::CreateCluster { name, kind } => self.create_cluster(name, kind),
             Command::SetLimits { cluster, limits } => self.set_limits(cluster, limits),
@@ -105,7 +105,7 @@ impl Edit<'_> {
                 self.check_leader(leader, shard, leader_epoch)?;
                 Ok(self.edit_shard(shard, |shard| shard.recovering = false))
             }
-            Command::StartMove(wish) => self.start(&wish).map(Reply::Operator),
+            Command::StartMove(request) => self.start(&request).map(Reply::Operator),
             Command::StepOperator { operator, expected } => self.step(operator, expected),
             Command::CancelOperator { operator, reason } => self.cancel(operator, reason),
             Command::ExpireOperator { operator } => self.expire(operator),
@@ -136,11 +136,11 @@ impl Edit<'_> {
         self.state.counters.revision = self.revision;
         self.state.counters.time = self.now;
         self.touched.push(Key::Counters);
-        for id in std::mem::take(&mut self.manned) {
-            self.relaid.insert(id);
-            self.call_off(id);
+        for id in std::mem::take(&mut self.nodes_changed) {
+            self.layout_changed.insert(id);
+            self.cancel_automatic_plan(id);
         }
-        for id in self.relaid {
+        for id in self.layout_changed {
             if let Some(cluster) = self.state.clusters.get_mut(&id) {
                 cluster.layout = self.revision;
                 self.touched.push(Key::Cluster(id));
@@ -173,19 +173,19 @@ impl Edit<'_> {
         }
         let lacks = |shard: &Shard, slot: &&Slot| shard.slot(slot.node).is_none();
         let gone = old.slots().iter().filter(|slot| lacks(&shard, slot));
-        let parted = self.parted.len();
-        self.parted.extend(gone.map(|slot| (id, slot.node)));
-        let gone = self.parted.len() > parted;
+        let removed_replicas = self.removed_replicas.len();
+        self.removed_replicas.extend(gone.map(|slot| (id, slot.node)));
+        let gone = self.removed_replicas.len() > removed_replicas;
         let come = shard.slots().iter().any(|slot| lacks(old, &slot));
         if shard.leader != old.leader {
             shard.handover = self.handover(group.cluster, old, shard.leader);
         }
-        if gone || shard.acting_leader() != old.acting_leader() && !planted!(LeaderEpochKept) {
+        if gone || shard.acting_leader() != old.acting_leader() && !mutant!(LeaderEpochKept) {
             shard.leader_epoch += 1;
         }
         shard.shard_epoch += 1;
         if gone || come {
-            self.relaid.insert(group.cluster);
+            self.layout_changed.insert(group.cluster);
         }
         self.touched.push(Key::Shard(id));
         self.state.replace_shard(id, shard);
@@ -203,12 +203,12 @@ impl Edit<'_> {
             let known = self.state.node(NodeKey { cluster, node });
             known.is_some_and(|node| node.liveness != Liveness::Fenced)
         };
-        let relieved = || {
+        let deposed = || {
             let from = old.leader.filter(may_act)?;
             let revision = self.revision;
-            (!planted!(LeadsUnheard)).then(|| Box::new(Handover { from, revision }))
+            (!mutant!(LeadsUnheard)).then(|| Box::new(Handover { from, revision }))
         };
-        let awaited = old.handover.clone().or_else(relieved);
+        let awaited = old.handover.clone().or_else(deposed);
         awaited.filter(|handover| next != Some(handover.from))
     }
 
@@ -226,14 +226,14 @@ impl Edit<'_> {
 
     /// Modifies a broker, and records the change if there is one.
     fn edit_node(&mut self, key: NodeKey, change: impl FnOnce(&mut Node)) {
-        let Some(carrier) = self.state.nodes.get_mut(&key) else {
+        let Some(entry) = self.state.nodes.get_mut(&key) else {
             return;
         };
-        let old = carrier.node.clone();
-        change(&mut carrier.node);
-        if carrier.node != old {
+        let old = entry.node.clone();
+        change(&mut entry.node);
+        if entry.node != old {
             self.touched.push(Key::Node(key));
-            self.manned.insert(key.cluster);
+            self.nodes_changed.insert(key.cluster);
         }
     }
 
@@ -270,7 +270,7 @@ impl Edit<'_> {
                 current: node.epoch,
             });
         }
-        if session.epoch < node.epoch && !planted!(NodeEpochUnchecked) {
+        if session.epoch < node.epoch && !mutant!(NodeEpochUnchecked) {
             return Err(Refusal::StaleNodeEpoch {
                 node: node.id,
                 current: node.epoch,
@@ -285,7 +285,7 @@ impl Edit<'_> {
         if claimed > current {
             return Err(Refusal::EpochAhead { claimed, current });
         }
-        if claimed < current && !planted!(ShardEpochUnchecked) {
+        if claimed < current && !mutant!(ShardEpochUnchecked) {
             return Err(Refusal::StaleShardEpoch { current });
         }
         Ok(shard)

@@ -1,13 +1,13 @@
 //! Broker lifecycle (registered, serving, fenced, removed) and administrative commands on brokers.
 
 use super::cluster::check_name;
-use super::{Answer, Edit};
+use super::{ApplyResult, Edit};
 use crate::command::{Description, Registration, Session};
 use crate::entity::*;
-use crate::mutation::planted;
+use crate::mutation::mutant;
 use crate::record::Key;
 use crate::reply::{Refusal, Reply};
-use crate::state::{Carrier, Tally};
+use crate::state::{NodeEntry, Tally};
 use std::collections::BTreeSet;
 
 /// Maximum weight, chosen so that products of weights and loads cannot overflow.
@@ -21,7 +21,7 @@ impl Edit<'_> {
         &mut self,
         registration: Registration,
         claim: Option<IdentityClaim>,
-    ) -> Answer {
+    ) -> ApplyResult {
         let key = registration.node;
         let Cluster { kind, name, .. } = self.cluster(key.cluster)?;
         check_registration(&registration)?;
@@ -55,7 +55,7 @@ impl Edit<'_> {
             Some(node) => {
                 let gone = matches!(node.liveness, Liveness::Fenced | Liveness::Removed);
                 let stopped = node.stopping && tally.leaders == 0 && tally.in_sync == 0;
-                if !gone && !stopped && !planted!(SecondProcessAccepted) {
+                if !gone && !stopped && !mutant!(SecondProcessAccepted) {
                     return Err(Refusal::AlreadyAlive(node.id));
                 }
                 let intact = self.is_intact(&node, &registration, claim.as_ref());
@@ -67,7 +67,7 @@ impl Edit<'_> {
                     draining: node.draining,
                     maintenance: node.maintenance,
                     // An earlier incarnation's data loss stays flagged until every shard reflects it.
-                    unclean: (node.unclean || !intact) && !planted!(UncleanKeepsLogs),
+                    unclean: (node.unclean || !intact) && !mutant!(UncleanKeepsLogs),
                     ..new_node
                 }
             }
@@ -78,9 +78,9 @@ impl Edit<'_> {
         };
         let (epoch, liveness) = (node.epoch, node.liveness);
         if self.state.node(key) != Some(&node) {
-            self.state.nodes.insert(key, Carrier { node, tally });
+            self.state.nodes.insert(key, NodeEntry { node, tally });
             self.touched.push(Key::Node(key));
-            self.manned.insert(key.cluster);
+            self.nodes_changed.insert(key.cluster);
         }
         self.record_claim(key, claim);
         Ok(Reply::Registered { epoch, liveness })
@@ -107,7 +107,7 @@ impl Edit<'_> {
         }
     }
 
-    pub(super) fn serve(&mut self, session: Session) -> Answer {
+    pub(super) fn serve(&mut self, session: Session) -> ApplyResult {
         let node = self.session(session)?;
         if node.run.hidden {
             return Err(Refusal::Hidden(node.id));
@@ -123,11 +123,11 @@ impl Edit<'_> {
             }
             Liveness::Registered | Liveness::Fenced => {}
         }
-        let owed = tally.owed(node.unclean);
-        if owed > 0 {
+        let pending = tally.pending_failovers(node.unclean);
+        if pending > 0 {
             return Err(Refusal::ElectionsPending {
                 node: node.id,
-                shards: owed,
+                shards: pending,
             });
         }
         self.set_liveness(session.node, Liveness::Serving);
@@ -136,7 +136,7 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    pub(super) fn fence(&mut self, session: Session) -> Answer {
+    pub(super) fn fence(&mut self, session: Session) -> ApplyResult {
         let node = self.session(session)?;
         if matches!(node.liveness, Liveness::Registered | Liveness::Serving) {
             self.set_liveness(session.node, Liveness::Fenced);
@@ -144,23 +144,23 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    pub(super) fn request_shutdown(&mut self, session: Session) -> Answer {
+    pub(super) fn request_shutdown(&mut self, session: Session) -> ApplyResult {
         self.session(session)?;
         self.edit_node(session.node, |node| node.stopping = true);
         let Tally {
             leaders, in_sync, ..
         } = self.state.tally(session.node);
         // Count pending handovers: if the broker stopped now, the new leaders would have to wait out its lease.
-        let waiting = self.state.waiting_for(session, u64::MAX).count();
+        let waiting = self.state.handovers_from(session, u64::MAX).count();
         let leaders = leaders.saturating_add(u32::try_from(waiting).unwrap_or(u32::MAX));
         Ok(Reply::Shutdown { leaders, in_sync })
     }
 
-    pub(super) fn unregister(&mut self, key: NodeKey, force: bool) -> Answer {
+    pub(super) fn unregister(&mut self, key: NodeKey, force: bool) -> ApplyResult {
         let epoch = self.node(key)?.epoch;
         let replicas = self.state.tally(key).replicas;
-        let is_awaited = self.state.is_awaited(Session { node: key, epoch });
-        if replicas == 0 && !is_awaited {
+        let has_pending_handover = self.state.has_pending_handover(Session { node: key, epoch });
+        if replicas == 0 && !has_pending_handover {
             self.drop_node(key);
         } else if force || replicas == 0 {
             self.set_liveness(key, Liveness::Removed);
@@ -173,11 +173,11 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    pub(super) fn forget(&mut self, session: Session) -> Answer {
+    pub(super) fn forget(&mut self, session: Session) -> ApplyResult {
         let node = self.session(session)?;
         let replicas = self.state.tally(session.node).replicas;
-        let is_awaited = self.state.is_awaited(session);
-        if node.liveness != Liveness::Removed || replicas > 0 || is_awaited {
+        let has_pending_handover = self.state.has_pending_handover(session);
+        if node.liveness != Liveness::Removed || replicas > 0 || has_pending_handover {
             return Err(Refusal::NotEmpty {
                 node: node.id,
                 replicas,
@@ -198,16 +198,16 @@ impl Edit<'_> {
         }
         self.state.nodes.remove(&key);
         self.touched.push(Key::Node(key));
-        self.manned.insert(key.cluster);
+        self.nodes_changed.insert(key.cluster);
     }
 
-    pub(super) fn mark(&mut self, key: NodeKey, change: impl FnOnce(&mut Node)) -> Answer {
+    pub(super) fn mark(&mut self, key: NodeKey, change: impl FnOnce(&mut Node)) -> ApplyResult {
         self.node(key)?;
         self.edit_node(key, change);
         Ok(Reply::Done)
     }
 
-    pub(super) fn maintain(&mut self, key: NodeKey, until: Option<Millis>) -> Answer {
+    pub(super) fn maintain(&mut self, key: NodeKey, until: Option<Millis>) -> ApplyResult {
         self.node(key)?;
         if until.is_some_and(|end| end <= self.now) {
             return Err(Refusal::Invalid(
@@ -224,14 +224,14 @@ impl Edit<'_> {
         self.mark(key, |node| node.maintenance = until)
     }
 
-    pub(super) fn expire_maintenance(&mut self, key: NodeKey) -> Answer {
+    pub(super) fn expire_maintenance(&mut self, key: NodeKey) -> ApplyResult {
         let now = self.now;
         self.mark(key, |node| {
             node.maintenance = node.maintenance.filter(|end| *end > now)
         })
     }
 
-    pub(super) fn describe(&mut self, description: Description) -> Answer {
+    pub(super) fn describe(&mut self, description: Description) -> ApplyResult {
         let Description {
             node: key,
             weight,
@@ -307,8 +307,8 @@ impl Labels {
 
 impl Tally {
     /// Number of shards that must fail over before the broker may serve again.
-    pub(crate) fn owed(self, unclean: bool) -> u32 {
-        if planted!(ServesBeforeElections) {
+    pub(crate) fn pending_failovers(self, unclean: bool) -> u32 {
+        if mutant!(ServesBeforeElections) {
             return 0;
         }
         let eligible = if unclean { self.eligible } else { 0 };
@@ -337,7 +337,7 @@ fn check_weight(weight: u32) -> Result<(), Refusal> {
         return Ok(());
     }
     Err(Refusal::Invalid(format!(
-        "a weight is from 1 to {WEIGHT_MAX}"
+        "a weight must be from 1 to {WEIGHT_MAX}"
     )))
 }
 

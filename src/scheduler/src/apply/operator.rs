@@ -1,21 +1,21 @@
 //! Operators move a replica in steps: add the new replica, let it catch up, transfer leadership, then remove the old
 //! one. Each step is validated against the current shard.
 
-use super::{Answer, Edit};
+use super::{ApplyResult, Edit};
 use crate::command::MoveRequest;
 use crate::entity::*;
-use crate::mutation::planted;
-use crate::placement::Usage;
+use crate::mutation::mutant;
+use crate::constraints::Usage;
 use crate::record::Key;
-use crate::reply::{Missing, Obstacle, Refusal};
+use crate::reply::{Missing, Constraint, Refusal};
 use crate::state::State;
 
 /// Finished operators retained.
 const ENDED_MAX: usize = 1_000;
 
 impl Edit<'_> {
-    pub(super) fn start(&mut self, wish: &MoveRequest) -> Result<OperatorId, Refusal> {
-        self.check_move(wish)?;
+    pub(super) fn start(&mut self, request: &MoveRequest) -> Result<OperatorId, Refusal> {
+        self.check_move(request)?;
         let MoveRequest {
             shard: id,
             kind,
@@ -23,7 +23,7 @@ impl Edit<'_> {
             to,
             plan,
             ..
-        } = *wish;
+        } = *request;
         let cluster = self.group(id.group)?.cluster;
         let timeout = self.cluster(cluster)?.limits.operator_timeout;
         self.state.counters.operators += 1;
@@ -56,18 +56,18 @@ impl Edit<'_> {
             }
         });
         let id = operator.id;
-        self.keep(operator);
+        self.store_operator(operator);
         Ok(id)
     }
 
-    fn check_move(&self, wish: &MoveRequest) -> Result<(), Refusal> {
+    fn check_move(&self, request: &MoveRequest) -> Result<(), Refusal> {
         let MoveRequest {
             shard: id,
             expected,
             from,
             to,
             ..
-        } = *wish;
+        } = *request;
         let shard = self.check_shard_epoch(id, expected)?;
         let group = self.group(id.group)?;
         if let Some(operator) = self.state.operator_of(id) {
@@ -81,25 +81,25 @@ impl Edit<'_> {
         if let Some(node) = from.filter(|node| shard.slot(*node).is_none()) {
             return Err(Refusal::Node {
                 node,
-                obstacle: Obstacle::NoCopy,
+                constraint: Constraint::NoReplica,
             });
         }
-        let (copies, wanted) = (shard.slots().len(), usize::from(group.policy.replicas));
+        let (replicas, wanted) = (shard.slots().len(), usize::from(group.policy.replicas));
         let sensible = match (from, to) {
             (Some(_), Some(_)) => true,
-            (None, Some(_)) => copies < wanted,
-            (Some(_), None) => copies > wanted,
+            (None, Some(_)) => replicas < wanted,
+            (Some(_), None) => replicas > wanted,
             (None, None) => false,
         };
         if !sensible {
             return Err(Refusal::Invalid(format!(
-                "the shard has {copies} copies and should have {wanted}"
+                "the shard has {replicas} replicas and should have {wanted}"
             )));
         }
         if let Some(node) = to
-            && let Some(obstacle) = self.state.copy_obstacle(id, from, node)
+            && let Some(constraint) = self.state.replica_constraint(id, from, node)
         {
-            return Err(Refusal::Node { node, obstacle });
+            return Err(Refusal::Node { node, constraint });
         }
         let usage = Usage::of(self.state, group.cluster);
         usage
@@ -112,27 +112,27 @@ impl Edit<'_> {
             .state
             .operator(id)
             .ok_or(Refusal::Unknown(Missing::Operator(id)))?;
-        if operator.progress != Progress::Running && !planted!(EndsTwice) {
+        if operator.progress != Progress::Running && !mutant!(EndsTwice) {
             return Err(Refusal::Ended);
         }
         Ok(operator)
     }
 
-    pub(super) fn step(&mut self, id: OperatorId, expected: u64) -> Answer {
+    pub(super) fn step(&mut self, id: OperatorId, expected: u64) -> ApplyResult {
         let operator = self.running(id)?;
         self.check_shard_epoch(operator.shard, expected)?;
         let (operator, after) = self.state.advanced(operator)?;
         let reply = self.edit_shard(operator.shard, |shard| *shard = after);
-        self.keep(operator);
+        self.store_operator(operator);
         Ok(reply)
     }
 
-    pub(super) fn cancel(&mut self, id: OperatorId, reason: String) -> Answer {
+    pub(super) fn cancel(&mut self, id: OperatorId, reason: String) -> ApplyResult {
         let operator = self.running(id)?.clone();
         self.end(operator, Progress::Cancelled(reason))
     }
 
-    pub(super) fn expire(&mut self, id: OperatorId) -> Answer {
+    pub(super) fn expire(&mut self, id: OperatorId) -> ApplyResult {
         let operator = self.running(id)?.clone();
         if self.now < operator.deadline {
             return Err(Refusal::Waiting("the deadline has not passed".to_owned()));
@@ -141,7 +141,7 @@ impl Edit<'_> {
     }
 
     /// Ends an operator early and removes its new replica, unless the shard already depends on it.
-    fn end(&mut self, mut operator: Operator, progress: Progress) -> Answer {
+    fn end(&mut self, mut operator: Operator, progress: Progress) -> ApplyResult {
         let policy = self.group(operator.shard.group)?.policy.clone();
         let reply = self.edit_shard(operator.shard, |shard| {
             for slot in shard
@@ -166,15 +166,15 @@ impl Edit<'_> {
             }
         });
         operator.progress = progress;
-        self.keep(operator);
+        self.store_operator(operator);
         Ok(reply)
     }
 
     /// Stores an operator, and evicts the oldest finished ones.
-    pub(super) fn keep(&mut self, operator: Operator) {
+    pub(super) fn store_operator(&mut self, operator: Operator) {
         self.touched.push(Key::Operator(operator.id));
         self.state.put_operator(operator);
-        while let Some(forgotten) = self.state.forget_operator(ENDED_MAX) {
+        while let Some(forgotten) = self.state.evict_operator(ENDED_MAX) {
             self.touched.push(Key::Operator(forgotten));
         }
     }
@@ -222,23 +222,23 @@ impl State {
         let waiting = |what: &str| Err(Refusal::Waiting(what.to_owned()));
         let in_sync = |node: NodeId| shard.isr().any(|member| member == node);
         match (step, operator.from, operator.to) {
-            (Step::CatchUp, _, Some(to)) if !in_sync(to) && !planted!(RemovesBeforeCaughtUp) => {
-                waiting("the new copy is not in sync")
+            (Step::CatchUp, _, Some(to)) if !in_sync(to) && !mutant!(RemovesBeforeCaughtUp) => {
+                waiting("the new replica is not in sync")
             }
             (Step::TransferLeader, Some(from), _) if shard.is_led_by(from) => {
-                let heir = || self.successor(group.cluster, shard, InSync::Yes, Some(from));
-                let heir = self
+                let candidate = || self.best_candidate(group.cluster, shard, InSync::Yes, Some(from));
+                let candidate = self
                     .planned_leader(operator, shard, group.cluster)
-                    .or_else(|| heir().map(|heir| heir.leader));
-                let Some(heir) = heir else {
-                    return waiting("nobody else can lead");
+                    .or_else(|| candidate().map(|candidate| candidate.leader));
+                let Some(candidate) = candidate else {
+                    return waiting("no other replica can lead");
                 };
-                shard.appoint(heir, &group.policy);
+                shard.set_leader(candidate, &group.policy);
                 Ok(())
             }
             (Step::RemoveReplica, Some(from), to) => {
                 if shard.leader.is_none() || shard.is_led_by(from) {
-                    return waiting("the copy that goes has to be led by another");
+                    return waiting("another replica must lead before this one is removed");
                 }
                 check_removal(shard, from, &group.policy)?;
                 shard.remove_replica(from, to);
@@ -258,7 +258,7 @@ impl State {
         let node = operator.plan.and(operator.to)?;
         let key = NodeKey { cluster, node };
         let epoch = self.node(key)?.epoch;
-        let fits = self.lead_obstacle(shard, key).is_none();
+        let fits = self.leader_constraint(shard, key).is_none();
         fits.then_some(Leader { node, epoch })
     }
 }
@@ -277,10 +277,10 @@ fn check_removal(shard: &Shard, node: NodeId, policy: &Policy) -> Result<(), Ref
     let before = shard.isr().count();
     let left = shard.isr().filter(|member| *member != node).count();
     let needed = before.min(usize::from(policy.min_isr));
-    if left >= needed || planted!(RemovesBeforeCaughtUp) {
+    if left >= needed || mutant!(RemovesBeforeCaughtUp) {
         return Ok(());
     }
-    let count = |copies: usize| u32::try_from(copies).unwrap_or(u32::MAX);
+    let count = |replicas: usize| u32::try_from(replicas).unwrap_or(u32::MAX);
     Err(Refusal::TooFewInSync {
         left: count(left),
         needed: count(needed),

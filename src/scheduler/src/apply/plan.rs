@@ -1,7 +1,7 @@
 //! Plan commands. A manual plan is stored until it is approved; an automatic rebalance starts at once. A cluster has at
 //! most one active plan, so plans cannot conflict.
 
-use super::{Answer, Edit};
+use super::{ApplyResult, Edit};
 use crate::command::{MOVES_MAX, NewPlan};
 use crate::entity::*;
 use crate::record::Key;
@@ -17,26 +17,26 @@ impl Edit<'_> {
             .ok_or(Refusal::Unknown(Missing::Plan(id)))
     }
 
-    pub(super) fn keep_plan(&mut self, plan: Plan) {
+    pub(super) fn put_plan(&mut self, plan: Plan) {
         self.touched.push(Key::Plan(plan.id));
         self.state.plans.insert(plan.id, plan);
     }
 
-    pub(super) fn store_plan(&mut self, plan: NewPlan) -> Answer {
+    pub(super) fn store_plan(&mut self, plan: NewPlan) -> ApplyResult {
         self.add_plan(plan, PlanState::Proposed)
     }
 
     /// Starts an automatic rebalance.
-    pub(super) fn rebalance(&mut self, plan: NewPlan) -> Answer {
+    pub(super) fn rebalance(&mut self, plan: NewPlan) -> ApplyResult {
         if self.state.balance(plan.cluster) == Balance::Manual {
-            let manual = "the balance of the cluster is manual";
+            let manual = "automatic rebalancing is off";
             return Err(Refusal::Waiting(manual.to_owned()));
         }
         self.check_no_active_plan(plan.cluster)?;
         self.add_plan(plan, PlanState::Automatic)
     }
 
-    fn add_plan(&mut self, plan: NewPlan, state: PlanState) -> Answer {
+    fn add_plan(&mut self, plan: NewPlan, state: PlanState) -> ApplyResult {
         let NewPlan {
             cluster,
             base,
@@ -46,11 +46,11 @@ impl Edit<'_> {
         self.check_base(cluster, base)?;
         if moves.is_empty() || moves.len() > MOVES_MAX {
             return Err(Refusal::Invalid(format!(
-                "a plan has 1 to {MOVES_MAX} moves"
+                "a plan must have 1 to {MOVES_MAX} moves"
             )));
         }
-        for part in &moves {
-            let shard = part.shard();
+        for plan_move in &moves {
+            let shard = plan_move.shard();
             if self.group(shard.group)?.cluster != cluster {
                 return Err(Refusal::Invalid(format!(
                     "shard {shard} is in another cluster"
@@ -59,9 +59,9 @@ impl Edit<'_> {
             self.shard(shard)?;
         }
         if self.state.plans.len() >= PLANS_MAX {
-            let idle = |plan: &&Plan| !plan.is_under_way();
+            let idle = |plan: &&Plan| !plan.is_active();
             let Some(oldest) = self.state.plans().find(idle).map(|plan| plan.id) else {
-                return Err(Refusal::Limit(format!("{PLANS_MAX} plans under way")));
+                return Err(Refusal::Limit(format!("{PLANS_MAX} active plans")));
             };
             self.state.plans.remove(&oldest);
             self.touched.push(Key::Plan(oldest));
@@ -69,7 +69,7 @@ impl Edit<'_> {
         self.state.counters.plans += 1;
         let id = PlanId(self.state.counters.plans);
         let created = self.now;
-        self.keep_plan(Plan {
+        self.put_plan(Plan {
             id,
             cluster,
             base,
@@ -77,17 +77,17 @@ impl Edit<'_> {
             lower_bound,
             created,
             state,
-            begun: Vec::new(),
+            started: Vec::new(),
         });
         Ok(Reply::Plan(id))
     }
 
     /// Rejects the command if the cluster already has an active plan.
     fn check_no_active_plan(&self, cluster: ClusterId) -> Result<(), Refusal> {
-        match self.state.plan_under_way(cluster) {
+        match self.state.active_plan(cluster) {
             None => Ok(()),
             Some(plan) => Err(Refusal::Waiting(format!(
-                "plan {} is under way in this cluster",
+                "plan {} is still active in this cluster",
                 plan.id.0
             ))),
         }
@@ -103,7 +103,7 @@ impl Edit<'_> {
         }
     }
 
-    pub(super) fn approve_plan(&mut self, id: PlanId) -> Answer {
+    pub(super) fn approve_plan(&mut self, id: PlanId) -> ApplyResult {
         let plan = self.plan(id)?.clone();
         match plan.state {
             PlanState::Approved | PlanState::Automatic => return Ok(Reply::Done),
@@ -113,14 +113,14 @@ impl Edit<'_> {
                 self.check_base(plan.cluster, plan.base)?;
             }
         }
-        self.keep_plan(Plan {
+        self.put_plan(Plan {
             state: PlanState::Approved,
             ..plan
         });
         Ok(Reply::Done)
     }
 
-    pub(super) fn cancel_plan(&mut self, id: PlanId) -> Answer {
+    pub(super) fn cancel_plan(&mut self, id: PlanId) -> ApplyResult {
         let plan = self.plan(id)?.clone();
         match plan.state {
             PlanState::Done | PlanState::Cancelled => return Err(Refusal::Ended),
@@ -128,7 +128,7 @@ impl Edit<'_> {
             PlanState::Automatic => return Err(Refusal::Automatic),
             PlanState::Proposed | PlanState::Approved => {}
         }
-        self.keep_plan(Plan {
+        self.put_plan(Plan {
             state: PlanState::Cancelled,
             ..plan
         });
@@ -136,11 +136,11 @@ impl Edit<'_> {
     }
 
     /// Cancels a cluster's automatic plan. Moves that have started run to completion.
-    pub(super) fn call_off(&mut self, cluster: ClusterId) {
-        let plan = self.state.plan_under_way(cluster);
+    pub(super) fn cancel_automatic_plan(&mut self, cluster: ClusterId) {
+        let plan = self.state.active_plan(cluster);
         if let Some(plan) = plan.filter(|plan| plan.state == PlanState::Automatic) {
             let (state, plan) = (PlanState::Cancelled, plan.clone());
-            self.keep_plan(Plan { state, ..plan });
+            self.put_plan(Plan { state, ..plan });
         }
     }
 }

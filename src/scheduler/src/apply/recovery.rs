@@ -1,15 +1,15 @@
 //! Unclean leader election: when no in-sync or eligible replica is left, the replicas report their log ends and the
 //! center elects the most complete one, possibly losing acknowledged records.
 
-use super::{Answer, Edit};
+use super::{ApplyResult, Edit};
 use crate::command::{LogReport, Recovery};
 use crate::entity::*;
-use crate::mutation::planted;
-use crate::reply::{Missing, Obstacle, Refusal};
+use crate::mutation::mutant;
+use crate::reply::{Missing, Constraint, Refusal};
 use crate::state::State;
 
 impl Edit<'_> {
-    pub(super) fn recover(&mut self, recovery: &Recovery) -> Answer {
+    pub(super) fn recover(&mut self, recovery: &Recovery) -> ApplyResult {
         let id = recovery.shard;
         let shard = self.check_shard_epoch(id, recovery.expected)?;
         let group = self.group(id.group)?;
@@ -20,7 +20,7 @@ impl Edit<'_> {
                 slot.sync = InSync::No;
             }
             shard.recovering = true;
-            shard.appoint(leader, &policy);
+            shard.set_leader(leader, &policy);
         }))
     }
 }
@@ -34,7 +34,7 @@ impl State {
         let recovery = Recovery {
             shard: id,
             expected: shard.shard_epoch,
-            reports: self.that_count(id, reports),
+            reports: self.valid_reports(id, reports),
             waited,
             approved: false,
         };
@@ -62,7 +62,7 @@ impl State {
     }
 
     /// Filters the reports to those from replicas that could lead now.
-    pub fn that_count(&self, id: ShardId, reports: &[LogReport]) -> Vec<LogReport> {
+    pub fn valid_reports(&self, id: ShardId, reports: &[LogReport]) -> Vec<LogReport> {
         let Some((group, shard)) = self.group(id.group).zip(self.shard(id)) else {
             return Vec::new();
         };
@@ -85,16 +85,16 @@ impl State {
             self.check_log(cluster, shard, &report).ok()
         };
         let has_answered = |node: NodeId| {
-            let mut counting = self.that_count(id, reports).into_iter();
+            let mut counting = self.valid_reports(id, reports).into_iter();
             counting.any(|report| report.node == node)
         };
-        let mut copies = shard.replicas();
-        copies.find(|node| could_lead(*node).is_some() && !has_answered(*node))
+        let mut replicas = shard.replicas();
+        replicas.find(|node| could_lead(*node).is_some() && !has_answered(*node))
     }
 
     /// Picks the leader from the reports, or rejects the recovery.
     fn choose_unclean_leader(&self, group: &Group, shard: &Shard, recovery: &Recovery) -> Result<Leader, Refusal> {
-        if shard.leader.is_some() || self.revived(recovery.shard, shard).is_some() {
+        if shard.leader.is_some() || self.after_elr_election(recovery.shard, shard).is_some() {
             return Err(Refusal::NotLost);
         }
         let has_answered =
@@ -128,7 +128,7 @@ impl State {
         });
         let winner = best
             .max_by_key(|report| rank(report))
-            .ok_or_else(|| Refusal::Invalid("no copy has answered".to_owned()))?;
+            .ok_or_else(|| Refusal::Invalid("no replica has reported its log".to_owned()))?;
         Ok(Leader {
             node: winner.node,
             epoch: winner.node_epoch,
@@ -145,27 +145,27 @@ impl State {
         let node = report.node;
         let known = self.node(NodeKey { cluster, node });
         let known = known.ok_or(Refusal::Unknown(Missing::Node(node)))?;
-        let obstacle = if shard
+        let constraint = if shard
             .slot(node)
             .is_none_or(|slot| slot.role == Role::Learner)
         {
-            Obstacle::NoCopy
-        } else if known.epoch != report.node_epoch && !planted!(NodeEpochUnchecked) {
-            Obstacle::StaleEpoch
+            Constraint::NoReplica
+        } else if known.epoch != report.node_epoch && !mutant!(NodeEpochUnchecked) {
+            Constraint::StaleEpoch
         } else if known.liveness != Liveness::Serving {
-            Obstacle::NotServing
+            Constraint::NotServing
         } else if known.stopping {
-            Obstacle::Stopping
+            Constraint::Stopping
         } else {
             return Ok(());
         };
-        Err(Refusal::Node { node, obstacle })
+        Err(Refusal::Node { node, constraint })
     }
 }
 
 /// Orders logs by last epoch, then by length: a later epoch beats any number of older records.
 fn rank(report: &LogReport) -> (u64, u64) {
-    if planted!(LongestLogWins) {
+    if mutant!(LongestLogWins) {
         return (report.end, report.last_epoch);
     }
     (report.last_epoch, report.end)

@@ -1,10 +1,10 @@
 //! ISR and learner reports from shard leaders, and explicit leadership transfers.
 
-use super::{Answer, Edit};
+use super::{ApplyResult, Edit};
 use crate::command::{IsrReport, ReplicaReport, Session};
 use crate::entity::*;
-use crate::mutation::planted;
-use crate::reply::{Obstacle, Refusal};
+use crate::mutation::mutant;
+use crate::reply::{Constraint, Refusal};
 
 impl Edit<'_> {
     /// Checks that a session leads a shard in a leader epoch.
@@ -32,20 +32,20 @@ impl Edit<'_> {
                 current,
             });
         }
-        if leader_epoch < current && !planted!(LeaderEpochUnchecked) {
+        if leader_epoch < current && !mutant!(LeaderEpochUnchecked) {
             return Err(Refusal::StaleLeaderEpoch { current });
         }
         let session = Leader {
             node: node.id,
             epoch: node.epoch,
         };
-        if shard.acting_leader() != Some(session) && !planted!(LeaderEpochUnchecked) {
+        if shard.acting_leader() != Some(session) && !mutant!(LeaderEpochUnchecked) {
             return Err(Refusal::NotLeader(node.id));
         }
         Ok(())
     }
 
-    pub(super) fn report_isr(&mut self, report: &IsrReport) -> Answer {
+    pub(super) fn report_isr(&mut self, report: &IsrReport) -> ApplyResult {
         let id = report.shard;
         self.check_leader(report.leader, id, report.leader_epoch)?;
         let shard = self.check_shard_epoch(id, report.shard_epoch)?;
@@ -58,29 +58,29 @@ impl Edit<'_> {
                 .count()
         };
         for (node, _) in &report.isr {
-            let refuse = |obstacle| {
+            let refuse = |constraint| {
                 Err(Refusal::Node {
                     node: *node,
-                    obstacle,
+                    constraint,
                 })
             };
             if shard
                 .slot(*node)
                 .is_none_or(|slot| slot.role == Role::Learner)
             {
-                return refuse(Obstacle::NoCopy);
+                return refuse(Constraint::NoReplica);
             }
             if named(*node) > 1 {
-                return Err(Refusal::Invalid(format!("node {node} is named twice")));
+                return Err(Refusal::Invalid(format!("broker {node} is listed twice")));
             }
             if shard.recovering && *node != leader {
-                return refuse(Obstacle::Recovering);
+                return refuse(Constraint::Recovering);
             }
         }
         if named(leader) == 0 {
             return Err(Refusal::Node {
                 node: leader,
-                obstacle: Obstacle::Leads,
+                constraint: Constraint::Leads,
             });
         }
         for (node, epoch) in &report.isr {
@@ -106,30 +106,30 @@ impl Edit<'_> {
                     slot.sync = InSync::Eligible;
                 }
             }
-            shard.settle(&policy);
+            shard.prune_elr(&policy);
         }))
     }
 
     /// Checks that a broker may be in the ISR.
     fn check_follower(&self, key: NodeKey, epoch: NodeEpoch, joins: bool) -> Result<(), Refusal> {
         let node = self.node(key)?;
-        let obstacle = if node.epoch != epoch && !planted!(NodeEpochUnchecked) {
-            Obstacle::StaleEpoch
-        } else if node.liveness != Liveness::Serving && !planted!(FencedJoins) {
-            Obstacle::NotServing
+        let constraint = if node.epoch != epoch && !mutant!(NodeEpochUnchecked) {
+            Constraint::StaleEpoch
+        } else if node.liveness != Liveness::Serving && !mutant!(FencedJoins) {
+            Constraint::NotServing
         } else if node.stopping && joins {
-            Obstacle::Stopping
+            Constraint::Stopping
         } else {
             return Ok(());
         };
         Err(Refusal::Node {
             node: key.node,
-            obstacle,
+            constraint,
         })
     }
 
     /// Promotes a learner that has caught up: it now counts as a replica and may join the ISR.
-    pub(super) fn report_replica(&mut self, report: &ReplicaReport) -> Answer {
+    pub(super) fn report_replica(&mut self, report: &ReplicaReport) -> ApplyResult {
         let ReplicaReport {
             leader,
             shard: id,
@@ -142,7 +142,7 @@ impl Edit<'_> {
         if self.shard(id)?.slot(replica).is_none() {
             return Err(Refusal::Node {
                 node: replica,
-                obstacle: Obstacle::NoCopy,
+                constraint: Constraint::NoReplica,
             });
         }
         self.check_follower(
@@ -168,7 +168,7 @@ impl Edit<'_> {
         id: ShardId,
         to: Option<NodeId>,
         expected: Option<u64>,
-    ) -> Answer {
+    ) -> ApplyResult {
         let shard = match expected {
             Some(epoch) => self.check_shard_epoch(id, epoch)?,
             None => self.shard(id)?,
@@ -182,13 +182,13 @@ impl Edit<'_> {
             cluster: group.cluster,
             node: to,
         };
-        if let Some(obstacle) = self.state.lead_obstacle(shard, key) {
-            return Err(Refusal::Node { node: to, obstacle });
+        if let Some(constraint) = self.state.leader_constraint(shard, key) {
+            return Err(Refusal::Node { node: to, constraint });
         }
         let leader = Leader {
             node: to,
             epoch: self.node(key)?.epoch,
         };
-        Ok(self.edit_shard(id, |shard| shard.appoint(leader, &group.policy)))
+        Ok(self.edit_shard(id, |shard| shard.set_leader(leader, &group.policy)))
     }
 }

@@ -2,7 +2,7 @@
 //! lack acknowledged records and make its followers truncate them. Shards are therefore led again only after their
 //! replicas have reported their logs.
 
-use super::{Answer, Edit};
+use super::{ApplyResult, Edit};
 use crate::command::{NewGroup, Session};
 use crate::entity::*;
 use crate::record::Key;
@@ -36,12 +36,12 @@ impl Edit<'_> {
     fn unverify(&mut self, id: ShardId) {
         if let Some(mut operator) = self.state.operator_of(id).cloned() {
             operator.progress = Progress::Obsolete("the center was restored".to_owned());
-            self.keep(operator);
+            self.store_operator(operator);
         }
         self.edit_shard(id, Shard::unverify);
     }
 
-    pub(super) fn claim_replicas(&mut self, session: Session, shards: &[ShardId]) -> Answer {
+    pub(super) fn claim_replicas(&mut self, session: Session, shards: &[ShardId]) -> ApplyResult {
         self.session(session)?;
         let NodeKey { cluster, node } = session.node;
         for id in shards {
@@ -55,7 +55,7 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    pub(super) fn recover_group(&mut self, id: GroupId, wanted: NewGroup) -> Answer {
+    pub(super) fn recover_group(&mut self, id: GroupId, wanted: NewGroup) -> ApplyResult {
         let cluster = wanted.cluster;
         let invalid = |text: String| Err(Refusal::Invalid(text));
         let identity = self.state.cluster_identity(cluster);

@@ -4,9 +4,9 @@ use crate::command::{Command, Session};
 use crate::entity::*;
 use crate::state::State;
 
-pub(super) fn due(state: &State, now: Millis, commands: &mut Vec<Command>) {
-    for (key, carrier) in state.nodes.iter() {
-        let node = &carrier.node;
+pub(super) fn propose_due(state: &State, now: Millis, commands: &mut Vec<Command>) {
+    for (key, entry) in state.nodes.iter() {
+        let node = &entry.node;
         if node.maintenance.is_some_and(|end| end <= now) {
             commands.push(Command::ExpireMaintenance { node: *key });
         }
@@ -14,8 +14,8 @@ pub(super) fn due(state: &State, now: Millis, commands: &mut Vec<Command>) {
             node: *key,
             epoch: node.epoch,
         };
-        let is_gone = node.liveness == Liveness::Removed && carrier.tally.replicas == 0;
-        if is_gone && !state.is_awaited(session) {
+        let is_gone = node.liveness == Liveness::Removed && entry.tally.replicas == 0;
+        if is_gone && !state.has_pending_handover(session) {
             commands.push(Command::Forget(session));
         }
     }
@@ -27,11 +27,11 @@ pub(super) fn due(state: &State, now: Millis, commands: &mut Vec<Command>) {
 }
 
 /// Advances the active plans that can make progress.
-pub(super) fn plans(state: &State, commands: &mut Vec<Command>) {
-    let ripe = state
+pub(super) fn propose_plan_steps(state: &State, commands: &mut Vec<Command>) {
+    let ready = state
         .plans()
-        .filter(|plan| plan.is_under_way() && state.is_ripe(plan));
-    commands.extend(ripe.map(|plan| Command::AdvancePlan { plan: plan.id }));
+        .filter(|plan| plan.is_active() && state.can_advance(plan));
+    commands.extend(ready.map(|plan| Command::AdvancePlan { plan: plan.id }));
 }
 
 /// The command that an operator needs next, if any.
@@ -42,9 +42,9 @@ fn operator_command(state: &State, operator: &Operator, now: Millis) -> Option<C
     }
     let cluster = state.group(operator.shard.group)?.cluster;
     if let Some(node) = operator.to {
-        let home = state.node(NodeKey { cluster, node });
-        if home.is_none_or(|home| home.liveness != Liveness::Serving) {
-            let reason = format!("node {node}, where the copy was to go, does not serve");
+        let target = state.node(NodeKey { cluster, node });
+        if target.is_none_or(|target| target.liveness != Liveness::Serving) {
+            let reason = format!("target broker {node} is not serving");
             return Some(Command::CancelOperator {
                 operator: id,
                 reason,

@@ -4,7 +4,7 @@
 //! A failover takes several passes: the first fences the broker whose lease expired, and later ones elect new leaders
 //! and shrink the ISRs (`elections`). If the broker stays down, its replicas are replaced (`moves`).
 
-mod duties;
+mod routine;
 mod elections;
 pub(crate) mod moves;
 
@@ -39,20 +39,20 @@ pub fn checkers(state: &State, soft: &Soft, now: Millis) -> Vec<Command> {
             .filter(|session| is_alive(state, *session))
             .map(Command::FenceNode),
     );
-    elections::owed(state, soft, &mut commands);
-    elections::handed_over(state, soft, &mut commands);
+    elections::propose_failovers(state, soft, &mut commands);
+    elections::propose_handovers(state, soft, &mut commands);
     let served = soft
         .caught_up
         .iter()
         .copied()
         .filter(|session| may_serve(state, *session));
     commands.extend(served.map(Command::ServeNode));
-    duties::due(state, now, &mut commands);
+    routine::propose_due(state, now, &mut commands);
     for cluster in state.clusters() {
-        moves::wanted(state, cluster, soft, now, &mut commands);
+        moves::propose(state, cluster, soft, now, &mut commands);
     }
     // Plans come last, so that repairs and drains get the cluster's move budget first.
-    duties::plans(state, &mut commands);
+    routine::propose_plan_steps(state, &mut commands);
     commands
 }
 
@@ -68,8 +68,8 @@ fn may_serve(state: &State, session: Session) -> bool {
         .node(session.node)
         .filter(|node| node.epoch == session.epoch);
     let waits = |node: &Node| {
-        let is_late = matches!(node.liveness, Liveness::Fenced | Liveness::Registered);
-        is_late && !node.run.hidden
+        let is_out_of_service = matches!(node.liveness, Liveness::Fenced | Liveness::Registered);
+        is_out_of_service && !node.run.hidden
     };
-    node.is_some_and(|node| waits(node) && state.tally(session.node).owed(node.unclean) == 0)
+    node.is_some_and(|node| waits(node) && state.tally(session.node).pending_failovers(node.unclean) == 0)
 }

@@ -3,8 +3,8 @@
 use super::Soft;
 use crate::command::{Command, MoveRequest};
 use crate::entity::*;
-use crate::placement::{Usage, spread};
-use crate::state::{Carrier, State};
+use crate::constraints::{Usage, spread};
+use crate::state::{NodeEntry, State};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 /// number of brokers, and blocks the apply thread.
 const ATTEMPTS_MAX: usize = 256;
 /// Interval at which the candidate list rotates; about the interval between calls.
-const TURN: Millis = 100;
+const ROTATION_PERIOD: Millis = 100;
 
-pub(crate) fn wanted(
+pub(crate) fn propose(
     state: &State,
     cluster: &Cluster,
     soft: &Soft,
@@ -47,15 +47,15 @@ impl Moves<'_> {
     fn repair(&mut self) {
         let state = self.state;
         let lost = state
-            .carriers(self.cluster.id)
-            .any(|carrier| carrier.tally.replicas > 0 && self.is_lost(carrier.node.id));
+            .node_entries(self.cluster.id)
+            .any(|entry| entry.tally.replicas > 0 && self.is_lost(entry.node.id));
         // While no broker counts as lost, only a wrong replica count needs repair.
         let all = lost.then(|| state.ailing());
-        let pressing = (!lost).then(|| state.pressing());
+        let urgent = (!lost).then(|| state.urgent());
         let ailing: Vec<_> = all
             .into_iter()
             .flatten()
-            .chain(pressing.into_iter().flatten())
+            .chain(urgent.into_iter().flatten())
             .filter_map(|id| {
                 let (group, shard) = state.group(id.group).zip(state.shard(id))?;
                 let idle = shard.leader.is_some() && state.operator_of(id).is_none();
@@ -86,8 +86,8 @@ impl Moves<'_> {
             .map(|slot| slot.node)
             .find(|node| self.is_lost(*node));
         match shard.slots().len() {
-            copies if copies > wanted => Some((lost.or_else(|| self.surplus(group, shard)), false)),
-            copies if copies < wanted => Some((None, true)),
+            replicas if replicas > wanted => Some((lost.or_else(|| self.surplus(group, shard)), false)),
+            replicas if replicas < wanted => Some((None, true)),
             _ => lost.map(|node| (Some(node), true)),
         }
     }
@@ -122,12 +122,12 @@ impl Moves<'_> {
             };
             let node = self.state.node(key);
             let crowd = node
-                .and_then(|node| near.get(&crate::placement::Place::of(node, group.policy.spread)));
-            let willing = node.is_some_and(Node::may_lead);
+                .and_then(|node| near.get(&crate::constraints::FailureDomain::of(node, group.policy.spread)));
+            let suitable = node.is_some_and(Node::may_lead);
             let leads = shard.is_led_by(slot.node);
             (
                 slot.sync != InSync::Yes,
-                !willing,
+                !suitable,
                 crowd.copied(),
                 !leads,
                 self.state.tally(key).replicas,
@@ -143,17 +143,17 @@ impl Moves<'_> {
     /// Moves replicas off draining brokers.
     fn drain(&mut self) {
         let (state, cluster) = (self.state, self.cluster.id);
-        let gives = |carrier: &&Carrier| {
-            let node = &carrier.node;
+        let gives = |entry: &&NodeEntry| {
+            let node = &entry.node;
             node.draining
                 && node.liveness == Liveness::Serving
-                && carrier.tally.replicas > 0
+                && entry.tally.replicas > 0
                 && self.usage.spent(state, cluster, Some(node.id)).is_none()
         };
-        let givers = state.carriers(cluster).filter(gives);
+        let sources = state.node_entries(cluster).filter(gives);
         let mut here: BTreeMap<NodeId, Vec<ShardId>> =
-            givers.map(|giver| (giver.node.id, Vec::new())).collect();
-        if here.is_empty() || !self.usage.leaves_room(state, cluster) {
+            sources.map(|source| (source.node.id, Vec::new())).collect();
+        if here.is_empty() || !self.usage.has_capacity(state, cluster) {
             return;
         }
         let led = state
@@ -192,8 +192,8 @@ impl Moves<'_> {
                 .exceeded(state, cluster, from, Some(node.id))
                 .is_none()
         };
-        let to = if adds && self.usage.leaves_room(state, cluster) {
-            state.best_home(shard, from, free)
+        let to = if adds && self.usage.has_capacity(state, cluster) {
+            state.best_target(shard, from, free)
         } else {
             None
         };
@@ -201,7 +201,7 @@ impl Moves<'_> {
             return;
         }
         self.usage.add(state, cluster, from, to);
-        let wish = MoveRequest {
+        let request = MoveRequest {
             shard,
             expected,
             kind,
@@ -209,7 +209,7 @@ impl Moves<'_> {
             to,
             plan: None,
         };
-        self.commands.push(Command::StartMove(wish));
+        self.commands.push(Command::StartMove(request));
     }
 }
 
@@ -225,9 +225,9 @@ fn urgent_and_others<T: Ord>(mut all: Vec<T>, now: Millis) -> impl Iterator<Item
     all.into_iter().take(ATTEMPTS_MAX)
 }
 
-/// Rotates the list by `step` more for each elapsed [`TURN`].
+/// Rotates the list by `step` more for each elapsed [`ROTATION_PERIOD`].
 fn rotate_by_time<T>(list: &mut [T], now: Millis, step: usize) {
-    let turn = usize::try_from(now / TURN).unwrap_or_default();
+    let turn = usize::try_from(now / ROTATION_PERIOD).unwrap_or_default();
     let first = turn.wrapping_mul(step) % list.len().max(1);
     list.rotate_left(first);
 }

@@ -41,6 +41,6 @@ impl<'de, T: Deserialize<'de> + Default> Visitor<'de> for Trailing<T> {
 }
 
 /// Whether a trailing field has its default value, and so is omitted.
-pub fn is_unsaid<T: Default + PartialEq>(field: &T) -> bool {
+pub fn is_default<T: Default + PartialEq>(field: &T) -> bool {
     *field == T::default()
 }

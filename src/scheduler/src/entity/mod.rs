@@ -6,7 +6,7 @@
 mod cluster;
 mod group;
 mod identity;
-mod late;
+mod trailing;
 mod node;
 mod operator;
 mod plan;
@@ -15,10 +15,10 @@ mod shard;
 pub use cluster::{Balance, Cluster, Config, ConfigScope, Limits};
 pub use group::{Domain, Group, Policy, Strictness, Unclean};
 pub use identity::{ClusterIdentity, IdentityClaim, NodeIdentity};
-pub use late::{is_unsaid, late};
+pub use trailing::{is_default, late};
 pub use node::{Caps, Labels, Liveness, Node, NodeState, Run};
 pub use operator::{Kind, Operator, Progress, Step};
-pub use plan::{Begun, Move, Plan, PlanState};
+pub use plan::{StartedMove, Move, Plan, PlanState};
 pub use shard::{Handover, InSync, Leader, Role, Shard, Slot};
 
 use serde::{Deserialize, Serialize};

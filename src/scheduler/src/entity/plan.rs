@@ -1,6 +1,6 @@
 //! Plans: lists of moves that are computed together and can be reviewed before they run.
 
-use super::{ClusterId, Millis, NodeId, PlanId, ShardId, is_unsaid, late};
+use super::{ClusterId, Millis, NodeId, PlanId, ShardId, is_default, late};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -22,15 +22,15 @@ pub struct Plan {
     /// Its state.
     pub state: PlanState,
     /// The moves started so far, in order; needed to revert the plan.
-    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_unsaid")]
-    pub begun: Vec<Begun>,
+    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_default")]
+    pub started: Vec<StartedMove>,
 }
 
 /// A move that has been started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Begun {
+pub struct StartedMove {
     /// The move.
-    pub part: Move,
+    pub plan_move: Move,
     /// The shard's leader before the move.
     pub leader: Option<NodeId>,
 }
@@ -74,7 +74,7 @@ pub enum PlanState {
 
 impl Plan {
     /// Whether the plan is being executed.
-    pub fn is_under_way(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         matches!(self.state, PlanState::Approved | PlanState::Automatic)
     }
 }

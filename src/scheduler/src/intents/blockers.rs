@@ -1,9 +1,9 @@
 //! What keeps a replica or a leadership from moving, and what an administrator can do about it.
 
-use super::Survey;
+use super::IntentContext;
 use crate::entity::*;
-use crate::placement::Homes;
-use crate::reply::{Obstacle, Refusal};
+use crate::constraints::TargetCheck;
+use crate::reply::{Constraint, Refusal};
 
 /// A constraint and its remedy.
 pub(super) type Blocker = (String, String);
@@ -20,7 +20,7 @@ pub(super) fn first_of_all(mut parts: impl Iterator<Item = Option<Blocker>>) -> 
     parts.all(|part| part.is_some()).then_some(first)
 }
 
-impl Survey<'_> {
+impl IntentContext<'_> {
     /// The first blocker, if no operator and no shard can proceed. A shard comes with the broker that it has to leave.
     pub(super) fn first_if_all_blocked<'a>(
         &self,
@@ -63,7 +63,7 @@ impl Survey<'_> {
                 .filter(|_| !is_copying)?
             {
                 Refusal::Waiting(reason) => reason,
-                refusal => refusal.to_string(),
+                rejection => rejection.to_string(),
             };
             let remedy = "start the brokers that are down, or lower the group's --min-isr";
             Some((format!("shard {name}: {reason}"), remedy.to_owned()))
@@ -76,13 +76,13 @@ impl Survey<'_> {
         if shard.slots().len() > usize::from(group.policy.replicas) {
             return None;
         }
-        let homes = Homes::of(self.state, id, from)?;
+        let targets = TargetCheck::of(self.state, id, from)?;
         let mut others = Vec::new();
         for node in self.state.nodes(self.cluster.id) {
-            match homes.obstacle(node.id) {
-                Some(Obstacle::HasCopy | Obstacle::Hidden) => {}
-                Some(obstacle) => others.push((node.id, obstacle)),
-                None if self.down.contains(node.id) => others.push((node.id, Obstacle::NotServing)),
+            match targets.constraint(node.id) {
+                Some(Constraint::HasReplica | Constraint::Hidden) => {}
+                Some(constraint) => others.push((node.id, constraint)),
+                None if self.down.contains(node.id) => others.push((node.id, Constraint::NotServing)),
                 None => return None,
             }
         }
@@ -129,7 +129,7 @@ impl Survey<'_> {
         }
         let led = self.shards().filter(|(_, shard)| shard.is_led_by(id));
         first_of_all(led.map(|(shard_id, shard)| {
-            self.state.relieved(shard_id, shard, id).is_none().then(|| {
+            self.state.after_leader_leaves(shard_id, shard, id).is_none().then(|| {
                 let reason = format!("no other in-sync replica can lead shard {}", self.name(shard_id));
                 let remedy = "start the brokers that are down, raise their leader caps, or raise the group's --replicas";
                 (reason, remedy.to_owned())
@@ -138,14 +138,14 @@ impl Survey<'_> {
     }
 }
 
-fn remedy(node: NodeId, obstacle: Obstacle) -> Option<String> {
-    Some(match obstacle {
-        Obstacle::NotServing | Obstacle::Stopping => format!("start broker {node}"),
-        Obstacle::Draining => format!("undrain broker {node}"),
-        Obstacle::Cordoned => format!("uncordon broker {node}"),
-        Obstacle::Maintenance => format!("end the maintenance of broker {node}"),
-        Obstacle::ReplicaCap => format!("raise the replica cap of broker {node}"),
-        Obstacle::Domain => "set the group's --strictness to preferred".to_owned(),
+fn remedy(node: NodeId, constraint: Constraint) -> Option<String> {
+    Some(match constraint {
+        Constraint::NotServing | Constraint::Stopping => format!("start broker {node}"),
+        Constraint::Draining => format!("undrain broker {node}"),
+        Constraint::Cordoned => format!("uncordon broker {node}"),
+        Constraint::Maintenance => format!("end the maintenance of broker {node}"),
+        Constraint::ReplicaCap => format!("raise the replica cap of broker {node}"),
+        Constraint::Domain => "set the group's --strictness to preferred".to_owned(),
         _ => return None,
     })
 }

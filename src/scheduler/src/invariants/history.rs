@@ -178,7 +178,7 @@ fn compare(
     }
     if let Some((from, to)) = old.acting_leader().zip(new.acting_leader()) {
         require(
-            Rule::HandsOver,
+            Rule::Handover,
             from == to || serves(from.node).is_none_or(|node| node.epoch != from.epoch),
             format!("shard {id}: {to:?} leads at once after {from:?}"),
         );
@@ -228,7 +228,7 @@ fn elr_preserved(
             .filter(intact)
             .all(|node| new.elr().any(|kept| kept == node));
         require(
-            Rule::LastCopies,
+            Rule::ElrPreserved,
             kept,
             format!("shard {id}: {old:?} became {new:?}"),
         );
@@ -236,8 +236,8 @@ fn elr_preserved(
 }
 
 /// Checks the move limits when an operator starts, counting independently of the scheduler.
-fn limits(state: &State, begun: &Operator, require: &mut impl FnMut(Rule, bool, String)) {
-    let Some((group, to)) = state.group(begun.shard.group).zip(begun.to) else {
+fn limits(state: &State, started: &Operator, require: &mut impl FnMut(Rule, bool, String)) {
+    let Some((group, to)) = state.group(started.shard.group).zip(started.to) else {
         return;
     };
     let Some(limits) = state.cluster(group.cluster).map(|cluster| &cluster.limits) else {
@@ -265,17 +265,17 @@ fn limits(state: &State, begun: &Operator, require: &mut impl FnMut(Rule, bool, 
             .filter(|operator| wanted(operator));
         u32::try_from(operators.count()).unwrap_or(u32::MAX)
     };
-    let serving = begun
+    let serving = started
         .from
         .is_some_and(|from| node(from).is_some_and(|node| node.liveness == Liveness::Serving));
     let racked = rack(to).is_some();
     let within = count(&|_| true) <= limits.cluster
         && count(&|operator| operator.to == Some(to)) <= limits.node_in
         && (!racked || count(&|operator| operator.to.and_then(rack) == rack(to)) <= limits.rack_in)
-        && (!serving || count(&|operator| operator.from == begun.from) <= limits.node_out);
+        && (!serving || count(&|operator| operator.from == started.from) <= limits.node_out);
     require(
         Rule::Limits,
         within,
-        format!("{begun:?} began although a limit was reached"),
+        format!("{started:?} began although a limit was reached"),
     );
 }

@@ -21,16 +21,16 @@ pub struct Violation {
 pub enum Rule {
     /// A shard's replicas are on distinct brokers, and their number matches the policy unless the shard is marked
     /// unhealthy.
-    Copies,
+    Replicas,
     /// The leader is in the ISR, and learners are not. The ELR is empty while the ISR has at least `min_isr` members,
     /// and the ISR is empty while there is no leader.
-    InSyncSet,
+    Isr,
     /// A broker process that may be alive is never replaced by another.
     OneProcess,
     /// A new leader is serving under its current epoch.
     LeaderAlive,
     /// Leadership passes from a possibly live broker to another only through a period without an acting leader.
-    HandsOver,
+    Handover,
     /// A broker that joins an ISR is serving.
     JoinsAlive,
     /// Broker and shard epochs never decrease, even across deletions.
@@ -40,7 +40,7 @@ pub enum Rule {
     /// Each leader epoch of a shard has at most one leader.
     OneLeader,
     /// A leaderless shard keeps every complete replica eligible.
-    LastCopies,
+    ElrPreserved,
     /// Removing a replica leaves at least `min_isr` replicas in sync, or as many as before.
     EnoughInSync,
     /// Running moves stay within the cluster's limits.

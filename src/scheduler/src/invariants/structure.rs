@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 pub(super) fn check(state: &State, violations: &mut Vec<Violation>) {
     for cluster in state.clusters() {
         let plans = state.plans().filter(|plan| plan.cluster == cluster.id);
-        let under_way = plans.filter(|plan| plan.is_under_way()).count();
+        let under_way = plans.filter(|plan| plan.is_active()).count();
         if under_way > 1 {
             violations.push(Violation {
                 rule: Rule::OnePlan,
@@ -28,13 +28,13 @@ pub(super) fn check(state: &State, violations: &mut Vec<Violation>) {
                     violations.push(Violation { rule, found });
                 }
             };
-            copies(state, group, id, shard, &mut require);
+            replicas(state, group, id, shard, &mut require);
             in_sync(group, shard, &mut require);
         }
     }
 }
 
-fn copies(
+fn replicas(
     state: &State,
     group: &Group,
     id: ShardId,
@@ -43,16 +43,16 @@ fn copies(
 ) {
     let nodes: BTreeSet<NodeId> = shard.slots().iter().map(|slot| slot.node).collect();
     require(
-        Rule::Copies,
+        Rule::Replicas,
         nodes.len() == shard.slots().len(),
         "two replicas on one broker",
     );
-    require(Rule::Copies, !nodes.is_empty(), "no replicas");
-    let owed = state.is_ailing(id);
+    require(Rule::Replicas, !nodes.is_empty(), "no replicas");
+    let pending = state.is_ailing(id);
     let complete = nodes.len() == usize::from(group.policy.replicas);
     require(
-        Rule::Copies,
-        complete || owed,
+        Rule::Replicas,
+        complete || pending,
         "wrong replica count, but not marked unhealthy",
     );
     let works = |slot: &Slot| match (state.operator_of(id), slot.role) {
@@ -62,7 +62,7 @@ fn copies(
         (None, _) => false,
     };
     require(
-        Rule::Copies,
+        Rule::Replicas,
         shard.slots().iter().all(works),
         "a replica is added or removed without an operator",
     );
@@ -72,25 +72,25 @@ fn in_sync(group: &Group, shard: &Shard, require: &mut impl FnMut(Rule, bool, &s
     let count = shard.isr().count();
     let learner = |slot: &Slot| slot.role == Role::Learner && slot.sync != InSync::No;
     require(
-        Rule::InSyncSet,
+        Rule::Isr,
         !shard.slots().iter().any(learner),
         "a learner counts as complete",
     );
     match shard.leader {
         Some(leader) => {
             let led = shard.isr().any(|node| node == leader.node);
-            require(Rule::InSyncSet, led, "the leader is not in sync");
+            require(Rule::Isr, led, "the leader is not in sync");
             let settled = count < usize::from(group.policy.min_isr) || shard.elr().next().is_none();
             require(
-                Rule::InSyncSet,
+                Rule::Isr,
                 settled,
                 "the ELR is not empty although the ISR meets min_isr",
             );
             let alone = !shard.recovering || count == 1;
-            require(Rule::InSyncSet, alone, "a recovering leader is not alone");
+            require(Rule::Isr, alone, "a recovering leader is not alone");
         }
         None => require(
-            Rule::InSyncSet,
+            Rule::Isr,
             count == 0,
             "a leaderless shard has a non-empty ISR",
         ),

@@ -1,11 +1,11 @@
 //! Placement constraints: which brokers may host or lead a replica, failure domain spread, and limits on moves.
 
-mod obstacle;
+mod eligibility;
 mod place;
 mod spread;
 mod usage;
 
-pub(crate) use obstacle::Homes;
+pub(crate) use eligibility::TargetCheck;
 pub use place::place;
 pub use spread::Spread;
 pub(crate) use usage::Usage;
@@ -16,44 +16,44 @@ use std::collections::BTreeMap;
 
 /// How many replicas of one shard each failure domain may hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Allowance {
+pub(crate) struct DomainLimit {
     /// Number of racks, zones or hosts with a broker that is not removed, draining or hidden.
     pub(crate) domains: u32,
     /// Maximum replicas per domain.
-    pub(crate) copies: u32,
+    pub(crate) max_replicas: u32,
 }
 
-impl Allowance {
+impl DomainLimit {
     /// Spreads the policy's replicas evenly over the cluster's domains.
-    pub(crate) fn of(state: &State, cluster: ClusterId, policy: &Policy) -> Allowance {
+    pub(crate) fn of(state: &State, cluster: ClusterId, policy: &Policy) -> DomainLimit {
         let staying =
             |node: &&Node| node.liveness != Liveness::Removed && !node.draining && !node.run.hidden;
         let nodes = state.nodes(cluster).filter(staying);
-        let mut domains: Vec<Place<'_>> =
-            nodes.map(|node| Place::of(node, policy.spread)).collect();
+        let mut domains: Vec<FailureDomain<'_>> =
+            nodes.map(|node| FailureDomain::of(node, policy.spread)).collect();
         domains.sort_unstable();
         domains.dedup();
         let domains = u32::try_from(domains.len()).unwrap_or(u32::MAX).max(1);
-        Allowance {
+        DomainLimit {
             domains,
-            copies: u32::from(policy.replicas).div_ceil(domains),
+            max_replicas: u32::from(policy.replicas).div_ceil(domains),
         }
     }
 }
 
 /// The failure domain of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Place<'a> {
+pub(crate) enum FailureDomain<'a> {
     /// All brokers with this label.
     Named(&'a str),
     /// A broker without the label, which is a domain of its own.
     Alone(NodeId),
 }
 
-impl Place<'_> {
-    pub(crate) fn of(node: &Node, domain: Domain) -> Place<'_> {
+impl FailureDomain<'_> {
+    pub(crate) fn of(node: &Node, domain: Domain) -> FailureDomain<'_> {
         node.domain(domain)
-            .map_or(Place::Alone(node.id), Place::Named)
+            .map_or(FailureDomain::Alone(node.id), FailureDomain::Named)
     }
 }
 
@@ -63,7 +63,7 @@ pub(crate) fn spread<'a>(
     group: &Group,
     shard: &Shard,
     from: Option<NodeId>,
-) -> BTreeMap<Place<'a>, u32> {
+) -> BTreeMap<FailureDomain<'a>, u32> {
     let mut counts = BTreeMap::new();
     let staying = shard
         .slots()
@@ -75,7 +75,7 @@ pub(crate) fn spread<'a>(
             node: slot.node,
         }) {
             *counts
-                .entry(Place::of(node, group.policy.spread))
+                .entry(FailureDomain::of(node, group.policy.spread))
                 .or_insert(0) += 1;
         }
     }

@@ -1,11 +1,11 @@
 //! Initial placement of new shards. Checks that the policy can be satisfied; the planner chooses the brokers.
 
-use super::{Allowance, Place};
+use super::{DomainLimit, FailureDomain};
 use crate::entity::*;
 use crate::planner::{self, NewGroup, Seat};
 use crate::proposal::{planner_node, racks, racks_of};
 use crate::reply::Refusal;
-use crate::state::{Carrier, State};
+use crate::state::{NodeEntry, State};
 use std::collections::BTreeMap;
 
 /// Chooses brokers for `count` new shards numbered from `first`, the leader first for each. Deterministic.
@@ -19,17 +19,17 @@ pub fn place(
     first: u32,
     count: u32,
 ) -> Result<Vec<Vec<NodeId>>, Refusal> {
-    let carriers = state.carriers(cluster);
-    let homes: Vec<&Carrier> = carriers
-        .filter(|carrier| carrier.node.may_receive())
+    let node_entries = state.node_entries(cluster);
+    let targets: Vec<&NodeEntry> = node_entries
+        .filter(|entry| entry.node.may_receive())
         .collect();
-    let nodes: Vec<&Node> = homes.iter().map(|carrier| &carrier.node).collect();
+    let nodes: Vec<&Node> = targets.iter().map(|entry| &entry.node).collect();
     check_domains(state, cluster, policy, &nodes)?;
-    let seats = homes.iter().zip(racks(&nodes, policy.spread));
-    let seats = seats.map(|(home, rack)| Seat {
-        node: planner_node(&home.node, rack, 0, Millis::MAX),
-        replicas: home.tally.replicas,
-        leaders: home.tally.leaders,
+    let seats = targets.iter().zip(racks(&nodes, policy.spread));
+    let seats = seats.map(|(target, rack)| Seat {
+        node: planner_node(&target.node, rack, 0, Millis::MAX),
+        replicas: target.tally.replicas,
+        leaders: target.tally.leaders,
     });
     let group = NewGroup {
         shards: count,
@@ -38,15 +38,15 @@ pub fn place(
         seed: state.revision(),
     };
     let placed = planner::place(&seats.collect::<Vec<_>>(), group)
-        .map_err(|refusal| refuse(refusal, group, first))?;
+        .map_err(|rejection| refuse(rejection, group, first))?;
     let shards = placed.chunks(usize::from(policy.replicas.max(1)));
     let ids = shards.map(|shard| shard.iter().map(|at| nodes[*at as usize].id).collect());
     Ok(ids.collect())
 }
 
 /// Converts the planner's error, adding the number of the first shard that does not fit.
-fn refuse(refusal: planner::Refusal, group: NewGroup, first: u32) -> Refusal {
-    match refusal {
+fn refuse(rejection: planner::Refusal, group: NewGroup, first: u32) -> Refusal {
+    match rejection {
         planner::Refusal::Invalid(invalid) => Refusal::Invalid(invalid.to_string()),
         planner::Refusal::Nodes { replicas, nodes } => Refusal::TooFewNodes {
             wanted: replicas,
@@ -74,10 +74,10 @@ fn check_domains(
     }
     let mut sizes = BTreeMap::new();
     for node in nodes {
-        *sizes.entry(Place::of(node, policy.spread)).or_insert(0_u32) += 1;
+        *sizes.entry(FailureDomain::of(node, policy.spread)).or_insert(0_u32) += 1;
     }
-    let Allowance { domains, copies } = Allowance::of(state, cluster, policy);
-    let possible = sizes.values().map(|size| copies.min(*size)).sum();
+    let DomainLimit { domains, max_replicas } = DomainLimit::of(state, cluster, policy);
+    let possible = sizes.values().map(|size| max_replicas.min(*size)).sum();
     if policy.strictness == Strictness::Strict && possible < wanted {
         return Err(Refusal::TooFewDomains {
             wanted,

@@ -1,6 +1,6 @@
 //! Detects shards whose replicas are not spread over failure domains as evenly as possible.
 
-use super::{Allowance, spread};
+use super::{DomainLimit, spread};
 use crate::entity::*;
 use crate::state::State;
 
@@ -9,7 +9,7 @@ use crate::state::State;
 pub struct Spread<'a> {
     state: &'a State,
     group: &'a Group,
-    allowance: Allowance,
+    limit: DomainLimit,
 }
 
 impl<'a> Spread<'a> {
@@ -18,13 +18,13 @@ impl<'a> Spread<'a> {
         Spread {
             state,
             group,
-            allowance: Allowance::of(state, group.cluster, &group.policy),
+            limit: DomainLimit::of(state, group.cluster, &group.policy),
         }
     }
 
     /// Whether a rack, zone or host holds more of the shard's replicas than necessary.
     pub fn is_crowded(&self, shard: &Shard) -> bool {
         let counts = spread(self.state, self.group, shard, None);
-        counts.values().any(|count| *count > self.allowance.copies)
+        counts.values().any(|count| *count > self.limit.max_replicas)
     }
 }

@@ -2,7 +2,7 @@
 //! same counts.
 
 use crate::entity::*;
-use crate::mutation::planted;
+use crate::mutation::mutant;
 use crate::state::State;
 use std::collections::BTreeMap;
 
@@ -60,14 +60,14 @@ impl Usage {
         to: Option<NodeId>,
     ) -> Option<String> {
         // Removing a replica copies no data.
-        let to = to.filter(|_| !planted!(LimitsForgotten))?;
+        let to = to.filter(|_| !mutant!(LimitsForgotten))?;
         let limits = &state.cluster(cluster)?.limits;
         if self
             .into
             .get(&to)
             .is_some_and(|count| *count >= limits.node_in)
         {
-            return Some(format!("{} moves to node {to}", limits.node_in));
+            return Some(format!("{} moves to broker {to}", limits.node_in));
         }
         let rack = rack(state, cluster, to);
         if let Some(rack) = rack.filter(|rack| {
@@ -102,14 +102,14 @@ impl Usage {
         let from = from.filter(alive)?;
         let away = self.away.get(&from).copied().unwrap_or_default();
         (away >= limits.node_out)
-            .then(|| format!("{} moves away from node {from}", limits.node_out))
+            .then(|| format!("{} moves away from broker {from}", limits.node_out))
     }
 
     /// Whether any broker can receive one more replica.
-    pub(crate) fn leaves_room(&self, state: &State, cluster: ClusterId) -> bool {
-        state.carriers(cluster).any(|carrier| {
-            let to = Some(carrier.node.id);
-            carrier.home_obstacle().is_none() && self.exceeded(state, cluster, None, to).is_none()
+    pub(crate) fn has_capacity(&self, state: &State, cluster: ClusterId) -> bool {
+        state.node_entries(cluster).any(|entry| {
+            let to = Some(entry.node.id);
+            entry.target_constraint().is_none() && self.exceeded(state, cluster, None, to).is_none()
         })
     }
 }

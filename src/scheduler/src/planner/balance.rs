@@ -2,7 +2,7 @@
 //! the number of moves is minimal wherever direct moves are possible.
 
 use super::chain::Search;
-use super::obstacle::Seeker;
+use super::eligibility::TargetQuery;
 use super::pass::Pass;
 use super::problem::Hold;
 use super::run::{Run, mix};
@@ -13,9 +13,9 @@ const CANDIDATES: usize = 16;
 impl Run<'_> {
     /// Brings each node within one replica of its share, as far as limits and racks allow.
     pub(super) fn balance(&mut self) {
-        self.aim(false);
-        self.uneven |= self.is_uneven();
-        if !self.uneven {
+        self.compute_targets(false);
+        self.unbalanced |= self.is_unbalanced();
+        if !self.unbalanced {
             return;
         }
         loop {
@@ -29,33 +29,33 @@ impl Run<'_> {
     }
 
     /// Whether any node is further from its share than the tolerance allows.
-    pub(super) fn is_uneven(&self) -> bool {
-        let tolerance = self.board.problem.policy.tolerance;
+    pub(super) fn is_unbalanced(&self) -> bool {
+        let tolerance = self.assignment.problem.policy.tolerance;
         let mut nodes = 0..self.targets.len();
-        nodes.any(|node| self.targets[node].is_off(self.board.load(node), tolerance))
+        nodes.any(|node| self.targets[node].is_off(self.assignment.load(node), tolerance))
     }
 
-    fn gives(&self, pass: Pass, node: usize) -> bool {
-        let balances = self.board.problem.nodes[node].balances();
-        balances && pass.gives(&self.targets[node], self.board.load(node))
+    fn is_source(&self, pass: Pass, node: usize) -> bool {
+        let balances = self.assignment.problem.nodes[node].balances();
+        balances && pass.is_source(&self.targets[node], self.assignment.load(node))
     }
 
-    fn takes(&self, pass: Pass, node: usize) -> bool {
-        let takes = self.board.problem.nodes[node].takes_replicas();
-        takes && pass.takes(&self.targets[node], self.board.load(node))
+    fn is_receiver(&self, pass: Pass, node: usize) -> bool {
+        let is_receiver = self.assignment.problem.nodes[node].takes_replicas();
+        is_receiver && pass.is_receiver(&self.targets[node], self.assignment.load(node))
     }
 
     /// Moves one replica off each source node, fullest first. Returns whether anything moved.
     fn round(&mut self, pass: Pass) -> bool {
         let nodes = 0..self.targets.len();
-        let mut givers: Vec<usize> = nodes.clone().filter(|it| self.gives(pass, *it)).collect();
-        let mut takers: Vec<usize> = nodes.filter(|it| self.takes(pass, *it)).collect();
-        givers.sort_by_key(|node| std::cmp::Reverse(self.fills[*node]));
+        let mut sources: Vec<usize> = nodes.clone().filter(|it| self.is_source(pass, *it)).collect();
+        let mut receivers: Vec<usize> = nodes.filter(|it| self.is_receiver(pass, *it)).collect();
+        sources.sort_by_key(|node| std::cmp::Reverse(self.fills[*node]));
         let mut moved = false;
-        for from in givers {
-            takers.retain(|node| self.takes(pass, *node));
-            takers.sort_by_key(|node| (self.fills[*node], *node));
-            let choice = takers
+        for from in sources {
+            receivers.retain(|node| self.is_receiver(pass, *node));
+            receivers.sort_by_key(|node| (self.fills[*node], *node));
+            let choice = receivers
                 .iter()
                 .find_map(|to| Some((self.choose(from, *to)?, *to as u32)));
             if let Some((slot, to)) = choice {
@@ -70,31 +70,31 @@ impl Run<'_> {
     /// Picks the replica to move between two nodes. Prefers a leader exactly when leaderships should move too, then a
     /// group that has many replicas on the source and few on the target.
     fn choose(&self, from: usize, to: usize) -> Option<usize> {
-        let rack = self.board.problem.nodes[to].rack;
-        let same_rack = rack == self.board.problem.nodes[from].rack;
-        if !same_rack && self.board.is_closed(from, rack) {
+        let rack = self.assignment.problem.nodes[to].rack;
+        let same_rack = rack == self.assignment.problem.nodes[from].rack;
+        if !same_rack && self.assignment.is_closed(from, rack) {
             return None;
         }
-        let leads = |node: usize| self.board.leads[node];
+        let leads = |node: usize| self.assignment.leads[node];
         let leader =
             leads(from) > self.leader_targets[from].low && leads(to) < self.leader_targets[to].high;
-        let hosted = self.board.hosted(from);
+        let hosted = self.assignment.hosted(from);
         let start = mix(to as u64, hosted.len() as u64) as usize % hosted.len().max(1);
         let candidates = hosted[start..].iter().chain(&hosted[..start]);
         let fit = candidates.map(|slot| *slot as usize).filter(|slot| {
-            let shard = self.board.owner(*slot);
-            let seeker = Seeker {
+            let shard = self.assignment.owner(*slot);
+            let query = TargetQuery {
                 shard,
                 from: Some(from as u32),
                 any_rack: false,
             };
-            self.board.hold(shard) == Hold::Free && self.board.bars(seeker, to as u32).is_none()
+            self.assignment.hold(shard) == Hold::Free && self.assignment.hard_reject_reason(query, to as u32).is_none()
         });
         fit.take(CANDIDATES).max_by_key(|slot| {
-            let shard = self.board.owner(*slot);
-            let held = |node| self.board.spread.get(self.board.group(shard), node);
+            let shard = self.assignment.owner(*slot);
+            let held = |node| self.assignment.spread.get(self.assignment.group(shard), node);
             let gain = i64::from(held(from).unwrap_or(0)) - i64::from(held(to).unwrap_or(0));
-            ((self.board.leader(shard) == from as u32) == leader, gain)
+            ((self.assignment.leader(shard) == from as u32) == leader, gain)
         })
     }
 
@@ -103,10 +103,10 @@ impl Run<'_> {
         let nodes = 0..self.targets.len();
         let starts: Vec<u32> = nodes
             .clone()
-            .filter(|node| self.gives(pass, *node))
+            .filter(|node| self.is_source(pass, *node))
             .map(|node| node as u32)
             .collect();
-        let goals: Vec<bool> = nodes.map(|node| self.takes(pass, node)).collect();
+        let goals: Vec<bool> = nodes.map(|node| self.is_receiver(pass, node)).collect();
         if starts.is_empty() || !goals.contains(&true) {
             return false;
         }

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::board::NONE;
-use super::obstacle::{Obstacle, Seeker};
+use super::assignment::NONE;
+use super::eligibility::{RejectReason, TargetQuery};
 use super::problem::Hold;
 use super::run::Run;
 
@@ -44,27 +44,27 @@ impl fmt::Display for Constraint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Constraint::NoSource => {
-                write!(f, "no serving node holds a replica in sync; bring one back")
+                write!(f, "no serving broker has an in-sync replica; bring one back")
             }
             Constraint::Nodes { wanted, nodes } => {
                 write!(
                     f,
-                    "{wanted} replicas are wanted, but {nodes} nodes can hold one"
+                    "{wanted} replicas are required, but only {nodes} brokers can hold one"
                 )
             }
             Constraint::Full => {
-                write!(f, "all nodes that could take a replica are at their limits")
+                write!(f, "all brokers that could take a replica are at their caps")
             }
             Constraint::Racks => {
                 write!(
                     f,
-                    "all nodes that are left are in racks that hold enough of the shard"
+                    "all remaining brokers are in racks that have enough replicas of the shard"
                 )
             }
             Constraint::Closed => {
                 write!(
                     f,
-                    "all nodes that could take a replica are down or cordoned"
+                    "all brokers that could take a replica are down or cordoned"
                 )
             }
         }
@@ -74,7 +74,7 @@ impl fmt::Display for Constraint {
 /// Collects the shards that still need repair after planning.
 pub(super) fn blocked(run: &Run<'_>) -> Vec<Blocked> {
     let mut found: BTreeMap<Constraint, Blocked> = BTreeMap::new();
-    for shard in run.troubled.iter().copied() {
+    for shard in run.to_repair.iter().copied() {
         let Some(constraint) = constraint(run, shard) else {
             continue;
         };
@@ -89,39 +89,39 @@ pub(super) fn blocked(run: &Run<'_>) -> Vec<Blocked> {
 }
 
 fn constraint(run: &Run<'_>, shard: usize) -> Option<Constraint> {
-    let board = &run.board;
-    let leader = board.leader(shard);
-    let unled = leader == NONE || !board.node(leader).live;
-    let staying = board.holders(shard).filter(|it| !board.node(*it).leaves);
-    let wanted = board.wanted(shard);
+    let assignment = &run.assignment;
+    let leader = assignment.leader(shard);
+    let unled = leader == NONE || !assignment.node(leader).live;
+    let staying = assignment.holders(shard).filter(|it| !assignment.node(*it).leaves);
+    let wanted = assignment.wanted(shard);
     let complete = staying.count() as u32 >= wanted;
-    if complete && !unled && board.crowded(shard) == 0 {
+    if complete && !unled && assignment.crowded(shard) == 0 {
         return None;
     }
-    if board.holders(shard).next().is_some() && board.successors(shard).next().is_none() {
+    if assignment.holders(shard).next().is_some() && assignment.leader_candidates(shard).next().is_none() {
         return Some(Constraint::NoSource);
     }
     // A change is in progress; evaluate the shard when it is done.
-    if board.hold(shard) == Hold::Busy {
+    if assignment.hold(shard) == Hold::Busy {
         return None;
     }
-    let nodes = board.limits.nodes();
+    let nodes = assignment.limits.nodes();
     if wanted > nodes {
         return Some(Constraint::Nodes { wanted, nodes });
     }
-    let seeker = Seeker {
+    let query = TargetQuery {
         shard,
         from: None,
         any_rack: false,
     };
-    let obstacles = 0..board.problem.nodes.len() as u32;
-    let obstacles: Vec<Obstacle> = obstacles
-        .filter_map(|node| board.obstacle(seeker, node))
+    let reasons = 0..assignment.problem.nodes.len() as u32;
+    let reasons: Vec<RejectReason> = reasons
+        .filter_map(|node| assignment.reject_reason(query, node))
         .collect();
-    let any = |test: fn(&Obstacle) -> bool| obstacles.iter().any(test);
-    if any(|it| matches!(it, Obstacle::Full { .. })) {
+    let any = |test: fn(&RejectReason) -> bool| reasons.iter().any(test);
+    if any(|it| matches!(it, RejectReason::Full { .. })) {
         Some(Constraint::Full)
-    } else if any(|it| matches!(it, Obstacle::Down | Obstacle::Cordoned)) {
+    } else if any(|it| matches!(it, RejectReason::Down | RejectReason::Cordoned)) {
         Some(Constraint::Closed)
     } else {
         Some(Constraint::Racks)

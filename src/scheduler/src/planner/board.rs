@@ -5,14 +5,14 @@ use std::ops::Range;
 
 use super::problem::{Hold, Node, Problem, Racks};
 use super::racks::RackLimits;
-use super::tally::Tally;
+use super::count_table::CountTable;
 
 /// No node.
 pub(super) const NONE: u32 = u32::MAX;
 
 /// The assignment being planned. Data that is read together is stored together, because with a million shards nearly
 /// every access is a cache miss.
-pub(super) struct Board<'a> {
+pub(super) struct Assignment<'a> {
     pub(super) problem: &'a Problem,
     pub(super) limits: RackLimits,
     /// One per shard, plus a sentinel that ends the last shard's slots.
@@ -23,9 +23,9 @@ pub(super) struct Board<'a> {
     /// Node -> shards it leads.
     pub(super) leads: Vec<u32>,
     /// Node and rack -> replicas on the node whose shard has no room in the rack.
-    closed: Tally,
+    closed: CountTable,
     /// Group and node -> replica count.
-    pub(super) spread: Tally,
+    pub(super) spread: CountTable,
 }
 
 /// A shard.
@@ -52,36 +52,36 @@ struct Slot {
     in_sync: bool,
 }
 
-impl<'a> Board<'a> {
+impl<'a> Assignment<'a> {
     /// Builds the assignment of a validated problem.
-    pub(super) fn new(problem: &'a Problem) -> Board<'a> {
+    pub(super) fn new(problem: &'a Problem) -> Assignment<'a> {
         let shards = problem.shards.len();
         let nodes = problem.nodes.len();
         let limits = RackLimits::new(&problem.nodes, |node| !node.leaves);
-        let mut board = Board {
+        let mut assignment = Assignment {
             problem,
             rows: Vec::with_capacity(shards + 1),
             slots: Vec::with_capacity(shards * 3),
             hosted: vec![Vec::new(); nodes],
             leads: vec![0; nodes],
-            closed: Tally::new(nodes, limits.len()),
-            spread: Tally::new(problem.groups.len(), nodes),
+            closed: CountTable::new(nodes, limits.len()),
+            spread: CountTable::new(problem.groups.len(), nodes),
             limits,
         };
         for shard in 0..shards {
-            board.add(shard);
+            assignment.add(shard);
         }
-        board.rows.push(Row {
-            start: board.slots.len() as u32,
+        assignment.rows.push(Row {
+            start: assignment.slots.len() as u32,
             group: 0,
             leader: NONE,
             wanted: 0,
             hold: Hold::Busy,
         });
         for shard in 0..shards {
-            board.count_closed(shard, true);
+            assignment.count_closed(shard, true);
         }
-        board
+        assignment
     }
 
     fn add(&mut self, shard: usize) {
@@ -168,7 +168,7 @@ impl<'a> Board<'a> {
     }
 
     /// The live in-sync replicas of a shard, which could lead at once.
-    pub(super) fn successors(&self, shard: usize) -> impl Iterator<Item = u32> {
+    pub(super) fn leader_candidates(&self, shard: usize) -> impl Iterator<Item = u32> {
         let slots = self.slots[self.slots(shard)].iter();
         slots
             .filter(|slot| slot.node != NONE && slot.in_sync)
@@ -204,7 +204,7 @@ impl<'a> Board<'a> {
     }
 
     /// Whether a shard needs repair.
-    pub(super) fn is_troubled(&self, shard: usize) -> bool {
+    pub(super) fn needs_repair(&self, shard: usize) -> bool {
         let leader = self.leader(shard);
         let mut held = 0;
         let mut leaves = false;

@@ -1,8 +1,8 @@
 //! Finds chains of moves for a replica that has no direct target: one node passes a replica on to make room for
 //! another. Breadth-first search finds a chain if one exists, and the moves of a shortest chain never conflict.
 
-use super::board::NONE;
-use super::obstacle::Seeker;
+use super::assignment::NONE;
+use super::eligibility::TargetQuery;
 use super::reason::Reason;
 use super::run::Run;
 
@@ -29,11 +29,11 @@ pub(super) type Chain = Vec<(usize, u32)>;
 impl Run<'_> {
     /// The shortest chain from a start to a goal, with its start node.
     pub(super) fn chain(&self, search: &Search<'_>) -> Option<(u32, Chain)> {
-        let nodes = self.board.problem.nodes.len();
+        let nodes = self.assignment.problem.nodes.len();
         let mut steps = vec![None; nodes];
         let mut unseen: Vec<u32> = (0..nodes as u32)
             .filter(|node| !search.starts.contains(node))
-            .filter(|node| self.board.node(*node).takes_replicas() && !self.board.is_over(*node))
+            .filter(|node| self.assignment.node(*node).takes_replicas() && !self.assignment.is_over(*node))
             .collect();
         let mut queue = search.starts.to_vec();
         let mut head = 0;
@@ -60,26 +60,26 @@ impl Run<'_> {
         unseen: &mut Vec<u32>,
         mut reach: impl FnMut(u32, u32),
     ) {
-        let rack = self.board.node(from).rack;
+        let rack = self.assignment.node(from).rack;
         let open = |to: &u32| {
-            let other = self.board.node(*to).rack;
-            other == rack || !self.board.is_closed(from as usize, other)
+            let other = self.assignment.node(*to).rack;
+            other == rack || !self.assignment.is_closed(from as usize, other)
         };
         let mut left = unseen.iter().filter(|to| open(to)).count();
-        for slot in self.board.hosted(from as usize) {
+        for slot in self.assignment.hosted(from as usize) {
             if left == 0 {
                 break;
             }
             if !self.is_free(*slot as usize, balance) {
                 continue;
             }
-            let seeker = Seeker {
-                shard: self.board.owner(*slot as usize),
+            let query = TargetQuery {
+                shard: self.assignment.owner(*slot as usize),
                 from: Some(from),
                 any_rack: false,
             };
             unseen.retain(|to| {
-                let reached = self.board.bars(seeker, *to).is_none();
+                let reached = self.assignment.hard_reject_reason(query, *to).is_none();
                 if reached {
                     reach(*to, *slot);
                     left -= 1;
@@ -97,12 +97,12 @@ impl Run<'_> {
     }
 
     /// Makes room on a node that is ruled out only by its cap, and returns that node.
-    pub(super) fn make_room(&mut self, seeker: Seeker) -> Option<u32> {
-        let nodes = self.board.problem.nodes.len() as u32;
+    pub(super) fn make_room(&mut self, query: TargetQuery) -> Option<u32> {
+        let nodes = self.assignment.problem.nodes.len() as u32;
         let starts: Vec<u32> = (0..nodes)
-            .filter(|node| self.board.bars(seeker, *node).is_none() && !self.board.is_over(*node))
+            .filter(|node| self.assignment.hard_reject_reason(query, *node).is_none() && !self.assignment.is_over(*node))
             .collect();
-        let goals: Vec<bool> = (0..nodes).map(|node| !self.board.is_full(node)).collect();
+        let goals: Vec<bool> = (0..nodes).map(|node| !self.assignment.is_full(node)).collect();
         let search = Search {
             starts: &starts,
             goals: &goals,

@@ -23,14 +23,14 @@ pub(super) fn deal(seats: &[Seat], quotas: &[u32], group: NewGroup, most: u32) -
     // a failed node's load spreads over many others.
     for rack in racks {
         for card in rack.clone() {
-            let chance = mix(group.seed, card as u64) as usize;
-            deal.swap(card, card + chance % (rack.end - card));
+            let hash = mix(group.seed, card as u64) as usize;
+            deal.swap(card, card + hash % (rack.end - card));
         }
     }
     let cards = deal.placed.len();
     for card in 0..cards {
-        let chance = mix(!group.seed, card as u64) as usize;
-        deal.swap(card, chance % cards);
+        let hash = mix(!group.seed, card as u64) as usize;
+        deal.swap(card, hash % cards);
     }
     deal.placed
 }

@@ -2,18 +2,18 @@
 
 use std::fmt;
 
-use super::board::Board;
-use super::obstacle::{Obstacle, Seeker};
+use super::assignment::Assignment;
+use super::eligibility::{RejectReason, TargetQuery};
 use super::plan::{Change, Plan, Stale};
 use super::problem::Problem;
 
 /// How a node was evaluated as the target of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Evaluation {
     /// It was chosen.
     Chosen,
     /// A constraint rules it out.
-    Excluded(Obstacle),
+    Excluded(RejectReason),
     /// It cannot lead, because it has no in-sync replica of the shard.
     NotInSync,
     /// It was eligible, but another node was less loaded or a better fit.
@@ -23,15 +23,15 @@ pub enum Verdict {
     },
 }
 
-impl fmt::Display for Verdict {
+impl fmt::Display for Evaluation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Verdict::Chosen => write!(f, "chosen"),
-            Verdict::Excluded(obstacle) => obstacle.fmt(f),
-            Verdict::NotInSync => write!(f, "holds no replica in sync"),
-            Verdict::Possible { load } => write!(
+            Evaluation::Chosen => write!(f, "chosen"),
+            Evaluation::Excluded(reject_reason) => reject_reason.fmt(f),
+            Evaluation::NotInSync => write!(f, "has no in-sync replica"),
+            Evaluation::Possible { load } => write!(
                 f,
-                "possible with a load of {load}, but another suited better"
+                "eligible with a load of {load}, but another was a better fit"
             ),
         }
     }
@@ -43,7 +43,7 @@ impl Plan {
     ///
     /// # Errors
     /// When the plan was not made for this problem.
-    pub fn explain(&self, problem: &Problem, at: usize) -> Result<Vec<Verdict>, Stale> {
+    pub fn explain(&self, problem: &Problem, at: usize) -> Result<Vec<Evaluation>, Stale> {
         let Some(step) = self.moves.get(at) else {
             return Ok(Vec::new());
         };
@@ -52,41 +52,41 @@ impl Plan {
             ..Plan::default()
         };
         let before = before.apply(problem)?;
-        let board = Board::new(&before);
+        let assignment = Assignment::new(&before);
         let shard = step.shard as usize;
         let nodes = 0..before.nodes.len() as u32;
-        let verdicts = match step.change {
+        let evaluations = match step.change {
             Change::Replica { to: None, .. } => Vec::new(),
             Change::Replica {
                 from, to: Some(to), ..
             } => {
-                let seeker = Seeker {
+                let query = TargetQuery {
                     shard,
                     from,
                     any_rack: false,
                 };
-                let judge = |node| match board.obstacle(seeker, node) {
-                    _ if node == to => Verdict::Chosen,
-                    Some(obstacle) => Verdict::Excluded(obstacle),
-                    None => Verdict::Possible {
-                        load: board.load(node as usize),
+                let evaluate = |node| match assignment.reject_reason(query, node) {
+                    _ if node == to => Evaluation::Chosen,
+                    Some(reject_reason) => Evaluation::Excluded(reject_reason),
+                    None => Evaluation::Possible {
+                        load: assignment.load(node as usize),
                     },
                 };
-                nodes.map(judge).collect()
+                nodes.map(evaluate).collect()
             }
             Change::Leader { to, .. } => {
-                let judge = |node: u32| match board.node(node) {
-                    _ if node == to => Verdict::Chosen,
-                    row if !row.live => Verdict::Excluded(Obstacle::Down),
-                    _ if board.successors(shard).all(|fit| fit != node) => Verdict::NotInSync,
-                    row if row.leaves => Verdict::Excluded(Obstacle::Leaves),
-                    _ => Verdict::Possible {
-                        load: board.leads[node as usize],
+                let evaluate = |node: u32| match assignment.node(node) {
+                    _ if node == to => Evaluation::Chosen,
+                    row if !row.live => Evaluation::Excluded(RejectReason::Down),
+                    _ if assignment.leader_candidates(shard).all(|fit| fit != node) => Evaluation::NotInSync,
+                    row if row.leaves => Evaluation::Excluded(RejectReason::Leaves),
+                    _ => Evaluation::Possible {
+                        load: assignment.leads[node as usize],
                     },
                 };
-                nodes.map(judge).collect()
+                nodes.map(evaluate).collect()
             }
         };
-        Ok(verdicts)
+        Ok(evaluations)
     }
 }

@@ -2,7 +2,7 @@
 
 use super::plan::{Plan, plan};
 use super::problem::{Invalid, Node, Problem};
-use super::strain::{Losses, Strain};
+use super::failover_load::{Losses, Strain};
 
 /// A hypothetical event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

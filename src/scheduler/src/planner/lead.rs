@@ -4,7 +4,7 @@ use super::place::{NewGroup, Seat};
 use super::run::mix;
 
 /// Balancing stops after this many consecutive nodes that cannot shed a leadership. Each attempt scans all shards.
-const VAIN_MAX: usize = 8;
+const FAILED_MAX: usize = 8;
 
 /// Moves the chosen leader of each shard to the front.
 pub(super) fn choose_leaders(seats: &[Seat], group: NewGroup, placed: &mut [u32]) {
@@ -35,9 +35,9 @@ impl Leads<'_> {
                 let at = nodes[*position] as usize;
                 let (seat, more) = (&self.seats[at], self.leads[at] + 1);
                 let all = seat.leaders.saturating_add(more);
-                let chance = mix(group.seed ^ shard, at as u64);
+                let hash = mix(group.seed ^ shard, at as u64);
                 let full = all > seat.node.leaders_max;
-                (full, weighted_load(seat, more), weighted_load(seat, all), chance)
+                (full, weighted_load(seat, more), weighted_load(seat, all), hash)
             });
             if let Some(best) = best {
                 self.leads[nodes[best] as usize] += 1;
@@ -48,13 +48,13 @@ impl Leads<'_> {
 
     /// Moves leaderships off the busiest nodes while that improves the balance.
     fn rebalance(&mut self) {
-        let mut vain = Vec::new();
-        while vain.len() < VAIN_MAX {
-            let others = (0..self.seats.len()).filter(|node| !vain.contains(node));
+        let mut failed = Vec::new();
+        while failed.len() < FAILED_MAX {
+            let others = (0..self.seats.len()).filter(|node| !failed.contains(node));
             let busiest = others.max_by_key(|node| weighted_load(&self.seats[*node], self.leads[*node]));
             match busiest {
-                Some(node) if self.shed_one(node) => vain.clear(),
-                Some(node) => vain.push(node),
+                Some(node) if self.shed_one(node) => failed.clear(),
+                Some(node) => failed.push(node),
                 None => return,
             }
         }

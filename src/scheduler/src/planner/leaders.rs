@@ -1,17 +1,17 @@
 //! Rebalances leaders. A leadership transfer copies no data but disturbs clients, so transfers are minimized too.
 
-use super::board::NONE;
+use super::assignment::NONE;
 use super::pass::Pass;
 use super::problem::Hold;
-use super::reason::{Reason, Uneven};
+use super::reason::{Reason, Imbalance};
 use super::run::Run;
 
 impl Run<'_> {
     /// Brings each node within one leader of its share, as far as its replicas allow.
     pub(super) fn balance_leaders(&mut self) {
-        self.aim_leaders(false);
-        let tolerance = self.board.problem.policy.tolerance;
-        let mut targets = self.leader_targets.iter().zip(&self.board.leads);
+        self.compute_leader_targets(false);
+        let tolerance = self.assignment.problem.policy.tolerance;
+        let mut targets = self.leader_targets.iter().zip(&self.assignment.leads);
         if !targets.any(|(target, leads)| target.is_off(*leads, tolerance)) {
             return;
         }
@@ -25,26 +25,26 @@ impl Run<'_> {
 
     fn has_surplus(&self, pass: Pass, node: u32) -> bool {
         let at = node as usize;
-        self.board.node(node).may_lead()
-            && pass.gives(&self.leader_targets[at], self.board.leads[at])
+        self.assignment.node(node).may_lead()
+            && pass.is_source(&self.leader_targets[at], self.assignment.leads[at])
     }
 
     fn wants_more(&self, pass: Pass, node: u32) -> bool {
         let at = node as usize;
-        self.board.node(node).may_lead()
-            && pass.takes(&self.leader_targets[at], self.board.leads[at])
+        self.assignment.node(node).may_lead()
+            && pass.is_receiver(&self.leader_targets[at], self.assignment.leads[at])
     }
 
     /// Transfers leaderships directly from nodes above their share to nodes below it.
     fn transfer_directly(&mut self, pass: Pass) {
-        for to in 0..self.board.problem.nodes.len() as u32 {
+        for to in 0..self.assignment.problem.nodes.len() as u32 {
             let mut at = 0;
             while self.wants_more(pass, to)
-                && let Some(slot) = self.board.hosted(to as usize).get(at).copied()
+                && let Some(slot) = self.assignment.hosted(to as usize).get(at).copied()
             {
                 at += 1;
-                let shard = self.board.owner(slot as usize);
-                let from = self.board.leader(shard);
+                let shard = self.assignment.owner(slot as usize);
+                let from = self.assignment.leader(shard);
                 if from != NONE && self.has_surplus(pass, from) && self.can_lead(shard, to) {
                     self.transfer(shard, to);
                 }
@@ -54,17 +54,17 @@ impl Run<'_> {
 
     /// Whether a shard's leadership may move to a node for rebalancing.
     pub(super) fn can_lead(&self, shard: usize, to: u32) -> bool {
-        self.board.hold(shard) == Hold::Free
-            && self.board.node(to).may_lead()
-            && self.board.leader(shard) != to
-            && self.board.successors(shard).any(|node| node == to)
+        self.assignment.hold(shard) == Hold::Free
+            && self.assignment.node(to).may_lead()
+            && self.assignment.leader(shard) != to
+            && self.assignment.leader_candidates(shard).any(|node| node == to)
     }
 
     fn transfer(&mut self, shard: usize, to: u32) {
-        let from = self.board.leader(shard);
-        let count = |node: u32| self.board.leads[node as usize];
+        let from = self.assignment.leader(shard);
+        let count = |node: u32| self.assignment.leads[node as usize];
         let share = |node: u32| self.leader_targets[node as usize].high;
-        let reason = Reason::Leaders(Uneven {
+        let reason = Reason::Leaders(Imbalance {
             from: count(from),
             from_share: share(from),
             to: count(to),
@@ -76,7 +76,7 @@ impl Run<'_> {
     /// Moves one leadership along a chain of nodes, from one with too many to one with too few. Returns whether there
     /// was such a chain.
     fn transfer_by_chain(&mut self, pass: Pass) -> bool {
-        let nodes = self.board.problem.nodes.len() as u32;
+        let nodes = self.assignment.problem.nodes.len() as u32;
         let starts: Vec<u32> = (0..nodes).filter(|node| self.has_surplus(pass, *node)).collect();
         let wanted = (0..nodes).any(|node| self.wants_more(pass, node));
         if starts.is_empty() || !wanted {
@@ -92,7 +92,7 @@ impl Run<'_> {
     /// Finds the shortest path from a start to a node that needs more leaderships. Returns the shard through which each
     /// node was reached, and the last node.
     fn shortest_path(&self, pass: Pass, starts: Vec<u32>) -> Option<(Vec<Option<usize>>, u32)> {
-        let nodes = self.board.problem.nodes.len();
+        let nodes = self.assignment.problem.nodes.len();
         let mut seen = vec![false; nodes];
         for node in &starts {
             seen[*node as usize] = true;
@@ -102,12 +102,12 @@ impl Run<'_> {
         let mut head = 0;
         while let Some(from) = queue.get(head).copied() {
             head += 1;
-            for slot in self.board.hosted(from as usize) {
-                let shard = self.board.owner(*slot as usize);
-                if self.board.leader(shard) != from {
+            for slot in self.assignment.hosted(from as usize) {
+                let shard = self.assignment.owner(*slot as usize);
+                if self.assignment.leader(shard) != from {
                     continue;
                 }
-                for to in self.board.successors(shard) {
+                for to in self.assignment.leader_candidates(shard) {
                     if seen[to as usize] || !self.can_lead(shard, to) {
                         continue;
                     }
@@ -127,7 +127,7 @@ impl Run<'_> {
     fn apply_path(&mut self, through: &[Option<usize>], end: u32) {
         let mut to = end;
         while let Some(shard) = through[to as usize] {
-            let from = self.board.leader(shard);
+            let from = self.assignment.leader(shard);
             self.transfer(shard, to);
             to = from;
         }

@@ -5,16 +5,16 @@
 
 mod balance;
 mod blocked;
-mod board;
+mod assignment;
 mod chain;
 mod deal;
 mod explain;
 mod forecast;
 mod groups;
-mod lead;
+mod initial_leaders;
 mod leaders;
 mod lookup;
-mod obstacle;
+mod eligibility;
 mod ownership;
 mod pass;
 mod place;
@@ -25,17 +25,17 @@ mod reason;
 mod repair;
 mod run;
 mod score;
-mod strain;
-mod tally;
+mod failover_load;
+mod count_table;
 mod targets;
 #[cfg(test)]
 mod tests;
 
 pub use blocked::{Blocked, Constraint};
-pub use explain::Verdict;
+pub use explain::Evaluation;
 pub use forecast::{Event, Forecast, Load, forecast, loads, strain};
 pub use lookup::shard_of;
-pub use obstacle::Obstacle;
+pub use eligibility::RejectReason;
 pub use ownership::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of};
 pub use place::{NewGroup, Refusal, Seat, place};
 pub use plan::{Change, Move, Plan, Stale, plan};
@@ -43,6 +43,6 @@ pub use problem::{
     Group, Hold, Invalid, NODES_MAX, Node, Policy, Problem, REPLICAS_MAX, Racks, Replica, Shard,
     Shards, UNLIMITED, WEIGHT_MAX,
 };
-pub use reason::{Reason, Uneven};
+pub use reason::{Reason, Imbalance};
 pub use score::{Evenness, Score};
-pub use strain::{Losses, Strain};
+pub use failover_load::{Losses, Strain};

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use super::board::Board;
+use super::assignment::Assignment;
 
 /// Why a node cannot take a replica of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Obstacle {
+pub enum RejectReason {
     /// It already has a replica of the shard.
     Holds,
     /// It is down.
@@ -29,24 +29,24 @@ pub enum Obstacle {
     },
 }
 
-impl fmt::Display for Obstacle {
+impl fmt::Display for RejectReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Obstacle::Holds => write!(f, "holds the shard already"),
-            Obstacle::Down => write!(f, "is down"),
-            Obstacle::Leaves => write!(f, "is being emptied"),
-            Obstacle::Cordoned => write!(f, "is cordoned"),
-            Obstacle::Rack { most, .. } => {
-                write!(f, "its rack holds {most} of the shard, the most for one")
+            RejectReason::Holds => write!(f, "already has a replica"),
+            RejectReason::Down => write!(f, "is down"),
+            RejectReason::Leaves => write!(f, "is being drained"),
+            RejectReason::Cordoned => write!(f, "is cordoned"),
+            RejectReason::Rack { most, .. } => {
+                write!(f, "its rack is at the limit of {most} replicas per shard")
             }
-            Obstacle::Full { max } => write!(f, "holds {max} replicas, its limit"),
+            RejectReason::Full { max } => write!(f, "is at its cap of {max} replicas"),
         }
     }
 }
 
 /// A replica that needs a target node.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Seeker {
+pub(super) struct TargetQuery {
     /// Its shard.
     pub(super) shard: usize,
     /// Its current node, if it may stay there. Moves within that node's rack are exempt from the rack limit.
@@ -55,30 +55,30 @@ pub(super) struct Seeker {
     pub(super) any_rack: bool,
 }
 
-impl Board<'_> {
+impl Assignment<'_> {
     /// Why a node cannot take the replica, ignoring its cap, which other moves may free up.
-    pub(super) fn bars(&self, seeker: Seeker, to: u32) -> Option<Obstacle> {
+    pub(super) fn hard_reject_reason(&self, query: TargetQuery, to: u32) -> Option<RejectReason> {
         let node = self.node(to);
         if !node.live {
-            return Some(Obstacle::Down);
+            return Some(RejectReason::Down);
         }
         if node.leaves {
-            return Some(Obstacle::Leaves);
+            return Some(RejectReason::Leaves);
         }
         if !node.accepts {
-            return Some(Obstacle::Cordoned);
+            return Some(RejectReason::Cordoned);
         }
-        if self.holders(seeker.shard).any(|holder| holder == to) {
-            return Some(Obstacle::Holds);
+        if self.holders(query.shard).any(|holder| holder == to) {
+            return Some(RejectReason::Holds);
         }
-        let stays = seeker.from.map(|from| self.node(from));
+        let stays = query.from.map(|from| self.node(from));
         let same_rack = stays.is_some_and(|from| from.rack == node.rack && !from.leaves);
-        if seeker.any_rack || same_rack {
+        if query.any_rack || same_rack {
             return None;
         }
-        let most = self.limits.most(self.wanted(seeker.shard));
+        let most = self.limits.most(self.wanted(query.shard));
         let rack = node.rack;
-        (self.in_rack(seeker.shard, rack) >= most).then_some(Obstacle::Rack { rack, most })
+        (self.in_rack(query.shard, rack) >= most).then_some(RejectReason::Rack { rack, most })
     }
 
     /// Whether a node is at its cap.
@@ -92,10 +92,10 @@ impl Board<'_> {
     }
 
     /// Why a node cannot take the replica now, including its cap.
-    pub(super) fn obstacle(&self, seeker: Seeker, to: u32) -> Option<Obstacle> {
-        self.bars(seeker, to).or_else(|| {
+    pub(super) fn reject_reason(&self, query: TargetQuery, to: u32) -> Option<RejectReason> {
+        self.hard_reject_reason(query, to).or_else(|| {
             let max = self.node(to).replicas_max;
-            self.is_full(to).then_some(Obstacle::Full { max })
+            self.is_full(to).then_some(RejectReason::Full { max })
         })
     }
 }

@@ -93,8 +93,8 @@ impl Iterator for Parts<'_> {
 
 /// Smaller is better. The logarithm makes each owner win a fraction of the keys equal to its fraction of the weights.
 fn cost(key: u64, owner: &Owner) -> u64 {
-    let chance = mix(key, u64::from(owner.id)) | 1;
-    let distance = (64 << 32) - log2(chance);
+    let hash = mix(key, u64::from(owner.id)) | 1;
+    let distance = (64 << 32) - log2(hash);
     (distance << 24) / u64::from(owner.weight.max(1))
 }
 
@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn only_keys_of_the_changed_owner_move() {
         let before = best(10_000, &fleet(&[2; 5]));
-        for (weights, giver, taker) in [
+        for (weights, source, receiver) in [
             ([2, 2, 2, 2, 2, 2], None, Some(5)),
             ([2, 2, 0, 2, 2, 0], Some(2), None),
             ([2, 2, 4, 2, 2, 0], None, Some(2)),
@@ -202,7 +202,7 @@ mod tests {
             let moved: Vec<(&usize, &usize)> = moved.collect();
             assert!((1100..2200).contains(&moved.len()), "{}", moved.len());
             let is_right = |(from, to): &(&usize, &usize)| {
-                giver.is_none_or(|giver| **from == giver) && taker.is_none_or(|taker| **to == taker)
+                source.is_none_or(|source| **from == source) && receiver.is_none_or(|receiver| **to == receiver)
             };
             assert!(moved.iter().all(is_right), "{weights:?}");
         }

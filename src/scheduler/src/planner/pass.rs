@@ -19,7 +19,7 @@ impl Pass {
     pub(super) const ALL: [Pass; 3] = [Pass::OverToUnder, Pass::OverToRoom, Pass::SpareToUnder];
 
     /// Whether a node with this load is a source.
-    pub(super) fn gives(self, target: &Target, load: u32) -> bool {
+    pub(super) fn is_source(self, target: &Target, load: u32) -> bool {
         match self {
             Pass::OverToUnder | Pass::OverToRoom => load > target.high,
             Pass::SpareToUnder => load > target.low,
@@ -27,7 +27,7 @@ impl Pass {
     }
 
     /// Whether a node with this load is a target.
-    pub(super) fn takes(self, target: &Target, load: u32) -> bool {
+    pub(super) fn is_receiver(self, target: &Target, load: u32) -> bool {
         match self {
             Pass::OverToUnder | Pass::SpareToUnder => load < target.low,
             Pass::OverToRoom => load < target.high,

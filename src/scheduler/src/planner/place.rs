@@ -4,10 +4,10 @@
 use thiserror::Error;
 
 use super::deal::deal;
-use super::lead::choose_leaders;
+use super::initial_leaders::choose_leaders;
 use super::problem::{Invalid, Node, Racks, check_nodes, check_replicas};
 use super::racks::RackLimits;
-use super::targets::{Target, Vessel, limit, pour_racks};
+use super::targets::{Target, NodeCapacity, limit, water_fill_racks};
 
 /// A candidate node with its current load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub enum Refusal {
     Invalid(#[from] Invalid),
     /// Fewer nodes than replicas.
     #[error(
-        "{replicas} replicas need as many nodes, but {nodes} serve, take replicas and have room"
+        "not enough nodes for {replicas} replicas: {nodes} are serving, uncordoned and have room"
     )]
     Nodes {
         /// Replicas per shard.
@@ -127,14 +127,14 @@ impl Shares<'_> {
     /// Distributes `wanted` more replicas: shares are rounded down, and the remainder goes to the least loaded nodes
     /// with a fractional share. `room` is each rack's capacity. Returns how many did not fit.
     fn add(&mut self, wanted: u64, mut room: Vec<u64>) -> u64 {
-        let vessel = |(node, row): (usize, &Node)| Vessel {
+        let cap = |(node, row): (usize, &Node)| NodeCapacity {
             node,
             weight: row.weight,
             max: limit(row.replicas_max, self.shards).saturating_sub(self.quotas[node]),
         };
-        let vessels: Vec<Vessel> = self.nodes.iter().enumerate().map(vessel).collect();
+        let caps: Vec<NodeCapacity> = self.nodes.iter().enumerate().map(cap).collect();
         let mut targets = vec![Target::default(); self.nodes.len()];
-        pour_racks(wanted, &vessels, (self.nodes, &room), &mut targets);
+        water_fill_racks(wanted, &caps, (self.nodes, &room), &mut targets);
         let mut rest = wanted;
         for (node, target) in targets.iter().enumerate() {
             let share = u64::from(target.low);

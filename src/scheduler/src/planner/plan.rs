@@ -81,8 +81,8 @@ pub fn plan(problem: &Problem) -> Result<Plan, Invalid> {
     loop {
         let moves = run.moves.len();
         run.elect();
-        run.complete();
-        run.part();
+        run.repair_replica_counts();
+        run.spread_racks();
         run.drain();
         run.balance();
         if run.moves.len() == moves {

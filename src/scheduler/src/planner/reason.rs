@@ -27,9 +27,9 @@ pub enum Reason {
     /// Makes room for a replica that fits nowhere else; that replica is the next move with a different reason.
     Room,
     /// Replicas are unbalanced.
-    Replicas(Uneven),
+    Replicas(Imbalance),
     /// Leaders are unbalanced.
-    Leaders(Uneven),
+    Leaders(Imbalance),
     /// The leaders of one group are unbalanced.
     GroupLeaders {
         /// Shards of the group that the old leader led.
@@ -43,7 +43,7 @@ pub enum Reason {
 
 /// The loads and shares of two nodes before a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Uneven {
+pub struct Imbalance {
     /// The source's load.
     pub from: u32,
     /// Its share, rounded up.
@@ -59,29 +59,29 @@ impl fmt::Display for Reason {
         match self {
             Reason::Leaderless => write!(f, "the shard had no leader"),
             Reason::LeaderDown => write!(f, "its leader is down"),
-            Reason::LeaderLeaves => write!(f, "its leader is being emptied"),
+            Reason::LeaderLeaves => write!(f, "its leader is being drained"),
             Reason::Missing => write!(f, "the shard has too few replicas"),
-            Reason::Lost => write!(f, "the node that held this replica is lost"),
-            Reason::Extra => write!(f, "the shard has more replicas than wanted"),
+            Reason::Lost => write!(f, "the broker that held this replica is lost"),
+            Reason::Extra => write!(f, "the shard has too many replicas"),
             Reason::Crowded { .. } => {
-                write!(f, "one rack holds more copies of the shard than necessary")
+                write!(f, "one rack holds more replicas of the shard than necessary")
             }
-            Reason::Revert => write!(f, "an earlier plan is taken back"),
-            Reason::Drain => write!(f, "the node is being emptied"),
+            Reason::Revert => write!(f, "reverts an earlier plan"),
+            Reason::Drain => write!(f, "the broker is being drained"),
             Reason::Room => write!(f, "makes room for a replica that fits nowhere else"),
-            Reason::Replicas(uneven) => write!(f, "replicas are uneven: {uneven}"),
-            Reason::Leaders(uneven) => write!(f, "leaders are uneven: {uneven}"),
+            Reason::Replicas(unbalanced) => write!(f, "replicas are unbalanced: {unbalanced}"),
+            Reason::Leaders(unbalanced) => write!(f, "leaders are unbalanced: {unbalanced}"),
             Reason::GroupLeaders { from, to } => write!(
                 f,
-                "leaders of the group are uneven: the old leader led {from} of its shards, the new one {to}"
+                "leaders of the group are unbalanced: the old leader led {from} of its shards, the new one {to}"
             ),
         }
     }
 }
 
-impl fmt::Display for Uneven {
+impl fmt::Display for Imbalance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Uneven {
+        let Imbalance {
             from,
             from_share,
             to,
@@ -89,7 +89,7 @@ impl fmt::Display for Uneven {
         } = self;
         write!(
             f,
-            "the giving node had {from} with a share of {from_share}, the taking one {to} with {to_share}"
+            "the source had {from} (share {from_share}), the target {to} (share {to_share})"
         )
     }
 }

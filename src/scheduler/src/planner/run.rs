@@ -1,15 +1,15 @@
 //! The state of one planning run: the assignment, each node's share, and the moves so far. Every move goes through
 //! here, which keeps the assignment and the move list consistent.
 
-use super::board::{Board, NONE};
-use super::obstacle::Seeker;
+use super::assignment::{Assignment, NONE};
+use super::eligibility::TargetQuery;
 use super::plan::{Change, Move};
 use super::problem::{Hold, Problem, REPLICAS_MAX};
-use super::reason::{Reason, Uneven};
-use super::targets::{Target, Vessel, limit, pour, pour_racks};
+use super::reason::{Reason, Imbalance};
+use super::targets::{Target, NodeCapacity, limit, water_fill, water_fill_racks};
 
 pub(super) struct Run<'a> {
-    pub(super) board: Board<'a>,
+    pub(super) assignment: Assignment<'a>,
     pub(super) moves: Vec<Move>,
     /// Node -> replicas it should hold.
     pub(super) targets: Vec<Target>,
@@ -18,9 +18,9 @@ pub(super) struct Run<'a> {
     /// Node -> shards it should lead.
     pub(super) leader_targets: Vec<Target>,
     /// Whether replicas are to be rebalanced. Stays set for the rest of the run.
-    pub(super) uneven: bool,
+    pub(super) unbalanced: bool,
     /// Shards that needed repair at the start. Rebalancing never adds any.
-    pub(super) troubled: Vec<usize>,
+    pub(super) to_repair: Vec<usize>,
     /// Replica count -> number of shards with it.
     wants: Vec<u64>,
 }
@@ -32,35 +32,35 @@ impl<'a> Run<'a> {
             wants[problem.groups[shard.group as usize].replicas as usize] += 1;
         }
         let mut run = Run {
-            board: Board::new(problem),
+            assignment: Assignment::new(problem),
             moves: Vec::new(),
             targets: Vec::new(),
             fills: Vec::new(),
             leader_targets: Vec::new(),
-            uneven: false,
-            troubled: Vec::new(),
+            unbalanced: false,
+            to_repair: Vec::new(),
             wants,
         };
-        let shards = 0..run.board.shards();
-        run.troubled = shards
-            .filter(|shard| run.board.is_troubled(*shard))
+        let shards = 0..run.assignment.shards();
+        run.to_repair = shards
+            .filter(|shard| run.assignment.needs_repair(*shard))
             .collect();
-        run.aim(true);
-        run.uneven = run.is_uneven();
-        run.aim_leaders(true);
+        run.compute_targets(true);
+        run.unbalanced = run.is_unbalanced();
+        run.compute_leader_targets(true);
         run
     }
 
     /// Computes the replica targets. With `complete`, for the final state in which all shards are fully replicated and
     /// leaving nodes are empty; otherwise for the replicas that the staying nodes hold now.
-    pub(super) fn aim(&mut self, complete: bool) {
-        let nodes = &self.board.problem.nodes;
-        let shards = self.board.shards() as u64;
-        let mut capacity: Vec<u64> = (0..self.board.limits.len())
+    pub(super) fn compute_targets(&mut self, complete: bool) {
+        let nodes = &self.assignment.problem.nodes;
+        let shards = self.assignment.shards() as u64;
+        let mut capacity: Vec<u64> = (0..self.assignment.limits.len())
             .map(|rack| {
                 let wants = self.wants.iter().enumerate();
                 wants
-                    .map(|(wanted, count)| self.board.limits.capacity(rack, wanted as u32, *count))
+                    .map(|(wanted, count)| self.assignment.limits.capacity(rack, wanted as u32, *count))
                     .sum()
             })
             .collect();
@@ -70,9 +70,9 @@ impl<'a> Run<'a> {
             total = wants.map(|(wanted, count)| wanted as u64 * count).sum();
         }
         let mut targets = vec![Target::default(); nodes.len()];
-        let mut vessels = Vec::new();
+        let mut caps = Vec::new();
         for (at, node) in nodes.iter().enumerate() {
-            let load = self.board.load(at);
+            let load = self.assignment.load(at);
             if node.balances() {
                 let max = if node.takes_replicas() {
                     limit(node.replicas_max, shards)
@@ -80,7 +80,7 @@ impl<'a> Run<'a> {
                     node.replicas_max.min(load)
                 };
                 let weight = node.weight;
-                vessels.push(Vessel {
+                caps.push(NodeCapacity {
                     node: at,
                     weight,
                     max,
@@ -94,52 +94,52 @@ impl<'a> Run<'a> {
                 total = total.saturating_sub(if complete { u64::from(load) } else { 0 });
             }
         }
-        pour_racks(total, &vessels, (nodes, &capacity), &mut targets);
+        water_fill_racks(total, &caps, (nodes, &capacity), &mut targets);
         self.targets = targets;
         self.fills = (0..nodes.len()).map(|node| self.fill(node)).collect();
     }
 
     /// Computes the leader targets: for the final state with `complete`, otherwise for the current assignment.
-    pub(super) fn aim_leaders(&mut self, complete: bool) {
-        let nodes = &self.board.problem.nodes;
+    pub(super) fn compute_leader_targets(&mut self, complete: bool) {
+        let nodes = &self.assignment.problem.nodes;
         let mut led = if complete {
-            self.board.shards() as u64
+            self.assignment.shards() as u64
         } else {
             0
         };
         let mut targets = vec![Target::default(); nodes.len()];
-        let mut vessels = Vec::new();
+        let mut caps = Vec::new();
         for (at, node) in nodes.iter().enumerate() {
             if node.may_lead() {
                 let replicas = if complete {
                     self.targets[at].high
                 } else {
-                    led += u64::from(self.board.leads[at]);
-                    self.board.load(at)
+                    led += u64::from(self.assignment.leads[at]);
+                    self.assignment.load(at)
                 };
-                vessels.push(Vessel {
+                caps.push(NodeCapacity {
                     node: at,
                     weight: node.weight,
                     max: node.leaders_max.min(replicas),
                 });
             }
         }
-        pour(led, &vessels, &mut targets);
+        water_fill(led, &caps, &mut targets);
         self.leader_targets = targets;
     }
 
     fn fill(&self, node: usize) -> u64 {
-        self.targets[node].fill(self.board.load(node))
+        self.targets[node].fill(self.assignment.load(node))
     }
 
     /// Moves, adds or removes the replica of a slot. Leadership moves with it.
     pub(super) fn relocate(&mut self, slot: usize, to: u32, reason: Reason) {
-        let shard = self.board.owner(slot);
-        let from = self.board.at(slot);
-        let leads = from != NONE && self.board.leader(shard) == from;
-        self.board.put(slot, to);
+        let shard = self.assignment.owner(slot);
+        let from = self.assignment.at(slot);
+        let leads = from != NONE && self.assignment.leader(shard) == from;
+        self.assignment.put(slot, to);
         if leads {
-            self.board.lead(shard, to);
+            self.assignment.lead(shard, to);
         }
         for node in [from, to] {
             if node != NONE {
@@ -160,8 +160,8 @@ impl<'a> Run<'a> {
 
     /// Transfers the leadership of a shard to one of its replicas.
     pub(super) fn lead(&mut self, shard: usize, to: u32, reason: Reason) {
-        let from = self.board.leader(shard);
-        self.board.lead(shard, to);
+        let from = self.assignment.leader(shard);
+        self.assignment.lead(shard, to);
         self.moves.push(Move {
             shard: shard as u32,
             change: Change::Leader {
@@ -174,32 +174,32 @@ impl<'a> Run<'a> {
 
     /// The reason for a rebalancing move between two nodes.
     pub(super) fn compare(&self, from: u32, to: u32) -> Reason {
-        Reason::Replicas(Uneven {
-            from: self.board.load(from as usize),
+        Reason::Replicas(Imbalance {
+            from: self.assignment.load(from as usize),
             from_share: self.targets[from as usize].high,
-            to: self.board.load(to as usize),
+            to: self.assignment.load(to as usize),
             to_share: self.targets[to as usize].high,
         })
     }
 
     /// The least loaded node that can take a replica. Ties are broken by a hash of the shard, so that one node's shards
     /// have their other replicas on many nodes.
-    pub(super) fn best(&self, seeker: Seeker) -> Option<u32> {
-        let shard = seeker.shard;
-        let group = self.board.group(shard);
-        let nodes = 0..self.board.problem.nodes.len() as u32;
+    pub(super) fn best(&self, query: TargetQuery) -> Option<u32> {
+        let shard = query.shard;
+        let group = self.assignment.group(shard);
+        let nodes = 0..self.assignment.problem.nodes.len() as u32;
         nodes
-            .filter(|node| self.board.obstacle(seeker, *node).is_none())
+            .filter(|node| self.assignment.reject_reason(query, *node).is_none())
             .min_by_key(|node| {
                 let at = *node as usize;
-                let crowd = match seeker.any_rack {
-                    true => self.board.in_rack(shard, self.board.node(*node).rack),
+                let crowd = match query.any_rack {
+                    true => self.assignment.in_rack(shard, self.assignment.node(*node).rack),
                     false => 0,
                 };
                 (
                     crowd,
-                    self.targets[at].fill(self.board.load(at) + 1),
-                    self.board.spread.get(group, at),
+                    self.targets[at].fill(self.assignment.load(at) + 1),
+                    self.assignment.spread.get(group, at),
                     mix(shard as u64, u64::from(*node)),
                 )
             })
@@ -207,7 +207,7 @@ impl<'a> Run<'a> {
 
     /// Whether a replica may be moved for rebalancing (`balance`) or to help repair another shard.
     pub(super) fn is_free(&self, slot: usize, balance: bool) -> bool {
-        match self.board.hold(self.board.owner(slot)) {
+        match self.assignment.hold(self.assignment.owner(slot)) {
             Hold::Free => true,
             Hold::Cooling => !balance,
             Hold::Busy => false,

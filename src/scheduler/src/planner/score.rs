@@ -1,6 +1,6 @@
 //! Scores an assignment for administrators, and computes the lower bound on replica copies.
 
-use super::board::{Board, NONE};
+use super::assignment::{Assignment, NONE};
 use super::run::Run;
 use super::targets::Target;
 
@@ -36,21 +36,21 @@ pub struct Evenness {
 
 /// Scores the current assignment of a run.
 pub(super) fn score(run: &Run<'_>) -> Score {
-    let board = &run.board;
+    let assignment = &run.assignment;
     let mut score = Score::default();
-    for shard in run.troubled.iter().copied() {
-        let leader = board.leader(shard);
-        score.leaderless += u64::from(leader == NONE || !board.node(leader).live);
-        let need = Need::of(board, shard);
+    for shard in run.to_repair.iter().copied() {
+        let leader = assignment.leader(shard);
+        score.leaderless += u64::from(leader == NONE || !assignment.node(leader).live);
+        let need = Need::of(assignment, shard);
         score.missing += need.missing;
         score.crowded += need.crowded;
         score.leaving += need.leaving;
     }
-    let nodes = &board.problem.nodes;
+    let nodes = &assignment.problem.nodes;
     let staying = (0..nodes.len()).filter(|at| nodes[*at].balances());
-    score.replicas = evenness(staying.map(|at| (&run.targets[at], board.load(at))));
+    score.replicas = evenness(staying.map(|at| (&run.targets[at], assignment.load(at))));
     let leading = (0..nodes.len()).filter(|at| nodes[*at].may_lead());
-    score.leaders = evenness(leading.map(|at| (&run.leader_targets[at], board.leads[at])));
+    score.leaders = evenness(leading.map(|at| (&run.leader_targets[at], assignment.leads[at])));
     score
 }
 
@@ -83,11 +83,11 @@ struct Need {
 }
 
 impl Need {
-    fn of(board: &Board<'_>, shard: usize) -> Need {
-        let wanted = u64::from(board.wanted(shard));
+    fn of(assignment: &Assignment<'_>, shard: usize) -> Need {
+        let wanted = u64::from(assignment.wanted(shard));
         let (mut held, mut lost, mut leaving) = (0, 0, 0);
-        for holder in board.holders(shard) {
-            let node = board.node(holder);
+        for holder in assignment.holders(shard) {
+            let node = assignment.node(holder);
             held += 1;
             lost += u64::from(node.leaves && !node.live);
             leaving += u64::from(node.leaves && node.live);
@@ -95,7 +95,7 @@ impl Need {
         Need {
             // Surplus replicas offset lost ones.
             missing: wanted.saturating_sub(held - lost),
-            crowded: u64::from(board.crowded(shard)),
+            crowded: u64::from(assignment.crowded(shard)),
             leaving: leaving.min(wanted),
             extra: held.saturating_sub(wanted),
         }
@@ -105,22 +105,22 @@ impl Need {
 /// The minimum number of replica copies that any plan needs: every underloaded node must receive what it lacks, and
 /// every missing, misplaced or above-share replica must be created somewhere. Caps can make more necessary.
 pub(super) fn lower_bound(run: &Run<'_>) -> u64 {
-    let board = &run.board;
+    let assignment = &run.assignment;
     let (mut needed, mut absent, mut extra) = (0, 0, 0);
-    for shard in run.troubled.iter().copied() {
-        let need = Need::of(board, shard);
+    for shard in run.to_repair.iter().copied() {
+        let need = Need::of(assignment, shard);
         let misplaced = need.missing + need.crowded + need.leaving;
         needed += misplaced.saturating_sub(need.extra);
         absent +=
-            u64::from(board.wanted(shard)).saturating_sub(board.holders(shard).count() as u64);
+            u64::from(assignment.wanted(shard)).saturating_sub(assignment.holders(shard).count() as u64);
         extra += need.extra;
     }
-    if !run.uneven {
+    if !run.unbalanced {
         return needed;
     }
     let (mut over, mut under) = (0, 0);
     for (at, target) in run.targets.iter().enumerate() {
-        let (more, less) = target.distance(board.load(at));
+        let (more, less) = target.distance(assignment.load(at));
         over += u64::from(more);
         under += u64::from(less);
     }

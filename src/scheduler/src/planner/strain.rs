@@ -34,7 +34,7 @@ struct Loss {
     /// Shards that it leads.
     leads: u32,
     /// Node -> number of those shards that it would take over.
-    heirs: BTreeMap<u32, u32>,
+    takeovers: BTreeMap<u32, u32>,
     /// Shards that no node could take over.
     leaderless: u32,
 }
@@ -45,7 +45,7 @@ impl Losses {
         let loss = |(weight, leads)| Loss {
             weight,
             leads,
-            heirs: BTreeMap::new(),
+            takeovers: BTreeMap::new(),
             leaderless: 0,
         };
         Losses {
@@ -61,17 +61,17 @@ impl Losses {
         let Some(lost) = leader.filter(can_lead) else {
             return;
         };
-        let heirs = &self.nodes[lost as usize].heirs;
-        let fill = |heir: &u32| {
-            let (node, more) = (&self.nodes[*heir as usize], heirs.get(heir));
+        let takeovers = &self.nodes[lost as usize].takeovers;
+        let fill = |candidate: &u32| {
+            let (node, more) = (&self.nodes[*candidate as usize], takeovers.get(candidate));
             let leads = u64::from(node.leads) + u64::from(more.copied().unwrap_or_default()) + 1;
             leads * 1_000_000 / u64::from(node.weight)
         };
         let fit = complete.filter(|node| *node != lost && can_lead(node));
-        let heir = fit.min_by_key(fill);
+        let candidate = fit.min_by_key(fill);
         let loss = &mut self.nodes[lost as usize];
-        match heir {
-            Some(heir) => *loss.heirs.entry(heir).or_default() += 1,
+        match candidate {
+            Some(candidate) => *loss.takeovers.entry(candidate).or_default() += 1,
             None => loss.leaderless += 1,
         }
     }
@@ -84,10 +84,10 @@ impl Losses {
         for (lost, loss) in (0..).zip(&self.nodes).filter(|(_, loss)| loss.weight > 0) {
             worst.leaderless = worst.leaderless.max(loss.leaderless);
             let rest = weight - u64::from(loss.weight);
-            let heirs = loss.heirs.iter().map(|(heir, more)| (*heir, *more));
+            let takeovers = loss.takeovers.iter().map(|(candidate, more)| (*candidate, *more));
             // Of the nodes that take over nothing, only the busiest matters.
             let others = busiest.iter().filter(|node| **node != lost);
-            for (survivor, more) in heirs.chain(others.map(|node| (*node, 0))) {
+            for (survivor, more) in takeovers.chain(others.map(|node| (*node, 0))) {
                 let leaders = self.nodes[survivor as usize].leads + more;
                 let thousandths = self.thousandths(survivor, leaders, rest);
                 if thousandths > worst.thousandths {

@@ -6,17 +6,17 @@ const CELLS_MAX: usize = 1 << 25;
 
 /// Counts by row and column.
 #[derive(Debug)]
-pub(super) struct Tally {
+pub(super) struct CountTable {
     cells: Vec<u32>,
     columns: usize,
 }
 
-impl Tally {
+impl CountTable {
     /// Creates a zeroed table, or a disabled one if it would be too large.
-    pub(super) fn new(rows: usize, columns: usize) -> Tally {
+    pub(super) fn new(rows: usize, columns: usize) -> CountTable {
         let cells = rows.saturating_mul(columns);
         let cells = if cells > CELLS_MAX { 0 } else { cells };
-        Tally {
+        CountTable {
             cells: vec![0; cells],
             columns,
         }

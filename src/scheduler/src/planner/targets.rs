@@ -62,7 +62,7 @@ fn clamp(value: u128) -> u32 {
 
 /// A node's weight and cap for water-filling.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Vessel {
+pub(super) struct NodeCapacity {
     /// Index of the node.
     pub(super) node: usize,
     /// Its weight.
@@ -72,25 +72,25 @@ pub(super) struct Vessel {
 }
 
 /// Distributes `total` over the nodes by weight; returns what did not fit.
-pub(super) fn pour(total: u64, vessels: &[Vessel], targets: &mut [Target]) -> u64 {
+pub(super) fn water_fill(total: u64, caps: &[NodeCapacity], targets: &mut [Target]) -> u64 {
     let mut left = u128::from(total);
-    let mut open: Vec<&Vessel> = vessels.iter().collect();
+    let mut open: Vec<&NodeCapacity> = caps.iter().collect();
     // Each node that reaches its cap raises the others' shares, which may cap more; at most one pass per node.
     loop {
-        let weight: u128 = open.iter().map(|vessel| u128::from(vessel.weight)).sum();
+        let weight: u128 = open.iter().map(|cap| u128::from(cap.weight)).sum();
         let before = open.len();
         let level = left;
-        open.retain(|vessel| {
-            let full = u128::from(vessel.max) * weight <= level * u128::from(vessel.weight);
+        open.retain(|cap| {
+            let full = u128::from(cap.max) * weight <= level * u128::from(cap.weight);
             if full {
-                targets[vessel.node] = Target::whole(vessel.max);
-                left -= u128::from(vessel.max);
+                targets[cap.node] = Target::whole(cap.max);
+                left -= u128::from(cap.max);
             }
             !full
         });
         if open.len() == before {
-            for vessel in &open {
-                targets[vessel.node] = Target::fraction(left * u128::from(vessel.weight), weight);
+            for cap in &open {
+                targets[cap.node] = Target::fraction(left * u128::from(cap.weight), weight);
             }
             break;
         }
@@ -102,37 +102,37 @@ pub(super) fn pour(total: u64, vessels: &[Vessel], targets: &mut [Target]) -> u6
     }
 }
 
-/// Like [`pour`], with an additional capacity per rack. Returns what did not fit.
-pub(super) fn pour_racks(
+/// Like [`water_fill`], with an additional capacity per rack. Returns what did not fit.
+pub(super) fn water_fill_racks(
     total: u64,
-    vessels: &[Vessel],
+    caps: &[NodeCapacity],
     racks: (&[Node], &[u64]),
     targets: &mut [Target],
 ) -> u64 {
     let (nodes, capacity) = racks;
-    let mut by_rack: Vec<Vec<Vessel>> = vec![Vec::new(); capacity.len()];
-    for vessel in vessels {
-        by_rack[nodes[vessel.node].rack as usize].push(*vessel);
+    let mut by_rack: Vec<Vec<NodeCapacity>> = vec![Vec::new(); capacity.len()];
+    for cap in caps {
+        by_rack[nodes[cap.node].rack as usize].push(*cap);
     }
     let mut left = total;
     let mut open: Vec<usize> = (0..capacity.len()).collect();
-    // The same iteration as in `pour`, over racks.
+    // The same iteration as in `water_fill`, over racks.
     loop {
-        let together: Vec<Vessel> = open
+        let together: Vec<NodeCapacity> = open
             .iter()
             .flat_map(|rack| by_rack[*rack].clone())
             .collect();
-        let over = pour(left, &together, targets);
+        let over = water_fill(left, &together, targets);
         let before = open.len();
         let mut taken = 0;
         open.retain(|rack| {
             let shares = by_rack[*rack].iter();
             let sum: u128 = shares
-                .map(|vessel| u128::from(targets[vessel.node].millionths))
+                .map(|cap| u128::from(targets[cap.node].millionths))
                 .sum();
             let overflows = sum > u128::from(capacity[*rack]) * 1_000_000;
             if overflows {
-                pour(capacity[*rack], &by_rack[*rack], targets);
+                water_fill(capacity[*rack], &by_rack[*rack], targets);
                 taken += capacity[*rack];
             }
             !overflows

@@ -5,33 +5,33 @@ use crate::entity::*;
 
 /// The unhealthy shards.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub(crate) struct Ailments {
+pub(crate) struct UnhealthyShards {
     /// See `State::ailing`.
     pub(crate) all: ShardSet,
     /// The subset that is leaderless or has the wrong replica count. It excludes the many shards that only have an
     /// out-of-sync replica after a broker failure, which need no action yet.
-    pub(crate) pressing: ShardSet,
+    pub(crate) urgent: ShardSet,
     /// See `State::leaderless`.
     pub(crate) leaderless: ShardSet,
 }
 
-impl Ailments {
+impl UnhealthyShards {
     /// Updates the indexes for a new or changed shard.
-    pub(super) fn examine(&mut self, id: ShardId, shard: &Shard, policy: &Policy) {
+    pub(super) fn update(&mut self, id: ShardId, shard: &Shard, policy: &Policy) {
         let is_leaderless = shard.leader.is_none();
-        let presses = is_leaderless || shard.slots.len() != usize::from(policy.replicas);
+        let is_urgent = is_leaderless || shard.slots.len() != usize::from(policy.replicas);
         let healthy = |slot: &Slot| slot.role == Role::Member && slot.sync == InSync::Yes;
         let waits = shard.recovering || shard.handover.is_some();
-        let ails = presses || waits || !shard.slots.iter().all(healthy);
-        self.all.set(id, ails);
-        self.pressing.set(id, presses);
+        let is_unhealthy = is_urgent || waits || !shard.slots.iter().all(healthy);
+        self.all.set(id, is_unhealthy);
+        self.urgent.set(id, is_urgent);
         self.leaderless.set(id, is_leaderless);
     }
 
     /// Removes a deleted shard.
-    pub(super) fn forget(&mut self, id: ShardId) {
+    pub(super) fn remove(&mut self, id: ShardId) {
         self.all.set(id, false);
-        self.pressing.set(id, false);
+        self.urgent.set(id, false);
         self.leaderless.set(id, false);
     }
 }

@@ -5,46 +5,46 @@ use crate::entity::*;
 
 /// What the broker gives up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Debt {
-    /// See `State::relieved`.
+pub(crate) enum EvacuationKind {
+    /// See `State::after_leader_leaves`.
     Leaderships,
-    /// See `State::withdrawn`.
-    Places,
+    /// See `State::after_follower_leaves`.
+    IsrMemberships,
 }
 
 /// One kind of evacuation for one broker.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Debtor {
+pub(crate) struct Evacuation {
     node: NodeId,
-    debt: Debt,
+    kind: EvacuationKind,
     is_down: bool,
 }
 
-impl Debtor {
+impl Evacuation {
     /// Captures the broker's current liveness.
-    pub(crate) fn new(state: &State, key: NodeKey, debt: Debt) -> Debtor {
+    pub(crate) fn new(state: &State, key: NodeKey, kind: EvacuationKind) -> Evacuation {
         let serves = |node: &Node| node.liveness == Liveness::Serving;
-        Debtor {
+        Evacuation {
             node: key.node,
-            debt,
+            kind,
             is_down: !state.node(key).is_some_and(serves),
         }
     }
 
     /// Returns the shard after the broker's evacuation; `None` if there is nothing to do, or it is not possible yet.
-    pub(crate) fn settled(&self, state: &State, id: ShardId, shard: &Shard) -> Option<Shard> {
-        match self.debt {
-            Debt::Leaderships => state.relieved(id, shard, self.node),
-            Debt::Places => state.withdrawn(id, shard, self.node),
+    pub(crate) fn evacuated(&self, state: &State, id: ShardId, shard: &Shard) -> Option<Shard> {
+        match self.kind {
+            EvacuationKind::Leaderships => state.after_leader_leaves(id, shard, self.node),
+            EvacuationKind::IsrMemberships => state.after_follower_leaves(id, shard, self.node),
         }
     }
 
-    /// Whether `settled` would return a shard. For a leader that is down this skips the candidate search, which keeps a
+    /// Whether `evacuated` would return a shard. For a leader that is down this skips the candidate search, which keeps a
     /// scan of the whole cluster cheap.
-    pub(crate) fn owes(&self, state: &State, id: ShardId, shard: &Shard) -> bool {
-        match self.debt {
-            Debt::Leaderships if self.is_down => shard.is_led_by(self.node),
-            _ => self.settled(state, id, shard).is_some(),
+    pub(crate) fn is_pending(&self, state: &State, id: ShardId, shard: &Shard) -> bool {
+        match self.kind {
+            EvacuationKind::Leaderships if self.is_down => shard.is_led_by(self.node),
+            _ => self.evacuated(state, id, shard).is_some(),
         }
     }
 }

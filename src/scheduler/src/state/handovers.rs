@@ -5,8 +5,8 @@ use crate::command::Session;
 use crate::entity::*;
 use std::collections::BTreeSet;
 
-/// See [`State::hands_over_many`].
-const AT_ONCE_MAX: usize = 64;
+/// See [`State::is_at_handover_limit`].
+const PENDING_MAX: usize = 64;
 
 const FIRST: ShardId = ShardId {
     group: GroupId(0),
@@ -23,7 +23,7 @@ pub(crate) struct Handovers(BTreeSet<(NodeKey, NodeEpoch, u64, ShardId)>);
 
 impl Handovers {
     /// Updates the index for a created, changed or deleted shard.
-    pub(super) fn examine(
+    pub(super) fn update(
         &mut self,
         cluster: ClusterId,
         id: ShardId,
@@ -48,7 +48,7 @@ impl Handovers {
 
 impl State {
     /// The deposed leaders that shards are waiting for, each with the revision of its oldest pending handover.
-    pub fn awaited(&self) -> impl Iterator<Item = (Session, u64)> + '_ {
+    pub fn deposed_leaders(&self) -> impl Iterator<Item = (Session, u64)> + '_ {
         let mut last = None;
         let entries = self.handovers.0.iter();
         entries.filter_map(move |(node, epoch, revision, _)| {
@@ -59,12 +59,12 @@ impl State {
     }
 
     /// Whether any shard waits for this deposed leader. Its broker record must be kept until none does.
-    pub(crate) fn is_awaited(&self, leader: Session) -> bool {
-        self.waiting_for(leader, u64::MAX).next().is_some()
+    pub(crate) fn has_pending_handover(&self, leader: Session) -> bool {
+        self.handovers_from(leader, u64::MAX).next().is_some()
     }
 
     /// Whether the cluster has reached the limit of pending handovers at which rebalancing pauses its transfers.
-    pub(crate) fn hands_over_many(&self, cluster: ClusterId) -> bool {
+    pub(crate) fn is_at_handover_limit(&self, cluster: ClusterId) -> bool {
         let node = |node| NodeKey {
             cluster,
             node: NodeId(node),
@@ -74,12 +74,12 @@ impl State {
         self.handovers
             .0
             .range(first..=last)
-            .nth(AT_ONCE_MAX - 1)
+            .nth(PENDING_MAX - 1)
             .is_some()
     }
 
     /// The shards with a pending handover from `leader` at or before `revision`.
-    pub(crate) fn waiting_for(
+    pub(crate) fn handovers_from(
         &self,
         leader: Session,
         revision: u64,

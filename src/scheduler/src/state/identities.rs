@@ -161,9 +161,9 @@ impl IdentityClaim {
             id.len() <= 64 && id.bytes().all(plain)
         };
         let problem = if !is_id(&self.directory) || !is_id(&self.cluster_uuid) {
-            "a directory id or cluster UUID has at most 64 characters of a-z, A-Z, 0-9 and -"
+            "a directory id or cluster UUID must be at most 64 characters of a-z, A-Z, 0-9 and -"
         } else if self.user.len() > 1_024 {
-            "a user name has at most 1024 bytes"
+            "a user name must be at most 1024 bytes"
         } else if self.adopt && self.cluster_uuid.is_empty() {
             "adoption needs the UUID of the cluster"
         } else {

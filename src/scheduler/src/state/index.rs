@@ -1,7 +1,7 @@
 //! Maintains the derived indexes: broker loads, group names, running operators and unhealthy shards. Every change to a
 //! shard, group or operator goes through here.
 
-use super::{Family, Nodes, State};
+use super::{GroupEntry, Nodes, State};
 use crate::entity::*;
 use std::cmp::Reverse;
 
@@ -26,27 +26,27 @@ impl State {
         self.order
             .insert((group.cluster, Reverse(group.policy.priority), group.id));
         let shards = Vec::new();
-        self.groups.insert(group.id, Family { group, shards });
+        self.groups.insert(group.id, GroupEntry { group, shards });
     }
 
     /// Replaces a group's policy.
     pub(crate) fn set_policy(&mut self, id: GroupId, policy: &Policy) {
-        let Some(family) = self.groups.get_mut(&id) else {
+        let Some(entry) = self.groups.get_mut(&id) else {
             return;
         };
-        let place = |priority| (family.group.cluster, Reverse(priority), id);
-        self.order.remove(&place(family.group.policy.priority));
+        let place = |priority| (entry.group.cluster, Reverse(priority), id);
+        self.order.remove(&place(entry.group.policy.priority));
         self.order.insert(place(policy.priority));
-        family.group.policy = policy.clone();
-        for (number, shard) in (0..).zip(&family.shards) {
+        entry.group.policy = policy.clone();
+        for (number, shard) in (0..).zip(&entry.shards) {
             let shard_id = ShardId { group: id, number };
-            self.ailments.examine(shard_id, shard, policy);
+            self.unhealthy.update(shard_id, shard, policy);
         }
     }
 
     /// Removes a group and its shards; returns the number of shards.
     pub(crate) fn remove_group(&mut self, id: GroupId) -> u32 {
-        let Some(family) = self.groups.remove(&id) else {
+        let Some(entry) = self.groups.remove(&id) else {
             return 0;
         };
         let Group {
@@ -54,18 +54,18 @@ impl State {
             name,
             policy,
             ..
-        } = family.group;
+        } = entry.group;
         self.order.remove(&(cluster, Reverse(policy.priority), id));
         self.names.remove(&(cluster, name));
         let mut count = 0;
-        for shard in &family.shards {
+        for shard in &entry.shards {
             adjust_loads(&mut self.nodes, cluster, (shard, None), -1);
             let shard_id = ShardId {
                 group: id,
                 number: count,
             };
-            self.ailments.forget(shard_id);
-            self.handovers.examine(cluster, shard_id, Some(shard), None);
+            self.unhealthy.remove(shard_id);
+            self.handovers.update(cluster, shard_id, Some(shard), None);
             count += 1;
         }
         count
@@ -73,34 +73,34 @@ impl State {
 
     /// Appends a shard to a group.
     pub(crate) fn push_shard(&mut self, group: GroupId, shard: Shard) -> Option<ShardId> {
-        let family = self.groups.get_mut(&group)?;
+        let entry = self.groups.get_mut(&group)?;
         let id = ShardId {
             group,
-            number: u32::try_from(family.shards.len()).ok()?,
+            number: u32::try_from(entry.shards.len()).ok()?,
         };
-        let cluster = family.group.cluster;
-        self.ailments.examine(id, &shard, &family.group.policy);
-        self.handovers.examine(cluster, id, None, Some(&shard));
+        let cluster = entry.group.cluster;
+        self.unhealthy.update(id, &shard, &entry.group.policy);
+        self.handovers.update(cluster, id, None, Some(&shard));
         adjust_loads(&mut self.nodes, cluster, (&shard, None), 1);
-        family.shards.push(shard);
+        entry.shards.push(shard);
         Some(id)
     }
 
     /// Replaces a shard and updates the indexes.
     pub(crate) fn replace_shard(&mut self, id: ShardId, shard: Shard) {
-        let Some(family) = self.groups.get_mut(&id.group) else {
+        let Some(entry) = self.groups.get_mut(&id.group) else {
             return;
         };
         let place = usize::try_from(id.number)
             .ok()
-            .and_then(|at| family.shards.get_mut(at));
+            .and_then(|at| entry.shards.get_mut(at));
         let Some(place) = place else {
             return;
         };
-        self.ailments.examine(id, &shard, &family.group.policy);
-        let cluster = family.group.cluster;
+        self.unhealthy.update(id, &shard, &entry.group.policy);
+        let cluster = entry.group.cluster;
         self.handovers
-            .examine(cluster, id, Some(place), Some(&shard));
+            .update(cluster, id, Some(place), Some(&shard));
         adjust_loads(&mut self.nodes, cluster, (place, Some(&shard)), -1);
         adjust_loads(&mut self.nodes, cluster, (&shard, Some(place)), 1);
         *place = shard;
@@ -108,8 +108,8 @@ impl State {
 
     /// Bumps the shard epoch of each shard of a group that has a leader. Returns their numbers.
     pub(crate) fn begin_shard_epochs(&mut self, id: GroupId) -> Vec<u32> {
-        let family = self.groups.get_mut(&id);
-        let shards = family.into_iter().flat_map(|family| &mut family.shards);
+        let entry = self.groups.get_mut(&id);
+        let shards = entry.into_iter().flat_map(|entry| &mut entry.shards);
         let led = (0..)
             .zip(shards)
             .filter(|(_, shard)| shard.leader.is_some());
@@ -131,7 +131,7 @@ impl State {
     }
 
     /// Evicts the oldest finished operator if more than `kept` have finished; returns its id.
-    pub(crate) fn forget_operator(&mut self, kept: usize) -> Option<OperatorId> {
+    pub(crate) fn evict_operator(&mut self, kept: usize) -> Option<OperatorId> {
         if self.operators.len() - self.busy.len() <= kept {
             return None;
         }
@@ -156,10 +156,10 @@ fn adjust_loads(
             continue;
         }
         let node = slot.node;
-        let Some(carrier) = nodes.get_mut(&NodeKey { cluster, node }) else {
+        let Some(entry) = nodes.get_mut(&NodeKey { cluster, node }) else {
             continue;
         };
-        let tally = &mut carrier.tally;
+        let tally = &mut entry.tally;
         let count = |figure: &mut u32, counts: bool| {
             *figure = figure.saturating_add_signed(if counts { sign } else { 0 });
         };

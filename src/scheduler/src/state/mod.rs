@@ -1,18 +1,18 @@
 //! The in-memory placement state and its queries. Only `apply` changes it, and it can be rebuilt from its records.
 
-mod ailments;
-mod debt;
+mod unhealthy;
+mod evacuation;
 mod handovers;
 mod identities;
 mod index;
 mod nodes;
 mod restore;
 mod shard_set;
-mod succession;
+mod leader_election;
 mod walk;
 
-use ailments::Ailments;
-pub(crate) use debt::{Debt, Debtor};
+use unhealthy::UnhealthyShards;
+pub(crate) use evacuation::{EvacuationKind, Evacuation};
 use handovers::Handovers;
 use identities::Identities;
 pub use identities::StrayVerdict;
@@ -34,7 +34,7 @@ pub struct State {
     pub(crate) clusters: BTreeMap<ClusterId, Cluster>,
     pub(crate) configs: BTreeMap<ConfigScope, Config>,
     pub(crate) nodes: Nodes,
-    pub(crate) groups: BTreeMap<GroupId, Family>,
+    pub(crate) groups: BTreeMap<GroupId, GroupEntry>,
     pub(crate) operators: BTreeMap<OperatorId, Operator>,
     pub(crate) plans: BTreeMap<PlanId, Plan>,
     pub(crate) balances: BTreeMap<ClusterId, Balance>,
@@ -46,21 +46,21 @@ pub struct State {
     /// Derived: the running operator of each shard.
     busy: BTreeMap<ShardId, OperatorId>,
     /// Derived: see [`State::ailing`].
-    ailments: Ailments,
-    /// Derived: see [`State::awaited`].
+    unhealthy: UnhealthyShards,
+    /// Derived: see [`State::deposed_leaders`].
     handovers: Handovers,
 }
 
 /// A broker and its derived load.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Carrier {
+pub(crate) struct NodeEntry {
     pub(crate) node: Node,
     pub(crate) tally: Tally,
 }
 
 /// A group and its shards by number.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Family {
+pub(crate) struct GroupEntry {
     pub(crate) group: Group,
     pub(crate) shards: Vec<Shard>,
 }
@@ -99,29 +99,29 @@ impl State {
 
     /// The brokers of a cluster by id, including removed ones that still have replicas.
     pub fn nodes(&self, cluster: ClusterId) -> impl Iterator<Item = &Node> {
-        self.carriers(cluster).map(|carrier| &carrier.node)
+        self.node_entries(cluster).map(|entry| &entry.node)
     }
 
     /// A broker.
     pub fn node(&self, key: NodeKey) -> Option<&Node> {
-        self.nodes.get(&key).map(|carrier| &carrier.node)
+        self.nodes.get(&key).map(|entry| &entry.node)
     }
 
     /// The load of a broker; zero if it is unknown.
     pub fn tally(&self, key: NodeKey) -> Tally {
         self.nodes
             .get(&key)
-            .map_or(Tally::default(), |carrier| carrier.tally)
+            .map_or(Tally::default(), |entry| entry.tally)
     }
 
     /// The groups of all clusters, by id.
     pub fn groups(&self) -> impl Iterator<Item = &Group> {
-        self.groups.values().map(|family| &family.group)
+        self.groups.values().map(|entry| &entry.group)
     }
 
     /// A group.
     pub fn group(&self, id: GroupId) -> Option<&Group> {
-        self.groups.get(&id).map(|family| &family.group)
+        self.groups.get(&id).map(|entry| &entry.group)
     }
 
     /// The group of this name.
@@ -137,19 +137,19 @@ impl State {
         );
         let names = self.names.range(behind);
         names
-            .take_while(move |((home, _), _)| *home == cluster)
+            .take_while(move |((target, _), _)| *target == cluster)
             .filter_map(|(_, id)| self.group(*id))
     }
 
     /// The groups of all clusters with ids in `first..=last`. Empty if `first > last`.
     pub fn groups_between(&self, first: GroupId, last: GroupId) -> impl Iterator<Item = &Group> {
         let ids = (first <= last).then(|| self.groups.range(first..=last));
-        ids.into_iter().flatten().map(|(_, family)| &family.group)
+        ids.into_iter().flatten().map(|(_, entry)| &entry.group)
     }
 
     /// The shards of a group, by number. Empty if the group is unknown.
     pub fn shards(&self, group: GroupId) -> &[Shard] {
-        self.groups.get(&group).map_or(&[], |family| &family.shards)
+        self.groups.get(&group).map_or(&[], |entry| &entry.shards)
     }
 
     /// A shard.
@@ -160,22 +160,22 @@ impl State {
     /// The unhealthy shards by id: leaderless, recovering, in a handover, or with replicas that are missing, surplus,
     /// out of sync or moving.
     pub fn ailing(&self) -> impl ExactSizeIterator<Item = ShardId> {
-        self.ailments.all.iter()
+        self.unhealthy.all.iter()
     }
 
     /// The leaderless shards, by id.
     pub fn leaderless(&self) -> impl ExactSizeIterator<Item = ShardId> {
-        self.ailments.leaderless.iter()
+        self.unhealthy.leaderless.iter()
     }
 
     /// The shards that are leaderless or have the wrong replica count, by id.
-    pub(crate) fn pressing(&self) -> impl Iterator<Item = ShardId> {
-        self.ailments.pressing.iter()
+    pub(crate) fn urgent(&self) -> impl Iterator<Item = ShardId> {
+        self.unhealthy.urgent.iter()
     }
 
     /// See [`State::ailing`].
     pub fn is_ailing(&self, shard: ShardId) -> bool {
-        self.ailments.all.contains(shard)
+        self.unhealthy.all.contains(shard)
     }
 
     /// The operators, oldest first, including recently finished ones.
@@ -209,9 +209,9 @@ impl State {
     }
 
     /// The active plan of a cluster. There is at most one.
-    pub fn plan_under_way(&self, cluster: ClusterId) -> Option<&Plan> {
+    pub fn active_plan(&self, cluster: ClusterId) -> Option<&Plan> {
         let mut plans = self.plans.values();
-        plans.find(|plan| plan.cluster == cluster && plan.is_under_way())
+        plans.find(|plan| plan.cluster == cluster && plan.is_active())
     }
 
     /// The rebalancing mode of a cluster.
@@ -243,8 +243,8 @@ impl State {
 
     /// All records in key order, as [`State::restore`] expects them.
     pub fn records(&self) -> impl Iterator<Item = Record> {
-        let shards = self.groups.iter().flat_map(|(group, family)| {
-            let numbered = (0..).zip(&family.shards);
+        let shards = self.groups.iter().flat_map(|(group, entry)| {
+            let numbered = (0..).zip(&entry.shards);
             numbered.map(|(number, shard)| {
                 Record::Shard(
                     ShardId {
@@ -279,7 +279,7 @@ impl State {
             .chain(self.identities.records())
     }
 
-    pub(crate) fn carriers(&self, cluster: ClusterId) -> impl Iterator<Item = &Carrier> {
+    pub(crate) fn node_entries(&self, cluster: ClusterId) -> impl Iterator<Item = &NodeEntry> {
         self.nodes.of(cluster)
     }
 }

@@ -1,7 +1,7 @@
 //! Rebuilds the placement state from its records. Inconsistent records are rejected, because continuing with them would
 //! let the members diverge.
 
-use super::{Carrier, State, Tally};
+use super::{NodeEntry, State, Tally};
 use crate::entity::*;
 use crate::record::{Key, Record};
 
@@ -51,7 +51,7 @@ impl State {
                     node: node.id,
                 };
                 let tally = Tally::default();
-                self.nodes.insert(key, Carrier { node, tally });
+                self.nodes.insert(key, NodeEntry { node, tally });
             }
             Record::Group(group) => {
                 self.cluster(group.cluster)?;

@@ -7,7 +7,7 @@ use crate::*;
 use proptest::prelude::*;
 
 /// Long enough for brokers to count as stable.
-const REST: Millis = 60_000;
+const STABLE_WAIT: Millis = 60_000;
 
 /// The plan that the center would make now.
 fn planned(fixture: &Fixture) -> Option<NewPlan> {
@@ -27,7 +27,7 @@ fn copy(fixture: &mut Fixture) {
 }
 
 /// Runs the checkers and replication until nothing changes, calling `after` after each round.
-fn carry_out(fixture: &mut Fixture, mut after: impl FnMut(&mut Fixture)) {
+fn run_to_completion(fixture: &mut Fixture, mut after: impl FnMut(&mut Fixture)) {
     for _ in 0..10_000 {
         let before = fixture.state.revision();
         fixture.settle(50);
@@ -40,7 +40,7 @@ fn carry_out(fixture: &mut Fixture, mut after: impl FnMut(&mut Fixture)) {
     panic!("rebalancing does not converge");
 }
 
-fn copies_moved(fixture: &Fixture) -> u64 {
+fn replicas_moved(fixture: &Fixture) -> u64 {
     fixture.state.counters.operators
 }
 
@@ -56,12 +56,12 @@ fn loads(fixture: &Fixture) -> Vec<(u32, u32)> {
 fn grown() -> Fixture {
     let mut fixture = Fixture::new(6);
     fixture.group("orders", 1_000, Policy::default());
-    fixture.now += REST;
+    fixture.now += STABLE_WAIT;
     assert_eq!(planned(&fixture), None, "what was just placed is even");
     fixture.start(7, "a");
     assert_eq!(planned(&fixture), None, "another may follow");
     fixture.start(8, "b");
-    fixture.now += REST;
+    fixture.now += STABLE_WAIT;
     fixture
 }
 
@@ -72,15 +72,15 @@ fn new_brokers_get_their_share_with_minimal_moves() {
         let plan = planned(&fixture).expect("two nodes are empty");
         assert_eq!(plan.lower_bound, 666);
         fixture.done(Command::Rebalance(plan.clone()));
-        carry_out(&mut fixture, |fixture| {
-            fixture.now += REST;
-            assert!(planned(fixture).is_none() || fixture.state.plan_under_way(CLUSTER).is_none());
+        run_to_completion(&mut fixture, |fixture| {
+            fixture.now += STABLE_WAIT;
+            assert!(planned(fixture).is_none() || fixture.state.active_plan(CLUSTER).is_none());
             if changes_of_leader {
                 // A new Raft leader has only the stored records.
                 fixture.state = State::restore(fixture.state.records()).expect("complete");
             }
         });
-        assert_eq!(copies_moved(&fixture), plan.lower_bound);
+        assert_eq!(replicas_moved(&fixture), plan.lower_bound);
         assert_eq!(planned(&fixture), None, "a second plan finds nothing");
         for (node, (replicas, leaders)) in (1..).zip(loads(&fixture)) {
             let share = if node % 3 == 0 { 500 } else { 333 };
@@ -104,7 +104,7 @@ fn crowded_rack_is_repaired_by_spread_operators() {
         }),
         caps: None,
     }));
-    fixture.now += REST;
+    fixture.now += STABLE_WAIT;
     let crowded = |fixture: &Fixture| {
         let spread = Spread::of(&fixture.state, fixture.state.group(group).expect("made"));
         let shards = fixture.state.shards(group).iter();
@@ -115,11 +115,11 @@ fn crowded_rack_is_repaired_by_spread_operators() {
     fixture.done(Command::Rebalance(plan));
     let begun = fixture.state.operators().count();
     assert_eq!(begun, 0, "storing a plan starts no operator");
-    carry_out(&mut fixture, |_| {});
+    run_to_completion(&mut fixture, |_| {});
     assert_eq!(crowded(&fixture), 0);
     let spread = |operator: &&Operator| operator.kind == Kind::Spread;
     assert!(fixture.state.operators().filter(spread).count() > 0);
-    fixture.now += REST;
+    fixture.now += STABLE_WAIT;
     assert_eq!(planned(&fixture), None);
 }
 
@@ -133,7 +133,7 @@ fn only_one_plan_is_active_per_cluster() {
     let Reply::Plan(own) = fixture.done(Command::Rebalance(plan.clone())) else {
         panic!("a plan is carried out");
     };
-    let waits = |refusal| matches!(refusal, Refusal::Waiting(_));
+    let waits = |rejection| matches!(rejection, Refusal::Waiting(_));
     assert!(waits(fixture.refused(Command::Rebalance(plan.clone()))));
     assert!(waits(
         fixture.refused(Command::ApprovePlan { plan: approved })
@@ -146,29 +146,29 @@ fn only_one_plan_is_active_per_cluster() {
     fixture.done(Command::Drain { node: key(1), on });
     let state = |fixture: &Fixture| fixture.state.plan(own).expect("stored").state;
     assert_eq!(state(&fixture), PlanState::Cancelled);
-    fixture.now += REST;
+    fixture.now += STABLE_WAIT;
     assert_eq!(planned(&fixture), None, "the drain goes first");
-    carry_out(&mut fixture, |_| {});
+    run_to_completion(&mut fixture, |_| {});
     assert_eq!(fixture.state.tally(key(1)).replicas, 0);
-    fixture.now += REST;
+    fixture.now += STABLE_WAIT;
     while let Some(plan) = planned(&fixture) {
         fixture.done(Command::Rebalance(plan));
-        carry_out(&mut fixture, |_| {});
-        fixture.now += REST;
+        run_to_completion(&mut fixture, |_| {});
+        fixture.now += STABLE_WAIT;
     }
     let least = (2..=8).map(|node| fixture.state.tally(key(node)).replicas);
     assert!(least.min() > Some(330));
     let balance = Balance::Manual;
     let cluster = CLUSTER;
     fixture.start(9, "c");
-    fixture.now += REST;
+    fixture.now += STABLE_WAIT;
     let plan = planned(&fixture).expect("an empty node");
     fixture.done(Command::Rebalance(plan.clone()));
     fixture.done(Command::SetBalance { cluster, balance });
-    assert!(fixture.state.plan_under_way(CLUSTER).is_none());
+    assert!(fixture.state.active_plan(CLUSTER).is_none());
     assert!(waits(fixture.refused(Command::Rebalance(plan))));
-    carry_out(&mut fixture, |_| {});
-    fixture.now += REST;
+    run_to_completion(&mut fixture, |_| {});
+    fixture.now += STABLE_WAIT;
     assert_eq!(planned(&fixture), None, "balancing is manual");
 }
 
@@ -176,13 +176,13 @@ fn only_one_plan_is_active_per_cluster() {
 fn returning_broker_regains_leaders_after_catching_up() {
     let mut fixture = Fixture::new(6);
     fixture.group("orders", 120, Policy::default());
-    fixture.now += REST;
+    fixture.now += STABLE_WAIT;
     fixture.done(Command::FenceNode(fixture.session(2)));
     fixture.settle(8);
-    fixture.now += REST;
+    fixture.now += STABLE_WAIT;
     assert_eq!(planned(&fixture), None, "it may come back");
     fixture.start(2, "b");
-    fixture.now += REST;
+    fixture.now += STABLE_WAIT;
     assert_eq!(planned(&fixture), None, "it is behind");
     copy(&mut fixture);
     let plan = planned(&fixture).expect("it leads nothing");
@@ -192,7 +192,7 @@ fn returning_broker_regains_leaders_after_catching_up() {
         "no replica is misplaced"
     );
     fixture.done(Command::Rebalance(plan));
-    carry_out(&mut fixture, |_| {});
+    run_to_completion(&mut fixture, |_| {});
     assert!(fixture.state.tally(key(2)).leaders.abs_diff(20) <= 1);
 }
 
@@ -266,8 +266,8 @@ proptest! {
         fixture.group("orders", shards, policy);
         for event in events {
             apply_event(&mut fixture, event);
-            carry_out(&mut fixture, |_| {});
-            fixture.now += REST;
+            run_to_completion(&mut fixture, |_| {});
+            fixture.now += STABLE_WAIT;
             let mut plans = 0;
             while let Some(plan) = planned(&fixture) {
                 plans += 1;
@@ -275,12 +275,12 @@ proptest! {
                 let moves_copies = plan.moves.iter().any(|part| matches!(part, Move::Replica { .. }));
                 let before = potential(&fixture);
                 fixture.done(Command::Rebalance(plan));
-                carry_out(&mut fixture, |fixture| {
+                run_to_completion(&mut fixture, |fixture| {
                     fixture.state = State::restore(fixture.state.records()).expect("complete");
                 });
                 let after = potential(&fixture);
                 prop_assert!(after < before || !moves_copies, "{event:?}: {before:?}, then {after:?}");
-                fixture.now += REST;
+                fixture.now += STABLE_WAIT;
             }
         }
     }

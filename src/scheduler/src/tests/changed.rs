@@ -59,9 +59,9 @@ fn label_overrides_survive_broker_restart() {
         (false, labels("b", "i", "hdd"), labels("b", "i", "ssd")),
         (false, labels("c", "i", "hdd"), labels("c", "i", "ssd")),
     ];
-    for (again, said, expected) in cases {
-        let after = registered(&mut cluster, said.clone(), again);
-        assert_eq!(after, expected, "after the broker said {said:?}");
+    for (again, reported, expected) in cases {
+        let after = registered(&mut cluster, reported.clone(), again);
+        assert_eq!(after, expected, "after the broker said {reported:?}");
     }
 }
 
@@ -81,9 +81,9 @@ fn settings_of_a_scope_are_size_limited() {
         })
     };
     cluster.done(set(10..25, 64 * 1024));
-    let refusal = cluster.refused(set(30..31, 64 * 1024));
+    let rejection = cluster.refused(set(30..31, 64 * 1024));
     let text = "limit reached: 1048576 bytes of settings";
-    assert_eq!(refusal.to_string(), text);
+    assert_eq!(rejection.to_string(), text);
     cluster.done(set(10..20, 1024));
     cluster.done(set(30..31, 64 * 1024));
 }

@@ -35,22 +35,22 @@ fn every_broker_is_explained_before_and_during_a_drain() {
     let mut cluster = Fixture::new(4);
     let group = create_group(&mut cluster, 1, Strictness::Preferred);
     let expected = [
-        "leads, as is preferred; the only copy in rack a",
-        "could take over the lead; the only copy in rack b",
-        "could take over the lead; the only copy in rack c",
-        "could get a copy, best instead of one in rack a, where there are enough",
+        "leads as the preferred replica; the only replica in rack a",
+        "could take over the lead; the only replica in rack b",
+        "could take over the lead; the only replica in rack c",
+        "eligible target, preferably replacing a replica in rack a",
     ];
     assert_eq!(words(&cluster, group, 0), expected);
     let (node, on) = (key(1), true);
     cluster.done(Command::Drain { node, on });
     let waits = &words(&cluster, group, 0)[3];
-    assert_eq!(waits, "could get a copy", "in place of the one that goes");
+    assert_eq!(waits, "eligible target", "in place of the one that goes");
     cluster.settle(8);
     let expected = [
-        "cannot take over the lead: is being drained; its copy goes by operator 1: node 1 is being drained",
-        "leads in place of node 1, which is being drained; the only copy in rack b",
-        "could take over the lead; the only copy in rack c",
-        "its copy is being made by operator 1: node 1 is being drained",
+        "cannot take over the lead: is being drained; its replica is being removed by operator 1: broker 1 is being drained",
+        "leads in place of broker 1, which is being drained; the only replica in rack b",
+        "could take over the lead; the only replica in rack c",
+        "its replica is being added by operator 1: broker 1 is being drained",
     ];
     assert_eq!(words(&cluster, group, 0), expected);
 }
@@ -59,11 +59,11 @@ fn every_broker_is_explained_before_and_during_a_drain() {
 fn leaving_replica_does_not_count_toward_its_rack() {
     let mut cluster = Fixture::new(6);
     let group = create_group(&mut cluster, 1, Strictness::Strict);
-    let enough = "cannot get a copy: its rack, zone or host has enough copies";
+    let enough = "ineligible target: its rack, zone or host has enough replicas";
     assert_eq!(words(&cluster, group, 0)[3..], [enough; 3]);
     let (node, on) = (key(1), true);
     cluster.done(Command::Drain { node, on });
-    let expected = ["could get a copy", enough, enough];
+    let expected = ["eligible target", enough, enough];
     assert_eq!(words(&cluster, group, 0)[3..], expected);
 }
 
@@ -90,6 +90,6 @@ fn explanation_names_the_blocking_limit() {
     let waits = waits.expect("one goes after the other");
     assert_eq!(
         words(&cluster, group, waits)[3],
-        "could get a copy once there are fewer than 1 moves to node 4"
+        "eligible target once there are fewer than 1 moves to broker 4"
     );
 }

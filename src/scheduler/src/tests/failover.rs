@@ -109,19 +109,19 @@ fn handover_from_live_leader_waits_until_it_steps_down() {
     };
     let epoch = cluster.shard(shard).leader_epoch;
     cluster.done(transfer(others[0]));
-    let relieved = cluster.state.revision();
+    let deposed = cluster.state.revision();
     assert_eq!(
-        cluster.state.awaited().collect::<Vec<_>>(),
-        [(from, relieved)]
+        cluster.state.deposed_leaders().collect::<Vec<_>>(),
+        [(from, deposed)]
     );
     assert_eq!(cluster.shard(shard).acting_leader(), None);
     let reply = cluster.report(shard, &[others[0]]).reply;
     assert_eq!(reply, Reply::Refused(Refusal::NotLeader(NodeId(others[0]))));
     // A second transfer still waits for the first leader.
     cluster.done(transfer(others[1]));
-    run_checkers(&mut cluster, vec![(from, relieved - 1)]);
+    run_checkers(&mut cluster, vec![(from, deposed - 1)]);
     assert_eq!(cluster.shard(shard).acting_leader(), None);
-    run_checkers(&mut cluster, vec![(from, relieved)]);
+    run_checkers(&mut cluster, vec![(from, deposed)]);
     let acting = cluster
         .shard(shard)
         .acting_leader()
@@ -132,7 +132,7 @@ fn handover_from_live_leader_waits_until_it_steps_down() {
         epoch + 2,
         "one epoch without a leader, then the new one"
     );
-    assert_eq!(cluster.state.awaited().count(), 0);
+    assert_eq!(cluster.state.deposed_leaders().count(), 0);
 }
 
 #[test]
@@ -228,9 +228,9 @@ fn fenced_leader_is_rejected_until_failover_completes() {
         })
     );
     let session = cluster.session(leader);
-    let refusal = cluster.refused(Command::ServeNode(session));
+    let rejection = cluster.refused(Command::ServeNode(session));
     assert_eq!(
-        refusal,
+        rejection,
         Refusal::ElectionsPending {
             node: NodeId(leader),
             shards: 1

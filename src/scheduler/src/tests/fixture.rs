@@ -86,7 +86,7 @@ impl Fixture {
     pub fn done(&mut self, command: Command) -> Reply {
         let text = format!("{command:?}");
         match self.apply(command).reply {
-            Reply::Refused(refusal) => panic!("{text}: {refusal}"),
+            Reply::Refused(rejection) => panic!("{text}: {rejection}"),
             reply => reply,
         }
     }
@@ -95,7 +95,7 @@ impl Fixture {
     pub fn refused(&mut self, command: Command) -> Refusal {
         let text = format!("{command:?}");
         match self.apply(command).reply {
-            Reply::Refused(refusal) => refusal,
+            Reply::Refused(rejection) => rejection,
             reply => panic!("{text}: {reply:?}"),
         }
     }
@@ -133,7 +133,7 @@ impl Fixture {
     pub fn settle(&mut self, rounds: u32) {
         for _ in 0..rounds {
             let before = self.state.revision();
-            let ceased = self.state.awaited().map(|(from, _)| (from, u64::MAX));
+            let ceased = self.state.deposed_leaders().map(|(from, _)| (from, u64::MAX));
             let soft = Soft {
                 ceased: ceased.collect(),
                 ..Soft::default()

@@ -40,7 +40,7 @@ fn a_hidden_node_never_serves_and_gets_nothing() {
     let refused = fixture.refused(Command::CreateGroup(named));
     let hidden = Refusal::Node {
         node: NodeId(4),
-        obstacle: Obstacle::Hidden,
+        constraint: Constraint::Hidden,
     };
     assert_eq!(refused, hidden);
     fixture.now += 10 * 60 * 60 * 1000;

@@ -25,11 +25,11 @@ fn runner(cases: u32) -> TestRunner {
 #[test]
 fn random_histories_preserve_invariants() {
     plant(None);
-    let asked = std::env::var("PROPTEST_CASES")
+    let configured = std::env::var("PROPTEST_CASES")
         .ok()
         .and_then(|cases| cases.parse().ok());
     let applied = Cell::new(0);
-    let outcome = runner(asked.unwrap_or(CASES)).run(&operations(), |history| {
+    let outcome = runner(configured.unwrap_or(CASES)).run(&operations(), |history| {
         applied.set(applied.get() + run(&history));
         Ok(())
     });

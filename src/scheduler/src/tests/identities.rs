@@ -136,8 +136,8 @@ fn a_deleted_cluster_leaves_no_record() {
     let (cluster, balance) = (CLUSTER, Balance::Manual);
     center.done(Command::SetBalance { cluster, balance });
     let delete = |force| Command::DeleteCluster { cluster, force };
-    let refusal = center.refused(delete(false)).to_string();
-    assert!(refusal.ends_with("3 brokers and 1 groups"), "{refusal}");
+    let rejection = center.refused(delete(false)).to_string();
+    assert!(rejection.ends_with("3 brokers and 1 groups"), "{rejection}");
     let stored: Vec<Key> = center.state.records().map(|it| it.key()).collect();
     let changes = center.apply(delete(true)).changes;
     assert!(

@@ -15,7 +15,7 @@ fn lose(cluster: &mut Fixture, node: u32) {
 fn wanted(cluster: &Fixture, soft: &Soft) -> Vec<MoveRequest> {
     let commands = checkers(&cluster.state, soft, cluster.now).into_iter();
     let moves = commands.filter_map(|command| match command {
-        Command::StartMove(wish) => Some(wish),
+        Command::StartMove(request) => Some(request),
         _ => None,
     });
     moves.collect()
@@ -26,10 +26,10 @@ fn repair_waits_for_the_target_with_the_best_spread() {
     let mut cluster = Fixture::new(6);
     cluster.group("orders", 40, Policy::default());
     lose(&mut cluster, 3);
-    let homes = wanted(&cluster, &Soft::default());
-    let homes: Vec<_> = homes.iter().map(|wish| wish.to).collect();
+    let targets = wanted(&cluster, &Soft::default());
+    let targets: Vec<_> = targets.iter().map(|request| request.to).collect();
     // The other broker in the same rack, up to its limit of concurrent moves.
-    assert_eq!(homes, [Some(NodeId(6)); 4]);
+    assert_eq!(targets, [Some(NodeId(6)); 4]);
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn unplaceable_replicas_do_not_starve_other_repairs() {
         cluster.now += 100;
         wanted(&cluster, &Soft::default()).pop()
     });
-    let shard = begun.map(|wish| wish.shard.group);
+    let shard = begun.map(|request| request.shard.group);
     assert_eq!(shard, Some(audit));
 }
 
@@ -57,8 +57,8 @@ fn unplaceable_replicas_do_not_starve_other_repairs() {
 fn repair_starts_on_time_when_log_time_is_ahead() {
     let mut cluster = Fixture::new(4);
     cluster.group("orders", 1, Policy::default());
-    let home = |id: &u32| cluster.state.tally(key(*id)).replicas == 1;
-    let node = (1..=4).find(home).expect("a shard has copies");
+    let target = |id: &u32| cluster.state.tally(key(*id)).replicas == 1;
+    let node = (1..=4).find(target).expect("a shard has copies");
     lose(&mut cluster, node);
     cluster.now -= Limits::default().replace_after + 500_000;
     let away = |time: Millis| Soft {

@@ -29,8 +29,8 @@ pub fn catch_up(fixture: &mut Fixture, id: ShardId) {
             replica_epoch: fixture.session(replica.0).epoch,
         }));
     }
-    let copies: Vec<u32> = shard.slots().iter().map(|slot| slot.node.0).collect();
-    fixture.report(id, &copies);
+    let replicas: Vec<u32> = shard.slots().iter().map(|slot| slot.node.0).collect();
+    fixture.report(id, &replicas);
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn leader_moves_are_throttled_and_revertible() {
         shard: ShardId { group, number },
         to: NodeId(leader.0 % 3 + 1),
     });
-    let carry_out = |fixture: &mut Fixture, plan: NewPlan| {
+    let run_to_completion = |fixture: &mut Fixture, plan: NewPlan| {
         let Reply::Plan(plan) = fixture.done(Command::StorePlan(plan)) else {
             panic!("a plan is stored");
         };
@@ -116,7 +116,7 @@ fn leader_moves_are_throttled_and_revertible() {
         moves: moves.collect(),
         lower_bound: 0,
     };
-    let (plan, under_way) = carry_out(&mut fixture, plan);
+    let (plan, under_way) = run_to_completion(&mut fixture, plan);
     assert_eq!(under_way, 64);
     assert!(
         leaders(&fixture)
@@ -125,7 +125,7 @@ fn leader_moves_are_throttled_and_revertible() {
             .all(|(now, then)| now != then)
     );
     let back = fixture.state.revert(plan).unwrap();
-    carry_out(&mut fixture, back);
+    run_to_completion(&mut fixture, back);
     assert_eq!(leaders(&fixture), before);
 }
 
@@ -146,8 +146,8 @@ fn group_with_another_spread_counts_only_as_load() {
     let holds = outline.problem.shards.iter().map(|shard| shard.hold);
     let free = [Hold::Free; 4].into_iter();
     assert!(holds.eq(free.chain([Hold::Busy; 2])));
-    let nobody = Outline::new(&fixture.state, ClusterId(9), Domain::Rack, 0);
-    assert!(nobody.is_none());
+    let missing = Outline::new(&fixture.state, ClusterId(9), Domain::Rack, 0);
+    assert!(missing.is_none());
 }
 
 #[test]
@@ -155,10 +155,10 @@ fn simulate_predicts_events_and_rejects_invalid_ones() {
     let mut fixture = Fixture::new(6);
     fixture.group("orders", 60, Policy::default());
     let ask = |events: &[WhatIf]| {
-        let answer = fixture
+        let result = fixture
             .state
             .simulate(CLUSTER, Domain::Rack, fixture.now, events);
-        answer.map(|(_, forecast)| forecast)
+        result.map(|(_, forecast)| forecast)
     };
     let lost = ask(&[WhatIf::LoseNode(NodeId(2))]).unwrap();
     assert_eq!((lost.plan.copies(), lost.loads[1].replicas), (30, 0));
@@ -170,12 +170,12 @@ fn simulate_predicts_events_and_rejects_invalid_ones() {
     };
     let grown = ask(&[added("a", 100), added("b", 100), added("c", 100)]).unwrap();
     assert_eq!((grown.plan.copies(), grown.loads[8].replicas), (60, 20));
-    for nonsense in [
+    for invalid in [
         WhatIf::LoseNode(NodeId(9)),
         WhatIf::LoseDomain("z".to_owned()),
         WhatIf::LoseDomain(String::new()),
         added("a", 0),
     ] {
-        assert!(ask(&[nonsense]).is_err());
+        assert!(ask(&[invalid]).is_err());
     }
 }

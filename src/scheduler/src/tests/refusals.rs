@@ -28,7 +28,7 @@ fn isr_reports_are_validated_in_order() {
     let shard = cluster.shard(id).clone();
     let leader = shard.leader.expect("new shards have leaders");
     let isr = vec![(leader.node, leader.epoch)];
-    let stranger = (1..=4)
+    let outsider = (1..=4)
         .map(NodeId)
         .find(|node| shard.slot(*node).is_none())
         .expect("four nodes, three copies");
@@ -45,8 +45,8 @@ fn isr_reports_are_validated_in_order() {
     let ahead = |claimed, current| Refusal::EpochAhead { claimed, current };
     let (leader_epoch, shard_epoch) = (shard.leader_epoch, shard.shard_epoch);
     let not_leader = Session {
-        node: key(stranger.0),
-        epoch: cluster.session(stranger.0).epoch,
+        node: key(outsider.0),
+        epoch: cluster.session(outsider.0).epoch,
     };
     let with = |isr| IsrReport {
         isr,
@@ -81,7 +81,7 @@ fn isr_reports_are_validated_in_order() {
                 leader: not_leader,
                 ..report.clone()
             },
-            Refusal::NotLeader(stranger),
+            Refusal::NotLeader(outsider),
         ),
         (
             IsrReport {
@@ -93,29 +93,29 @@ fn isr_reports_are_validated_in_order() {
             },
         ),
         (
-            with(vec![isr[0], (stranger, 0)]),
+            with(vec![isr[0], (outsider, 0)]),
             Refusal::Node {
-                node: stranger,
-                obstacle: Obstacle::NoCopy,
+                node: outsider,
+                constraint: Constraint::NoReplica,
             },
         ),
         (
             with(vec![]),
             Refusal::Node {
                 node: leader.node,
-                obstacle: Obstacle::Leads,
+                constraint: Constraint::Leads,
             },
         ),
         (
             with(vec![(leader.node, leader.epoch + 1)]),
             Refusal::Node {
                 node: leader.node,
-                obstacle: Obstacle::StaleEpoch,
+                constraint: Constraint::StaleEpoch,
             },
         ),
     ];
-    for (report, refusal) in cases {
-        assert_eq!(cluster.refused(Command::ReportIsr(report)), refusal);
+    for (report, rejection) in cases {
+        assert_eq!(cluster.refused(Command::ReportIsr(report)), rejection);
     }
     cluster.done(Command::ReportIsr(report));
     assert_eq!(cluster.shard(id).isr().count(), 1);
@@ -224,9 +224,9 @@ fn strict_group_needs_enough_racks() {
         let (node, on) = (key(node), true);
         cluster.done(Command::Cordon { node, on });
     }
-    let refusal = cluster.refused(new_group(1, strict));
+    let rejection = cluster.refused(new_group(1, strict));
     assert_eq!(
-        refusal,
+        rejection,
         Refusal::TooFewDomains {
             wanted: 3,
             possible: 2,
@@ -234,8 +234,8 @@ fn strict_group_needs_enough_racks() {
             domain: Domain::Rack
         }
     );
-    let text = "3 copies cannot be spread evenly over 3 of rack: 2 have a place";
-    assert_eq!(refusal.to_string(), text);
+    let text = "cannot spread 3 replicas evenly over 3 racks: only 2 fit";
+    assert_eq!(rejection.to_string(), text);
     cluster.done(new_group(1, Policy::default()));
 }
 
@@ -253,10 +253,10 @@ fn exhausted_caps_are_reported() {
             }),
         }));
     }
-    let refusal = cluster.refused(new_group(5, Policy::default()));
-    assert_eq!(refusal, Refusal::CapsReached(2));
-    let text = "the caps of the nodes leave no place for a copy of shard 2";
-    assert_eq!(refusal.to_string(), text);
+    let rejection = cluster.refused(new_group(5, Policy::default()));
+    assert_eq!(rejection, Refusal::CapsReached(2));
+    let text = "the brokers' caps leave no room for a replica of shard 2";
+    assert_eq!(rejection.to_string(), text);
     cluster.done(new_group(2, Policy::default()));
 }
 
@@ -276,7 +276,7 @@ fn labels_are_short_and_few() {
         others: [("zone".to_owned(), "z".repeat(1 << 20))].into(),
         ..Labels::default()
     };
-    let length = "invalid: a name has 1 to 255 bytes without control characters";
+    let length = "invalid: a name must be 1 to 255 bytes without control characters";
     for (labels, text) in [
         (huge, length),
         (many, "invalid: at most 32 labels"),
@@ -479,10 +479,10 @@ fn explanation_names_the_constraint_for_each_broker() {
     for reason in explanation.nodes {
         match reason.copy {
             Some(slot) if shard.is_led_by(slot.node) => {
-                assert_eq!(reason.cannot_lead, Some(Obstacle::LeadsAlready));
+                assert_eq!(reason.cannot_lead, Some(Constraint::LeadsAlready));
             }
             Some(_) => assert_eq!(reason.cannot_lead, None),
-            None => assert_eq!(reason.cannot_hold, Some(Obstacle::Domain)),
+            None => assert_eq!(reason.cannot_hold, Some(Constraint::Domain)),
         }
     }
     assert_eq!(cluster.state.explain(ShardId { number: 1, ..id }), None);

@@ -77,7 +77,7 @@ fn million_shards_fail_over_in_small_batches() {
     );
     let mut largest = 0;
     for _ in 0..100 {
-        if large.state.tally(key(7)).owed(false) == 0 {
+        if large.state.tally(key(7)).pending_failovers(false) == 0 {
             break;
         }
         let commands = checkers(&large.state, &Soft::default(), 1_000_000);
@@ -86,7 +86,7 @@ fn million_shards_fail_over_in_small_batches() {
             largest = largest.max(large.apply(command).changes.len());
         }
     }
-    assert_eq!(large.state.tally(key(7)).owed(false), 0);
+    assert_eq!(large.state.tally(key(7)).pending_failovers(false), 0);
     assert!(largest <= BATCH_MAX + 2, "{largest}");
 }
 

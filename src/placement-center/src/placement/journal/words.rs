@@ -11,12 +11,12 @@ pub(in crate::placement) struct Draft {
     cluster: ClusterId,
     kind: &'static str,
     text: String,
-    end: End,
+    end: Suffix,
 }
 
 /// What to append once the outcome is known.
 #[derive(Clone, Copy, Debug)]
-enum End {
+enum Suffix {
     Nothing,
     Epoch,
     /// How many shards got a new leader, and how many have none.
@@ -39,11 +39,11 @@ impl Draft {
             Some(draft(node.cluster, kind, text))
         };
         match command {
-            RegisterNode(asked) | RegisterIdentified(_, asked) => {
-                broker(&asked.node, "registered", "registered")
-                    .map(|draft| draft.ending(End::Epoch))
+            RegisterNode(request) | RegisterIdentified(_, request) => {
+                broker(&request.node, "registered", "registered")
+                    .map(|draft| draft.with_suffix(Suffix::Epoch))
             }
-            ServeNode(session) => broker(&session.node, "serving", "serves"),
+            ServeNode(session) => broker(&session.node, "serving", "is serving"),
             FenceNode(session) => {
                 let Tally { leaders, .. } = state.tally(session.node);
                 let is_stopping = state.node(session.node).is_some_and(|node| node.stopping);
@@ -54,7 +54,7 @@ impl Draft {
                 };
                 broker(&session.node, "fenced", &text)
             }
-            RequestShutdown(session) => broker(&session.node, "stopping", "wants to stop"),
+            RequestShutdown(session) => broker(&session.node, "stopping", "is shutting down"),
             Unregister { node, force } => {
                 let how = if *force {
                     "was removed by force"
@@ -63,32 +63,32 @@ impl Draft {
                 };
                 broker(node, "removed", how)
             }
-            Cordon { node, on: true } => broker(node, "cordoned", "gets no new copies"),
-            Cordon { node, on: false } => broker(node, "uncordoned", "gets new copies again"),
-            Drain { node, on: true } => broker(node, "draining", "is being emptied"),
-            Drain { node, on: false } => broker(node, "undrained", "keeps what it still has"),
+            Cordon { node, on: true } => broker(node, "cordoned", "was cordoned"),
+            Cordon { node, on: false } => broker(node, "uncordoned", "was uncordoned"),
+            Drain { node, on: true } => broker(node, "draining", "is being drained"),
+            Drain { node, on: false } => broker(node, "undrained", "is no longer being drained"),
             Maintenance { node, until } => match until {
                 Some(_) => broker(node, "maintenance", "is under maintenance"),
                 None => broker(node, "maintained", "is no longer under maintenance"),
             },
             ExpireMaintenance { node } => {
-                broker(node, "maintained", "was under maintenance long enough")
+                broker(node, "maintained", "reached the end of its maintenance window")
             }
-            DescribeNode(asked) => broker(
-                &asked.node,
+            DescribeNode(request) => broker(
+                &request.node,
                 "described",
-                "has another weight, other labels or other limits",
+                "had its weight, labels or caps changed",
             ),
-            ElectBatch { node, .. } => broker(node, "elected", "is replaced as leader of")
-                .map(|draft| draft.ending(End::Elected)),
+            ElectBatch { node, .. } => broker(node, "elected", "was replaced as leader of")
+                .map(|draft| draft.with_suffix(Suffix::Elected)),
             SetLimits { cluster, .. } => {
-                let text = "what may move at once was changed".to_owned();
+                let text = "the move limits were changed".to_owned();
                 Some(draft(*cluster, "limits", text))
             }
             SetConfig(change) => {
-                let whom = change.scope.node.map(|node| format!("broker {node}"));
-                let whom = whom.unwrap_or_else(|| "all brokers".to_owned());
-                let text = format!("{whom}: {} settings were changed", change.values.len());
+                let scope = change.scope.node.map(|node| format!("broker {node}"));
+                let scope = scope.unwrap_or_else(|| "all brokers".to_owned());
+                let text = format!("{scope}: {} settings were changed", change.values.len());
                 Some(draft(change.scope.cluster, "settings", text))
             }
             command => Draft::of_shards(state, command),
@@ -100,14 +100,14 @@ impl Draft {
         match command {
             CreateGroup(group) => {
                 let text = format!(
-                    "group {} was made with {}",
+                    "group {} was created with {}",
                     group.name,
                     shards(group.shards)
                 );
                 Some(draft(group.cluster, "group", text))
             }
             RecoverGroup(_, group) => {
-                let text = format!("group {} is recovered from the brokers' logs", group.name);
+                let text = format!("group {} was recovered from the brokers' logs", group.name);
                 Some(draft(group.cluster, "group", text))
             }
             UpdateGroup { group, .. } | ReviseGroup(GroupChange { group, .. }) => {
@@ -121,45 +121,45 @@ impl Draft {
                 Some(draft(group.cluster, "group", text))
             }
             TransferLeader { shard, .. } => {
-                let (cluster, name) = named(state, *shard)?;
-                Some(draft(cluster, "led", name).ending(End::Leader(*shard)))
+                let (cluster, name) = shard_name(state, *shard)?;
+                Some(draft(cluster, "led", name).with_suffix(Suffix::Leader(*shard)))
             }
             ApproveUnclean(recovery) => {
-                let (cluster, name) = named(state, recovery.shard)?;
-                let text = format!("{name} goes on with a copy that may lack records");
-                Some(draft(cluster, "unclean", text).ending(End::Leader(recovery.shard)))
+                let (cluster, name) = shard_name(state, recovery.shard)?;
+                let text = format!("{name} had an unclean election and may have lost records");
+                Some(draft(cluster, "unclean", text).with_suffix(Suffix::Leader(recovery.shard)))
             }
-            StartMove(asked) => {
-                let (cluster, name) = named(state, asked.shard)?;
-                let text = format!("{name}: {} begins", moved(asked.from, asked.to));
+            StartMove(request) => {
+                let (cluster, name) = shard_name(state, request.shard)?;
+                let text = format!("{name}: {} started", describe_move(request.from, request.to));
                 Some(draft(cluster, "move", text))
             }
             StepOperator { operator, .. }
             | CancelOperator { operator, .. }
             | ExpireOperator { operator } => {
                 let found = state.operator(*operator)?;
-                let (cluster, name) = named(state, found.shard)?;
-                let text = format!("{name}: {}", moved(found.from, found.to));
-                Some(draft(cluster, "moved", text).ending(End::Operator(*operator)))
+                let (cluster, name) = shard_name(state, found.shard)?;
+                let text = format!("{name}: {}", describe_move(found.from, found.to));
+                Some(draft(cluster, "moved", text).with_suffix(Suffix::Operator(*operator)))
             }
             StorePlan(plan) => {
-                let text = format!("with {} waits for approval", moves(plan));
-                Some(draft(plan.cluster, "plan", text).ending(End::NewPlan))
+                let text = format!("with {} is waiting for approval", moves(plan));
+                Some(draft(plan.cluster, "plan", text).with_suffix(Suffix::NewPlan))
             }
             Rebalance(plan) => {
-                let text = format!("with {} evens out the load", moves(plan));
-                Some(draft(plan.cluster, "plan", text).ending(End::NewPlan))
+                let text = format!("with {} started rebalancing", moves(plan));
+                Some(draft(plan.cluster, "plan", text).with_suffix(Suffix::NewPlan))
             }
             ApprovePlan { plan } => of_plan(state, *plan, "was approved"),
             CancelPlan { plan } => of_plan(state, *plan, "was cancelled"),
             AdvancePlan { plan } => {
-                Some(of_plan(state, *plan, "is done")?.ending(End::Plan(*plan)))
+                Some(of_plan(state, *plan, "is done")?.with_suffix(Suffix::Plan(*plan)))
             }
             _ => None,
         }
     }
 
-    fn ending(self, end: End) -> Draft {
+    fn with_suffix(self, end: Suffix) -> Draft {
         Draft { end, ..self }
     }
 
@@ -174,11 +174,11 @@ impl Draft {
             return None;
         }
         let text = match (self.end, &outcome.reply) {
-            (End::Epoch, Reply::Registered { epoch, .. }) => {
+            (Suffix::Epoch, Reply::Registered { epoch, .. }) => {
                 format!("{}, epoch {epoch}", self.text)
             }
             (
-                End::Elected,
+                Suffix::Elected,
                 Reply::Batch {
                     changed,
                     unavailable,
@@ -188,25 +188,25 @@ impl Draft {
                 (0, _) => return None,
                 (changed, 0) => format!("{} {}", self.text, shards(*changed)),
                 (changed, left) => format!(
-                    "{} {}; {left} of them have none now",
+                    "{} {}; {left} of them are now leaderless",
                     self.text,
                     shards(*changed)
                 ),
             },
-            (End::Leader(shard), _) => {
+            (Suffix::Leader(shard), _) => {
                 let leader = state.shard(shard).and_then(|shard| shard.leader)?;
                 format!("{}: broker {} leads", self.text, leader.node)
             }
-            (End::Operator(operator), _) => match &state.operator(operator)?.progress {
+            (Suffix::Operator(operator), _) => match &state.operator(operator)?.progress {
                 Progress::Running => return None,
                 Progress::Done => format!("{} is done", self.text),
-                Progress::Expired => format!("{} took too long and was given up", self.text),
+                Progress::Expired => format!("{} timed out", self.text),
                 Progress::Cancelled(reason) | Progress::Obsolete(reason) => {
-                    format!("{} was given up: {reason}", self.text)
+                    format!("{} was cancelled: {reason}", self.text)
                 }
             },
-            (End::Plan(plan), _) if state.plan(plan)?.state != PlanState::Done => return None,
-            (End::NewPlan, Reply::Plan(plan)) => format!("plan {} {}", plan.0, self.text),
+            (Suffix::Plan(plan), _) if state.plan(plan)?.state != PlanState::Done => return None,
+            (Suffix::NewPlan, Reply::Plan(plan)) => format!("plan {} {}", plan.0, self.text),
             _ => self.text,
         };
         let cluster = state.cluster(self.cluster)?;
@@ -221,7 +221,7 @@ impl Draft {
 }
 
 fn draft(cluster: ClusterId, kind: &'static str, text: String) -> Draft {
-    let end = End::Nothing;
+    let end = Suffix::Nothing;
     Draft {
         cluster,
         kind,
@@ -249,17 +249,17 @@ fn moves(plan: &NewPlan) -> String {
     }
 }
 
-fn moved(from: Option<NodeId>, to: Option<NodeId>) -> String {
+fn describe_move(from: Option<NodeId>, to: Option<NodeId>) -> String {
     match (from, to) {
-        (Some(from), Some(to)) => format!("the move of a copy from broker {from} to broker {to}"),
-        (None, Some(to)) => format!("another copy on broker {to}"),
-        (Some(from), None) => format!("the end of the copy on broker {from}"),
-        (None, None) => "a change".to_owned(),
+        (Some(from), Some(to)) => format!("replica move from broker {from} to broker {to}"),
+        (None, Some(to)) => format!("replica addition on broker {to}"),
+        (Some(from), None) => format!("replica removal from broker {from}"),
+        (None, None) => "replica change".to_owned(),
     }
 }
 
 /// Returns the cluster and the `group/number` name of a shard.
-fn named(state: &State, id: ShardId) -> Option<(ClusterId, String)> {
+fn shard_name(state: &State, id: ShardId) -> Option<(ClusterId, String)> {
     let group = state.group(id.group)?;
     Some((group.cluster, format!("{}/{}", group.name, id.number)))
 }

@@ -5,7 +5,7 @@ use scheduler::{Session, State};
 
 /// The replicated data about one broker that heartbeat handling needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Facts {
+pub(super) struct BrokerInfo {
     pub(super) epoch: NodeEpoch,
     pub(super) liveness: Liveness,
     pub(super) state: NodeState,
@@ -15,40 +15,40 @@ pub(super) struct Facts {
     pub(super) config_version: u64,
 }
 
-/// The [`Facts`] of every broker at one revision. Taken before the sessions are locked, so heartbeats do not wait.
+/// The [`BrokerInfo`] of every broker at one revision. Taken before the sessions are locked, so heartbeats do not wait.
 #[derive(Clone, Debug)]
 pub struct Census {
     pub(super) revision: u64,
     /// Sorted by key.
-    pub(super) facts: Vec<(NodeKey, Facts)>,
-    /// See [`State::awaited`].
-    pub(super) relieved: Vec<(Session, u64)>,
+    pub(super) info: Vec<(NodeKey, BrokerInfo)>,
+    /// See [`State::deposed_leaders`].
+    pub(super) deposed: Vec<(Session, u64)>,
 }
 
 impl Census {
     /// Takes a snapshot of all brokers.
     pub fn take(state: &State) -> Census {
-        let mut facts = Vec::new();
+        let mut info = Vec::new();
         for cluster in state.clusters() {
             for node in state.nodes(cluster.id) {
                 let key = NodeKey {
                     cluster: cluster.id,
                     node: node.id,
                 };
-                facts.push((key, Facts::of(state, key, node)));
+                info.push((key, BrokerInfo::of(state, key, node)));
             }
         }
         Census {
             revision: state.revision(),
-            facts,
-            relieved: state.awaited().collect(),
+            info,
+            deposed: state.deposed_leaders().collect(),
         }
     }
 }
 
-impl Facts {
-    pub(super) fn of(state: &State, key: NodeKey, node: &Node) -> Facts {
-        Facts {
+impl BrokerInfo {
+    pub(super) fn of(state: &State, key: NodeKey, node: &Node) -> BrokerInfo {
+        BrokerInfo {
             epoch: node.epoch,
             liveness: node.liveness,
             state: node.state(),
@@ -64,7 +64,7 @@ impl Facts {
     }
 
     /// Whether the broker counts toward `fence_percent`, because fencing it would take leaders from shards.
-    pub(super) fn counts(&self) -> bool {
+    pub(super) fn counts_toward_limit(&self) -> bool {
         self.liveness == Liveness::Serving && !self.stopping
     }
 }

@@ -18,15 +18,15 @@ impl Sessions {
     /// The expired leases of a cluster.
     pub fn lapses(&self, cluster: ClusterId, now: u64) -> Vec<Lapse> {
         let expired = self.brokers.iter().filter(|(key, broker)| {
-            let is_over = broker.condemned || now + self.patience.drift_ms >= broker.leased_until;
-            key.cluster == cluster && broker.facts.liveness == Liveness::Serving && is_over
+            let is_over = broker.pending_fence || now + self.config.drift_ms >= broker.leased_until;
+            key.cluster == cluster && broker.info.liveness == Liveness::Serving && is_over
         });
         let lapses = expired.map(|(key, broker)| Lapse {
             session: Session {
                 node: *key,
-                epoch: broker.facts.epoch,
+                epoch: broker.info.epoch,
             },
-            frozen: broker.frozen && !broker.condemned,
+            frozen: broker.frozen && !broker.pending_fence,
         });
         lapses.collect()
     }

@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 
 /// Leases that a deposed leader gets to apply the change; enough to detect a dead connection and reconnect. After that
 /// its lease is no longer renewed, because the shards would otherwise stay leaderless.
-const LEASES_TO_HEAR: u64 = 2;
+const LEASES_TO_STEP_DOWN: u64 = 2;
 
 /// Pending handovers, by the session of the deposed leader.
 #[derive(Debug, Default)]
-pub(super) struct Handovers(BTreeMap<(NodeKey, NodeEpoch), Awaited>);
+pub(super) struct Handovers(BTreeMap<(NodeKey, NodeEpoch), PendingHandover>);
 
 #[derive(Clone, Copy, Debug)]
-struct Awaited {
+struct PendingHandover {
     /// The first revision that took a shard from it.
     revision: u64,
     /// When this member started waiting.
@@ -24,30 +24,30 @@ struct Awaited {
 
 impl Handovers {
     /// Replaces the pending handovers with those of a snapshot, keeping the start time of unchanged ones.
-    pub(super) fn learn(&mut self, relieved: Vec<(Session, u64)>, now: u64) {
+    pub(super) fn update(&mut self, deposed: Vec<(Session, u64)>, now: u64) {
         let old = std::mem::take(&mut self.0);
-        let awaited = relieved
+        let pending = deposed
             .into_iter()
             .map(|(Session { node, epoch }, revision)| {
                 let known = old
                     .get(&(node, epoch))
                     .filter(|known| known.revision == revision);
                 let since = known.map_or(now, |known| known.since);
-                ((node, epoch), Awaited { revision, since })
+                ((node, epoch), PendingHandover { revision, since })
             });
-        self.0 = awaited.collect();
+        self.0 = pending.collect();
     }
 
     /// Whether this heartbeat may renew the sender's lease.
-    pub(super) fn allow(&self, pulse: &Pulse, now: u64, patience: &Patience) -> bool {
-        self.awaited(pulse.session).is_none_or(|awaited| {
-            let waited = now.saturating_sub(awaited.since);
-            pulse.applied_revision >= awaited.revision
-                || waited < LEASES_TO_HEAR * patience.lease_ms
+    pub(super) fn may_renew(&self, pulse: &Pulse, now: u64, config: &Patience) -> bool {
+        self.pending(pulse.session).is_none_or(|pending| {
+            let waited = now.saturating_sub(pending.since);
+            pulse.applied_revision >= pending.revision
+                || waited < LEASES_TO_STEP_DOWN * config.lease_ms
         })
     }
 
-    fn awaited(&self, Session { node, epoch }: Session) -> Option<&Awaited> {
+    fn pending(&self, Session { node, epoch }: Session) -> Option<&PendingHandover> {
         self.0.get(&(node, epoch))
     }
 }
@@ -55,33 +55,33 @@ impl Handovers {
 impl Sessions {
     /// Whether this heartbeat completes a pending handover.
     pub fn is_awaited(&self, pulse: &Pulse) -> bool {
-        let awaited = self.handovers.awaited(pulse.session);
-        awaited.is_some_and(|awaited| pulse.applied_revision >= awaited.revision)
+        let pending = self.handovers.pending(pulse.session);
+        pending.is_some_and(|pending| pulse.applied_revision >= pending.revision)
     }
 
     /// Deposed leaders whose handovers can finish, each with the revision up to which it has stepped down.
-    pub(super) fn ceased(&self, now: u64) -> Vec<(Session, u64)> {
-        let awaited = self.handovers.0.iter();
-        let ceased = awaited.filter_map(|((node, epoch), awaited)| {
+    pub(super) fn stepped_down_leaders(&self, now: u64) -> Vec<(Session, u64)> {
+        let pending = self.handovers.0.iter();
+        let ceased = pending.filter_map(|((node, epoch), pending)| {
             let session = Session {
                 node: *node,
                 epoch: *epoch,
             };
-            let until = self.has_ceased_until(session, now);
-            (until >= awaited.revision).then_some((session, until))
+            let until = self.stepped_down_through(session, now);
+            (until >= pending.revision).then_some((session, until))
         });
         ceased.collect()
     }
 
-    fn has_ceased_until(&self, session: Session, now: u64) -> u64 {
+    fn stepped_down_through(&self, session: Session, now: u64) -> u64 {
         let once = |over: bool| if over { u64::MAX } else { 0 };
         let Some(broker) = self.brokers.get(&session.node) else {
             return u64::MAX;
         };
-        if broker.facts.epoch != session.epoch {
+        if broker.info.epoch != session.epoch {
             return once(now >= broker.earlier_until);
         }
-        match broker.facts.liveness {
+        match broker.info.liveness {
             // Missed heartbeats prove nothing until the fence: the next one may still renew the lease.
             Liveness::Serving => broker.pulse.map_or(0, |pulse| pulse.applied_revision),
             Liveness::Fenced => u64::MAX,

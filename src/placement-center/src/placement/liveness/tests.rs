@@ -4,7 +4,7 @@ use super::*;
 use scheduler::entity::{Caps, Labels, NodeId};
 use scheduler::{Command, Registration, Reply};
 
-const PATIENCE: Patience = Patience {
+const CONFIG: Patience = Patience {
     lease_ms: 3_000,
     drift_ms: 200,
     probe_ms: 1_000,
@@ -24,7 +24,7 @@ impl Rig {
         let mut rig = Rig {
             state: State::default(),
             index: 0,
-            sessions: Sessions::new(PATIENCE),
+            sessions: Sessions::new(CONFIG),
         };
         rig.apply(Command::CreateCluster {
             name: "main".to_owned(),
@@ -143,8 +143,8 @@ fn expired_broker_gets_no_lease_until_fenced_and_serving_again() {
     assert_eq!(rig.lapsed(3_202), [1], "a late heartbeat does not cancel the fence");
     rig.apply(Command::FenceNode(suspect));
     rig.sessions.learn(Census::take(&rig.state), 3_210);
-    let verdict = rig.judge(3_210);
-    assert_eq!((verdict.lapsed, verdict.caught_up), (vec![], vec![suspect]));
+    let report = rig.judge(3_210);
+    assert_eq!((report.lapsed, report.caught_up), (vec![], vec![suspect]));
     rig.apply(Command::ServeNode(suspect));
     rig.sessions.learn(Census::take(&rig.state), 3_220);
     assert_eq!(rig.hear(1, 9, 3_230).expect("known").lease_ms, 3_000);
@@ -176,10 +176,10 @@ fn new_raft_leader_grants_every_broker_a_full_lease() {
 #[test]
 fn fence_percent_limits_fences_per_window() {
     let mut rig = Rig::new(6);
-    let verdict = rig.judge(10_000);
-    assert_eq!(verdict.lapsed.len(), 3, "40 % of 6, rounded up");
-    assert_eq!(verdict.frozen, [(ClusterId(1), 3)].into());
-    for session in verdict.lapsed {
+    let report = rig.judge(10_000);
+    assert_eq!(report.lapsed.len(), 3, "40 % of 6, rounded up");
+    assert_eq!(report.frozen, [(ClusterId(1), 3)].into());
+    for session in report.lapsed {
         rig.apply(Command::FenceNode(session));
     }
     rig.sessions.learn(Census::take(&rig.state), 10_010);
@@ -301,8 +301,8 @@ fn depose(rig: &mut Rig, now: u64) -> (Session, u64) {
 fn live_leader_steps_down_by_applying_the_transfer() {
     let mut rig = Rig::new(2);
     rig.hear(1, 0, 900);
-    let (session, relieved) = depose(&mut rig, 1_000);
-    rig.hear(1, relieved - 1, 1_100);
+    let (session, deposed) = depose(&mut rig, 1_000);
+    rig.hear(1, deposed - 1, 1_100);
     assert_eq!(rig.judge(1_200).ceased, []);
     let pulse = |applied_revision| Pulse {
         session,
@@ -310,10 +310,10 @@ fn live_leader_steps_down_by_applying_the_transfer() {
         config_version: 0,
         load: Load::default(),
     };
-    assert!(!rig.sessions.is_awaited(&pulse(relieved - 1)));
-    assert!(rig.sessions.is_awaited(&pulse(relieved)));
-    rig.hear(1, relieved, 1_300);
-    assert_eq!(rig.judge(1_400).ceased, [(session, relieved)]);
+    assert!(!rig.sessions.is_awaited(&pulse(deposed - 1)));
+    assert!(rig.sessions.is_awaited(&pulse(deposed)));
+    rig.hear(1, deposed, 1_300);
+    assert_eq!(rig.judge(1_400).ceased, [(session, deposed)]);
     rig.sessions.promote(7, &rig.state, 2_000, 1_002_000);
     assert_eq!(
         rig.judge(2_000).ceased,
@@ -339,9 +339,9 @@ fn unresponsive_deposed_leader_steps_down_only_when_fenced() {
 #[test]
 fn deposed_leader_that_never_applies_transfer_loses_its_lease() {
     let mut rig = Rig::new(2);
-    let (session, relieved) = depose(&mut rig, 1_000);
+    let (session, deposed) = depose(&mut rig, 1_000);
     for now in (1_000..7_000).step_by(1_000) {
-        rig.hear(2, relieved, now);
+        rig.hear(2, deposed, now);
         assert_eq!(rig.hear(1, 0, now).expect("known").lease_ms, 3_000);
     }
     assert_eq!(
@@ -350,12 +350,12 @@ fn deposed_leader_that_never_applies_transfer_loses_its_lease() {
         "the remaining lease"
     );
     assert_eq!(rig.hear(1, 0, 9_000).expect("known").lease_ms, 0);
-    rig.hear(2, relieved, 9_000);
+    rig.hear(2, deposed, 9_000);
     rig.judge(9_000);
     assert_eq!(rig.judge(10_200).lapsed, [session]);
     let mut rig = Rig::new(2);
-    let (_, relieved) = depose(&mut rig, 1_000);
-    assert_eq!(rig.hear(1, relieved, 7_000).expect("known").lease_ms, 3_000);
+    let (_, deposed) = depose(&mut rig, 1_000);
+    assert_eq!(rig.hear(1, deposed, 7_000).expect("known").lease_ms, 3_000);
 }
 
 #[test]
@@ -366,19 +366,19 @@ fn fenced_broker_serves_again_after_applying_its_failover() {
     rig.learn(Command::FenceNode(session), 10);
     let fenced = rig.state.revision();
     rig.learn(Command::ElectBatch { node, after: None }, 20);
-    let relieved = rig.state.revision();
+    let deposed = rig.state.revision();
     rig.hear(1, fenced, 30);
     assert_eq!(rig.judge(30).caught_up, [], "it still thinks it leads");
     let (other, on) = (key(2), true);
     rig.learn(Command::Cordon { node: other, on }, 40);
-    rig.hear(1, relieved, 50);
+    rig.hear(1, deposed, 50);
     assert_eq!(
         rig.judge(50).caught_up,
         [session],
         "later changes do not affect it"
     );
     rig.sessions.promote(7, &rig.state, 100, 1_000_100);
-    rig.hear(1, relieved, 110);
+    rig.hear(1, deposed, 110);
     assert_eq!(
         rig.judge(110).caught_up,
         [],

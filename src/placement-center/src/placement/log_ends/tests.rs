@@ -58,13 +58,13 @@ fn settle(state: &mut State) {
     }
 }
 
-fn create(state: &mut State, policy: Policy, copies: Vec<Vec<NodeId>>) {
+fn create(state: &mut State, policy: Policy, replicas: Vec<Vec<NodeId>>) {
     let group = NewGroup {
         cluster: CLUSTER,
         name: "orders".to_owned(),
         policy,
-        shards: u32::try_from(copies.len()).expect("a few"),
-        assignment: Some(copies),
+        shards: u32::try_from(replicas.len()).expect("a few"),
+        assignment: Some(replicas),
     };
     done(state, Command::CreateGroup(group));
 }
@@ -113,32 +113,32 @@ fn log(state: &State, end: u64) -> LogEnd {
     }
 }
 
-fn ends(heard: &LogEnds, state: &State) -> Vec<(u32, u64)> {
-    let logs = heard.of(state, SHARD).into_iter();
+fn ends(reported: &LogEnds, state: &State) -> Vec<(u32, u64)> {
+    let logs = reported.of(state, SHARD).into_iter();
     logs.map(|log| (log.node.0, log.end)).collect()
 }
 
 #[test]
 fn longest_log_leads_after_the_wait() {
     let mut state = lost(Unclean::Allow, 1);
-    let mut heard = LogEnds::default();
-    heard.hear(&state, session(&state, 1), &[log(&state, 7)], 1_000);
-    heard.hear(&state, session(&state, 2), &[log(&state, 9)], 2_000);
-    assert_eq!(heard.decide(&state, 30_900, WAIT), [], "node 3 may return");
+    let mut reported = LogEnds::default();
+    reported.hear(&state, session(&state, 1), &[log(&state, 7)], 1_000);
+    reported.hear(&state, session(&state, 2), &[log(&state, 9)], 2_000);
+    assert_eq!(reported.decide(&state, 30_900, WAIT), [], "node 3 may return");
     assert_eq!(
-        heard.decide(&state, 31_200, WAIT),
+        reported.decide(&state, 31_200, WAIT),
         [],
         "within the scan interval"
     );
-    let due = heard
+    let due = reported
         .decide(&state, 32_000, WAIT)
         .pop()
         .expect("it is time");
     done(&mut state, Command::ApproveUnclean(due));
     let shard = state.shard(SHARD).expect("a shard");
     assert!(shard.is_led_by(NodeId(2)) && shard.recovering);
-    assert_eq!(heard.decide(&state, 40_000, WAIT), []);
-    assert_eq!(ends(&heard, &state), []);
+    assert_eq!(reported.decide(&state, 40_000, WAIT), []);
+    assert_eq!(ends(&reported, &state), []);
 }
 
 #[test]
@@ -156,11 +156,11 @@ fn empty_log_does_not_lead_by_reporting_first() {
         fence(&mut state, &[node]);
         start(&mut state, node, 2);
     }
-    let mut heard = LogEnds::default();
-    heard.hear(&state, session(&state, 1), &[log(&state, 0)], 0);
-    assert_eq!(heard.decide(&state, 1_000, WAIT), []);
-    heard.hear(&state, session(&state, 2), &[log(&state, 900)], 1_500);
-    let due = heard
+    let mut reported = LogEnds::default();
+    reported.hear(&state, session(&state, 1), &[log(&state, 0)], 0);
+    assert_eq!(reported.decide(&state, 1_000, WAIT), []);
+    reported.hear(&state, session(&state, 2), &[log(&state, 900)], 1_500);
+    let due = reported
         .decide(&state, 2_000, WAIT)
         .pop()
         .expect("all have answered");
@@ -172,7 +172,7 @@ fn empty_log_does_not_lead_by_reporting_first() {
 fn full_batch_of_recoveries_skips_the_scan_interval() {
     let shards = DECISIONS_MAX + 44;
     let mut state = lost(Unclean::Allow, shards);
-    let mut heard = LogEnds::default();
+    let mut reported = LogEnds::default();
     let logs = (0..shards).map(|number| LogEnd {
         shard: ShardId {
             number: u32::try_from(number).expect("a few"),
@@ -181,9 +181,9 @@ fn full_batch_of_recoveries_skips_the_scan_interval() {
         ..log(&state, 7)
     });
     let logs: Vec<LogEnd> = logs.collect();
-    heard.hear(&state, session(&state, 1), &logs, 0);
+    reported.hear(&state, session(&state, 1), &logs, 0);
     for (now, expected) in [(WAIT, DECISIONS_MAX), (WAIT + 1, 44)] {
-        let due = heard.decide(&state, now, WAIT);
+        let due = reported.decide(&state, now, WAIT);
         assert_eq!(due.len(), expected);
         due.into_iter()
             .for_each(|due| done(&mut state, Command::ApproveUnclean(due)));
@@ -194,29 +194,29 @@ fn full_batch_of_recoveries_skips_the_scan_interval() {
 fn recovery_starts_once_all_replicas_have_reported() {
     let mut state = lost(Unclean::Allow, 1);
     start(&mut state, 3, 2);
-    let mut heard = LogEnds::default();
+    let mut reported = LogEnds::default();
     for (node, end) in [(1, 7), (2, 9)] {
-        heard.hear(&state, session(&state, node), &[log(&state, end)], 0);
+        reported.hear(&state, session(&state, node), &[log(&state, end)], 0);
     }
-    assert_eq!(heard.decide(&state, 1_000, WAIT), []);
-    heard.hear(&state, session(&state, 3), &[log(&state, 8)], 1_500);
-    assert_eq!(heard.decide(&state, 2_000, WAIT).len(), 1);
+    assert_eq!(reported.decide(&state, 1_000, WAIT), []);
+    reported.hear(&state, session(&state, 3), &[log(&state, 8)], 1_500);
+    assert_eq!(reported.decide(&state, 2_000, WAIT).len(), 1);
 }
 
 #[test]
 fn ask_policy_collects_reports_without_electing() {
     let state = lost(Unclean::Ask, 1);
-    let mut heard = LogEnds::default();
-    heard.hear(&state, session(&state, 1), &[log(&state, 7)], 0);
-    heard.hear(&state, session(&state, 1), &[log(&state, 8)], 1);
-    assert_eq!(heard.decide(&state, 100_000, WAIT), []);
-    assert_eq!(ends(&heard, &state), [(1, 8)]);
+    let mut reported = LogEnds::default();
+    reported.hear(&state, session(&state, 1), &[log(&state, 7)], 0);
+    reported.hear(&state, session(&state, 1), &[log(&state, 8)], 1);
+    assert_eq!(reported.decide(&state, 100_000, WAIT), []);
+    assert_eq!(ends(&reported, &state), [(1, 8)]);
 }
 
 #[test]
 fn stale_and_unknown_reports_are_ignored() {
     let state = lost(Unclean::Allow, 1);
-    let mut heard = LogEnds::default();
+    let mut reported = LogEnds::default();
     let honest = log(&state, 7);
     let earlier = LogEnd {
         leader_epoch: honest.leader_epoch - 1,
@@ -230,11 +230,11 @@ fn stale_and_unknown_reports_are_ignored() {
         epoch: session(&state, 1).epoch - 1,
         ..session(&state, 1)
     };
-    heard.hear(&state, session(&state, 1), &[earlier, unknown], 0);
-    heard.hear(&state, old_run, &[honest], 0);
-    assert!(heard.shards.is_empty());
+    reported.hear(&state, session(&state, 1), &[earlier, unknown], 0);
+    reported.hear(&state, old_run, &[honest], 0);
+    assert!(reported.shards.is_empty());
     // Broker 3 has a replica but is fenced, so its report does not count.
-    heard.hear(&state, session(&state, 3), &[honest], 0);
-    assert_eq!(ends(&heard, &state), []);
-    assert_eq!(heard.decide(&state, 100_000, WAIT), []);
+    reported.hear(&state, session(&state, 3), &[honest], 0);
+    assert_eq!(ends(&reported, &state), []);
+    assert_eq!(reported.decide(&state, 100_000, WAIT), []);
 }

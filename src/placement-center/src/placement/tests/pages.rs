@@ -30,10 +30,10 @@ impl Rig {
     fn change_some(&mut self) {
         for id in [0, 1, 31, 32, 97].map(shard) {
             let old = self.state().shard(id).expect("it was made").clone();
-            let heir = old.isr().find(|node| !old.is_led_by(*node));
+            let candidate = old.isr().find(|node| !old.is_led_by(*node));
             self.change(&Command::TransferLeader {
                 shard: id,
-                to: heir,
+                to: candidate,
                 expected: None,
             });
         }

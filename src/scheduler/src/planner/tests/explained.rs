@@ -14,23 +14,23 @@ fn explain_gives_a_reason_for_every_other_node() {
         .iter()
         .position(|it| it.reason == Reason::Drain)
         .unwrap();
-    let verdicts = plan.explain(&problem, at).unwrap();
+    let evaluations = plan.explain(&problem, at).unwrap();
     // Nodes 0, 3 and 6 share a rack; the other racks hold a replica each.
-    assert_eq!(verdicts[0], Verdict::Excluded(Obstacle::Leaves));
-    assert_eq!(verdicts[3], Verdict::Excluded(Obstacle::Cordoned));
-    assert_eq!(verdicts[6], Verdict::Chosen);
+    assert_eq!(evaluations[0], Evaluation::Excluded(RejectReason::Leaves));
+    assert_eq!(evaluations[3], Evaluation::Excluded(RejectReason::Cordoned));
+    assert_eq!(evaluations[6], Evaluation::Chosen);
     for node in [1, 2, 4, 5, 7, 8] {
-        let Verdict::Excluded(obstacle) = verdicts[node] else {
-            panic!("{node}: {}", verdicts[node]);
+        let Evaluation::Excluded(reject_reason) = evaluations[node] else {
+            panic!("{node}: {}", evaluations[node]);
         };
         assert!(matches!(
-            obstacle,
-            Obstacle::Holds | Obstacle::Rack { most: 1, .. }
+            reject_reason,
+            RejectReason::Holds | RejectReason::Rack { most: 1, .. }
         ));
     }
     assert_eq!(
         plan.moves[at].reason.to_string(),
-        "the node is being emptied"
+        "the broker is being drained"
     );
     assert_eq!(plan.explain(&problem, usize::MAX), Ok(vec![]));
 }

@@ -2,6 +2,6 @@
 
 mod explained;
 mod fixture;
-mod nonsense;
+mod invalid;
 mod placing;
 mod random;

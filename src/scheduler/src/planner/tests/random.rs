@@ -4,8 +4,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::fixture::settled;
-use crate::planner::board::Board;
-use crate::planner::obstacle::Seeker;
+use crate::planner::assignment::Assignment;
+use crate::planner::eligibility::TargetQuery;
 use crate::planner::racks::RackLimits;
 use crate::planner::run::Run;
 use crate::planner::score::score;
@@ -86,15 +86,15 @@ fn repairs(score: &Score) -> [u64; 4] {
 /// A potential function that every move decreases, most significant component first.
 fn potential(problem: &Problem) -> [u64; 5] {
     let mut run = Run::new(problem);
-    run.aim(false);
+    run.compute_targets(false);
     let score = score(&run);
-    let uneven = score.replicas.over + score.replicas.under;
+    let unbalanced = score.replicas.over + score.replicas.under;
     [
         score.leaderless,
         score.missing,
         score.leaving,
         score.crowded,
-        uneven,
+        unbalanced,
     ]
 }
 
@@ -114,34 +114,34 @@ fn check_allowed(problem: &Problem, step: &Move) {
     else {
         return;
     };
-    let board = Board::new(problem);
+    let assignment = Assignment::new(problem);
     let shard = step.shard as usize;
-    let seeker = |any_rack| Seeker {
+    let query = |any_rack| TargetQuery {
         shard,
         from,
         any_rack,
     };
-    let any_rack = !board.strict(shard);
-    assert_eq!(board.obstacle(seeker(any_rack), to), None, "{step:?}");
+    let any_rack = !assignment.strict(shard);
+    assert_eq!(assignment.reject_reason(query(any_rack), to), None, "{step:?}");
 }
 
 /// Asserts that no single move could repair what the plan left.
 fn check_unavoidable(problem: &Problem) {
-    let board = Board::new(problem);
-    for shard in 0..board.shards() {
-        let held = board.holders(shard).filter(|it| !board.node(*it).leaves);
-        let lacks = (held.count() as u32) < board.wanted(shard);
-        if board.hold(shard) == Hold::Busy || (!lacks && board.crowded(shard) == 0) {
+    let assignment = Assignment::new(problem);
+    for shard in 0..assignment.shards() {
+        let held = assignment.holders(shard).filter(|it| !assignment.node(*it).leaves);
+        let lacks = (held.count() as u32) < assignment.wanted(shard);
+        if assignment.hold(shard) == Hold::Busy || (!lacks && assignment.crowded(shard) == 0) {
             continue;
         }
-        let any_rack = lacks && !board.strict(shard);
-        let seeker = Seeker {
+        let any_rack = lacks && !assignment.strict(shard);
+        let query = TargetQuery {
             shard,
             from: None,
             any_rack,
         };
         let place =
-            (0..problem.nodes.len() as u32).find(|it| board.obstacle(seeker, *it).is_none());
+            (0..problem.nodes.len() as u32).find(|it| assignment.reject_reason(query, *it).is_none());
         assert_eq!(place, None, "shard {shard} could be better");
     }
 }

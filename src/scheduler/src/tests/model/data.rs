@@ -1,7 +1,7 @@
 //! A model of broker replication: append, fetch and acknowledge.
 
 use crate::entity::*;
-use crate::mutation::planted;
+use crate::mutation::mutant;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A record: its leader epoch and a unique id.
@@ -77,7 +77,7 @@ impl View {
         let end = |node: &NodeId| match self.ends.get(node) {
             _ if *node == leader => Some(length),
             Some((end, _)) => Some(*end),
-            None => (!planted!(WatermarkSkipsSilent)).then_some(0),
+            None => (!mutant!(WatermarkSkipsSilent)).then_some(0),
         };
         self.high = members
             .iter()

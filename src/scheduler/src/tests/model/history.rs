@@ -66,7 +66,7 @@ impl World {
             100 => shard.into_iter().for_each(|id| self.partition_leader(id)),
             101 => shard.into_iter().for_each(|id| self.black_out(id, b)),
             102 | 103 => self.bounce(node, usize::from(b >> 5)),
-            104 => self.even_out(),
+            104 => self.rebalance(),
             105 => shard.into_iter().for_each(|id| self.raise_min_isr(id)),
             106 | 107 => self.lose_disk(node, kind == 106),
             108 => self.power_loss(b),

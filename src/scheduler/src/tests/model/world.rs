@@ -179,7 +179,7 @@ impl World {
             Command::ReportReplica(report) => {
                 session(&report.leader) || shard(&report.shard, report.leader_epoch, u64::MAX)
             }
-            Command::StartMove(wish) => shard(&wish.shard, u64::MAX, wish.expected),
+            Command::StartMove(request) => shard(&request.shard, u64::MAX, request.expected),
             Command::ApproveUnclean(recovery) => {
                 shard(&recovery.shard, u64::MAX, recovery.expected)
             }
@@ -371,7 +371,7 @@ impl World {
                 soft.caught_up.push(session);
             }
         }
-        for (session, _) in self.state.awaited() {
+        for (session, _) in self.state.deposed_leaders() {
             let broker = &self.brokers[&session.node.node];
             let known = self
                 .state
@@ -408,7 +408,7 @@ impl World {
     }
 
     /// Runs an automatic rebalance after a stable period.
-    pub fn even_out(&mut self) {
+    pub fn rebalance(&mut self) {
         self.now += 60_000;
         if self.state.calm(CLUSTER, self.now).is_none() {
             return;
