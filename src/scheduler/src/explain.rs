@@ -1,8 +1,8 @@
 //! Explains a shard's placement: why each replica and the leader are where they are, what rules out each other broker,
 //! and what the next move waits for. Calls the scheduler's own decision functions, so it cannot disagree with them.
 
-use crate::entity::*;
 use crate::constraints::{TargetCheck, Usage};
+use crate::entity::*;
 use crate::reply::{Constraint, Refusal};
 use crate::state::{NodeEntry, State};
 use serde::{Deserialize, Serialize};
@@ -150,10 +150,18 @@ impl Explainer<'_> {
     fn explain_replica(&self, slot: Slot, node: &Node) -> String {
         match (slot.role, self.operator) {
             (Role::Learner | Role::Adding, Some(operator)) => {
-                format!("its replica is being added by {}", describe_operator(operator))
+                format!(
+                    "its replica is being added by {}",
+                    describe_operator(operator)
+                )
             }
-            (Role::Removing, Some(operator)) => format!("its replica is being removed by {}", describe_operator(operator)),
-            _ if self.leaving == Some(node.id) => "its replica must move to another broker".to_owned(),
+            (Role::Removing, Some(operator)) => format!(
+                "its replica is being removed by {}",
+                describe_operator(operator)
+            ),
+            _ if self.leaving == Some(node.id) => {
+                "its replica must move to another broker".to_owned()
+            }
             _ => self.explain_spread(node),
         }
     }
@@ -196,9 +204,7 @@ impl Explainer<'_> {
         }
         let place = self.place(node);
         if let Some(place) = place.filter(|_| self.targets.near(node) >= self.targets.allowed()) {
-            words.push_str(&format!(
-                ", preferably replacing a replica {place}"
-            ));
+            words.push_str(&format!(", preferably replacing a replica {place}"));
         }
         words
     }

@@ -9,34 +9,34 @@ pub mod planner;
 
 mod apply;
 mod availability;
-mod stability;
 mod checkers;
 mod command;
+mod constraints;
 mod explain;
 mod intents;
 mod mutation;
 mod owners;
-mod constraints;
 mod proposal;
 mod record;
 mod reply;
 mod revert;
 mod simulate;
+mod stability;
 mod state;
 #[cfg(test)]
 mod tests;
 
 pub use availability::{Availability, DownNodes, ShardCounts};
-pub use stability::Standing;
 pub use checkers::{Soft, checkers};
 pub use command::*;
+pub use constraints::{Spread, place};
 pub use explain::{Explanation, Reason};
 pub use intents::{Intent, IntentKind, IntentState};
 #[cfg(any(test, feature = "mutants"))]
 pub use mutation::{Mutation, plant};
-pub use constraints::{Spread, place};
 pub use proposal::{Outline, left_out};
 pub use record::{Counters, Key, Record};
-pub use reply::{Missing, Constraint, Outcome, Refusal, Reply};
+pub use reply::{Constraint, Missing, Outcome, Refusal, Reply};
 pub use simulate::WhatIf;
+pub use stability::Standing;
 pub use state::{RestoreError, State, StrayVerdict, Tally};

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use crate::command::{MOVES_MAX, NewPlan};
-use crate::entity::*;
 use crate::constraints::FailureDomain;
+use crate::entity::*;
 use crate::planner::{self, Change, Hold, Problem, Racks, Replica, UNLIMITED, WEIGHT_MAX};
 use crate::state::State;
 

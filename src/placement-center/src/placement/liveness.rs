@@ -12,17 +12,17 @@
 //! A broker counts its lease from the moment it sent a heartbeat. The center counts from the moment the heartbeat
 //! arrived and adds the clock drift allowance, so the old leader has stopped before a new one starts.
 
-mod snapshot;
 mod expiry;
 mod handovers;
+mod snapshot;
 
-use snapshot::BrokerInfo;
-pub use snapshot::{Census, config_version};
 pub use expiry::Lapse;
 use handovers::Handovers;
 use scheduler::entity::{ClusterId, Liveness, Millis, NodeKey, NodeState};
 use scheduler::{Session, State};
 use serde::{Deserialize, Serialize};
+use snapshot::BrokerInfo;
+pub use snapshot::{Census, config_version};
 use std::collections::BTreeMap;
 
 /// A gap between calls of [`Sessions::listens`] longer than this, in milliseconds, means that this member stalled.
@@ -406,7 +406,13 @@ impl Sessions {
 
 impl BrokerSession {
     /// Returns the session updated to new `info`. A new epoch starts a new session.
-    fn updated(self, info: BrokerInfo, revision: u64, now: u64, config: &Patience) -> BrokerSession {
+    fn updated(
+        self,
+        info: BrokerInfo,
+        revision: u64,
+        now: u64,
+        config: &Patience,
+    ) -> BrokerSession {
         if self.info == info {
             return self;
         }
@@ -421,8 +427,16 @@ impl BrokerSession {
         BrokerSession {
             info,
             info_revision: revision,
-            state_since: if liveness_changed { now } else { self.state_since },
-            state_offset: if liveness_changed { 0 } else { self.state_offset },
+            state_since: if liveness_changed {
+                now
+            } else {
+                self.state_since
+            },
+            state_offset: if liveness_changed {
+                0
+            } else {
+                self.state_offset
+            },
             pending_fence: self.pending_fence && info.is_alive(),
             ..self
         }

@@ -52,7 +52,8 @@ impl LogEnds {
             return;
         }
         for log in logs {
-            if !is_leaderless_in_epoch(state, log.shard, log.leader_epoch) || !has_replica(state, session, log.shard)
+            if !is_leaderless_in_epoch(state, log.shard, log.leader_epoch)
+                || !has_replica(state, session, log.shard)
             {
                 continue;
             }
@@ -77,8 +78,11 @@ impl LogEnds {
     /// The reports of a leaderless shard's replicas that could lead now.
     pub fn of(&self, state: &State, shard: ShardId) -> Vec<LogReport> {
         let reported = self.shards.get(&shard);
-        let reported = reported.filter(|reported| is_leaderless_in_epoch(state, shard, reported.leader_epoch));
-        reported.map_or(Vec::new(), |reported| state.valid_reports(shard, &reported.reports))
+        let reported =
+            reported.filter(|reported| is_leaderless_in_epoch(state, shard, reported.leader_epoch));
+        reported.map_or(Vec::new(), |reported| {
+            state.valid_reports(shard, &reported.reports)
+        })
     }
 
     /// Returns the unclean elections that are due and allowed by group policy: every live or last in-sync replica has

@@ -6,8 +6,8 @@ mod codec;
 mod journal;
 mod liveness;
 mod log_ends;
-mod reader;
 mod raise;
+mod reader;
 mod recent;
 mod rows;
 mod scan;
@@ -20,8 +20,8 @@ pub use liveness::{
     config_version,
 };
 pub use log_ends::{LogEnd, LogEnds};
-pub use reader::Published;
 pub use raise::{raise_revision, skip_ids};
+pub use reader::Published;
 pub use recent::{Delta, Interest, Subject};
 pub use scan::{Scan, count_shards};
 pub use store::{BrokerStatus, Store};

@@ -88,7 +88,12 @@ impl Edit<'_> {
         }
     }
 
-    pub(super) fn release(&mut self, place: &Place, holder: &Holder, token: Option<u64>) -> ApplyResult {
+    pub(super) fn release(
+        &mut self,
+        place: &Place,
+        holder: &Holder,
+        token: Option<u64>,
+    ) -> ApplyResult {
         let Some(Entry::Claim(mut claim)) = self.entry(place) else {
             return Ok(Reply::Released(false));
         };

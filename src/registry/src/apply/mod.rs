@@ -238,7 +238,13 @@ impl Edit<'_> {
     }
 
     /// Adds to a counter.
-    fn add(&mut self, cluster: ClusterId, name: String, add: i64, expected: Option<i64>) -> ApplyResult {
+    fn add(
+        &mut self,
+        cluster: ClusterId,
+        name: String,
+        add: i64,
+        expected: Option<i64>,
+    ) -> ApplyResult {
         check_name(&name)?;
         let key = Key::Counter(name);
         let place = Place { cluster, key };
@@ -250,7 +256,9 @@ impl Edit<'_> {
             return Err(Refusal::Unexpected(value));
         }
         let Some(sum) = value.checked_add(add) else {
-            return Err(Refusal::Limit("the counter would overflow 64 bits".to_owned()));
+            return Err(Refusal::Limit(
+                "the counter would overflow 64 bits".to_owned(),
+            ));
         };
         if sum == 0 {
             self.remove(&place);

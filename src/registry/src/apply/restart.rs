@@ -53,7 +53,12 @@ impl Edit<'_> {
         Ok(Reply::Made(self.revision))
     }
 
-    pub(super) fn proceed(&mut self, cluster: ClusterId, restart: u64, node: NodeId) -> ApplyResult {
+    pub(super) fn proceed(
+        &mut self,
+        cluster: ClusterId,
+        restart: u64,
+        node: NodeId,
+    ) -> ApplyResult {
         let (place, mut restart) = self.restart(cluster, restart)?;
         let Some((turn, epoch)) = restart.turn().filter(|(turn, _)| *turn == node) else {
             return Err(Refusal::Ended);
@@ -68,7 +73,12 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    pub(super) fn stop_restart(&mut self, cluster: ClusterId, id: u64, reason: String) -> ApplyResult {
+    pub(super) fn stop_restart(
+        &mut self,
+        cluster: ClusterId,
+        id: u64,
+        reason: String,
+    ) -> ApplyResult {
         check_length("a reason", &reason, REASON_MAX)?;
         let (place, restart) = self.restart(cluster, id)?;
         if restart.turn().is_none() {

@@ -45,7 +45,9 @@ impl Fixture {
             lease_lives: &lease_lives,
         };
         let done = step(&mut self.state, &turn);
-        let violations = self.previous.advance(&self.state, observed(&done), lease_lives);
+        let violations = self
+            .previous
+            .advance(&self.state, observed(&done), lease_lives);
         assert_eq!(violations, [], "after {:?}", observed(&done));
         done
     }

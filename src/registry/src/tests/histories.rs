@@ -225,7 +225,9 @@ fn runner(cases: u32) -> TestRunner {
 #[test]
 fn random_histories_preserve_invariants() {
     let configured = std::env::var("PROPTEST_CASES").ok();
-    let cases = configured.and_then(|cases| cases.parse().ok()).unwrap_or(CASES);
+    let cases = configured
+        .and_then(|cases| cases.parse().ok())
+        .unwrap_or(CASES);
     let outcome = runner(cases).run(&steps(), |history| {
         run(&history);
         Ok(())

@@ -124,5 +124,9 @@ fn hidden_broker_owns_nothing_and_gets_no_receipt() {
         panic!("it is there");
     };
     let observed = broadcast.receipts.iter().map(|receipt| receipt.node.0);
-    assert_eq!(observed.collect::<Vec<_>>(), [1, 2, 3], "no receipt for the hidden broker");
+    assert_eq!(
+        observed.collect::<Vec<_>>(),
+        [1, 2, 3],
+        "no receipt for the hidden broker"
+    );
 }

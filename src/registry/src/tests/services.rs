@@ -108,7 +108,11 @@ fn protection_starts_below_the_healthy_threshold() {
     fixture.find("k", false);
     assert!(fixture.service().is_protecting());
     fixture.done(set(None, 50));
-    assert_eq!(fixture.service().healthy, 4, "without checks all are healthy");
+    assert_eq!(
+        fixture.service().healthy,
+        4,
+        "without checks all are healthy"
+    );
 }
 
 #[test]

@@ -2,8 +2,8 @@
 
 use super::{ApplyResult, Edit};
 use crate::command::MoveRequest;
-use crate::entity::*;
 use crate::constraints::{Spread, Usage};
+use crate::entity::*;
 use crate::reply::{Constraint, Refusal, Reply};
 use crate::state::State;
 use std::collections::BTreeSet;
@@ -21,7 +21,9 @@ impl State {
         let usage = Usage::of(self, plan.cluster);
         let mut seen = BTreeSet::new();
         let mut window = plan.moves.iter().take(WINDOW);
-        window.any(|plan_move| seen.insert(plan_move.shard()) && !self.must_wait(plan_move, &usage, moving))
+        window.any(|plan_move| {
+            seen.insert(plan_move.shard()) && !self.must_wait(plan_move, &usage, moving)
+        })
     }
 
     fn has_running_moves(&self, plan: PlanId) -> bool {
@@ -48,7 +50,9 @@ impl State {
                 self.replica_constraint(id, Some(from), to)
             }
             Move::Leader { .. } if self.is_at_handover_limit(cluster) => return true,
-            Move::Leader { to: node, .. } => self.leader_constraint(shard, NodeKey { cluster, node }),
+            Move::Leader { to: node, .. } => {
+                self.leader_constraint(shard, NodeKey { cluster, node })
+            }
         };
         let passes = |constraint| {
             matches!(
@@ -92,7 +96,8 @@ impl Edit<'_> {
         // One change per shard at a time, in plan order.
         let mut shards = BTreeSet::new();
         plan.moves.retain(|plan_move| {
-            if !shards.insert(plan_move.shard()) || self.state.must_wait(plan_move, &usage, moving) {
+            if !shards.insert(plan_move.shard()) || self.state.must_wait(plan_move, &usage, moving)
+            {
                 return true;
             }
             let shard = self.state.shard(plan_move.shard());

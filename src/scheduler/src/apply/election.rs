@@ -5,7 +5,7 @@ use super::{ApplyResult, Edit};
 use crate::command::{BATCH_MAX, Cursor, Session};
 use crate::entity::*;
 use crate::reply::{Refusal, Reply};
-use crate::state::{EvacuationKind, Evacuation};
+use crate::state::{Evacuation, EvacuationKind};
 
 /// Most shards that one command scans.
 pub(crate) const SCAN_MAX: usize = 100_000;
@@ -37,7 +37,8 @@ impl Edit<'_> {
         for id in wanted {
             // Elect one shard at a time, because each election changes which broker leads the fewest.
             let shard = self.state.shard(id);
-            if let Some(after) = shard.and_then(|shard| evacuation.evacuated(self.state, id, shard)) {
+            if let Some(after) = shard.and_then(|shard| evacuation.evacuated(self.state, id, shard))
+            {
                 changed += 1;
                 unavailable += u32::from(after.leader.is_none());
                 self.put_shard(id, after);

@@ -3,9 +3,9 @@
 use super::cluster::check_name;
 use super::{ApplyResult, Edit};
 use crate::command::{GroupChange, NewGroup, SHARDS_MAX};
+use crate::constraints::{self, DomainLimit, FailureDomain};
 use crate::entity::*;
 use crate::mutation::mutant;
-use crate::constraints::{self, DomainLimit, FailureDomain};
 use crate::record::Key;
 use crate::reply::{Constraint, Refusal, Reply};
 use std::cmp::Ordering;
@@ -127,7 +127,9 @@ impl Edit<'_> {
             shards.filter(|(_, shard)| shard.leader.is_some() && shard.elr().next().is_some());
         let numbers: Vec<u32> = led.map(|(number, _)| number).collect();
         for number in numbers {
-            self.edit_shard(ShardId { group: id, number }, |shard| shard.clear_group_elr(policy));
+            self.edit_shard(ShardId { group: id, number }, |shard| {
+                shard.clear_group_elr(policy)
+            });
         }
     }
 
@@ -247,7 +249,9 @@ impl Edit<'_> {
                 if target.caps.replicas.is_some_and(|cap| *load > cap) {
                     return refuse(Constraint::ReplicaCap);
                 }
-                let together = near.entry(FailureDomain::of(target, policy.spread)).or_insert(0);
+                let together = near
+                    .entry(FailureDomain::of(target, policy.spread))
+                    .or_insert(0);
                 *together += 1;
                 if policy.strictness == Strictness::Strict && *together > limit.max_replicas {
                     return refuse(Constraint::Domain);
@@ -265,10 +269,7 @@ fn check_policy(policy: &Policy) -> Result<(), Refusal> {
         )));
     }
     if !(1..=policy.replicas).contains(&policy.min_isr) {
-        let message = format!(
-            "min_isr must be from 1 to {}",
-            policy.replicas
-        );
+        let message = format!("min_isr must be from 1 to {}", policy.replicas);
         return Err(Refusal::Invalid(message));
     }
     Ok(())

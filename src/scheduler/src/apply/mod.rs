@@ -174,7 +174,8 @@ impl Edit<'_> {
         let lacks = |shard: &Shard, slot: &&Slot| shard.slot(slot.node).is_none();
         let gone = old.slots().iter().filter(|slot| lacks(&shard, slot));
         let removed_replicas = self.removed_replicas.len();
-        self.removed_replicas.extend(gone.map(|slot| (id, slot.node)));
+        self.removed_replicas
+            .extend(gone.map(|slot| (id, slot.node)));
         let gone = self.removed_replicas.len() > removed_replicas;
         let come = shard.slots().iter().any(|slot| lacks(old, &slot));
         if shard.leader != old.leader {

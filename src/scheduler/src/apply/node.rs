@@ -159,7 +159,9 @@ impl Edit<'_> {
     pub(super) fn unregister(&mut self, key: NodeKey, force: bool) -> ApplyResult {
         let epoch = self.node(key)?.epoch;
         let replicas = self.state.tally(key).replicas;
-        let has_pending_handover = self.state.has_pending_handover(Session { node: key, epoch });
+        let has_pending_handover = self
+            .state
+            .has_pending_handover(Session { node: key, epoch });
         if replicas == 0 && !has_pending_handover {
             self.drop_node(key);
         } else if force || replicas == 0 {
@@ -277,7 +279,12 @@ impl Node {
     /// Reapplies an administrator's label overrides from `before` to a broker that has just registered.
     fn with_label_overrides(mut self, before: &Node) -> Node {
         let reported_labels = std::mem::take(&mut self.labels);
-        self.set_labels(before.labels.merged(before.reported_labels(), &reported_labels), reported_labels);
+        self.set_labels(
+            before
+                .labels
+                .merged(before.reported_labels(), &reported_labels),
+            reported_labels,
+        );
         self
     }
 }

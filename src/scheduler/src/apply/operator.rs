@@ -3,11 +3,11 @@
 
 use super::{ApplyResult, Edit};
 use crate::command::MoveRequest;
+use crate::constraints::Usage;
 use crate::entity::*;
 use crate::mutation::mutant;
-use crate::constraints::Usage;
 use crate::record::Key;
-use crate::reply::{Missing, Constraint, Refusal};
+use crate::reply::{Constraint, Missing, Refusal};
 use crate::state::State;
 
 /// Finished operators retained.
@@ -226,7 +226,8 @@ impl State {
                 waiting("the new replica is not in sync")
             }
             (Step::TransferLeader, Some(from), _) if shard.is_led_by(from) => {
-                let candidate = || self.best_candidate(group.cluster, shard, InSync::Yes, Some(from));
+                let candidate =
+                    || self.best_candidate(group.cluster, shard, InSync::Yes, Some(from));
                 let candidate = self
                     .planned_leader(operator, shard, group.cluster)
                     .or_else(|| candidate().map(|candidate| candidate.leader));

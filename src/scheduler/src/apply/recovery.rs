@@ -5,7 +5,7 @@ use super::{ApplyResult, Edit};
 use crate::command::{LogReport, Recovery};
 use crate::entity::*;
 use crate::mutation::mutant;
-use crate::reply::{Missing, Constraint, Refusal};
+use crate::reply::{Constraint, Missing, Refusal};
 use crate::state::State;
 
 impl Edit<'_> {
@@ -93,7 +93,12 @@ impl State {
     }
 
     /// Picks the leader from the reports, or rejects the recovery.
-    fn choose_unclean_leader(&self, group: &Group, shard: &Shard, recovery: &Recovery) -> Result<Leader, Refusal> {
+    fn choose_unclean_leader(
+        &self,
+        group: &Group,
+        shard: &Shard,
+        recovery: &Recovery,
+    ) -> Result<Leader, Refusal> {
         if shard.leader.is_some() || self.after_elr_election(recovery.shard, shard).is_some() {
             return Err(Refusal::NotLost);
         }

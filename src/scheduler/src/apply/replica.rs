@@ -183,7 +183,10 @@ impl Edit<'_> {
             node: to,
         };
         if let Some(constraint) = self.state.leader_constraint(shard, key) {
-            return Err(Refusal::Node { node: to, constraint });
+            return Err(Refusal::Node {
+                node: to,
+                constraint,
+            });
         }
         let leader = Leader {
             node: to,

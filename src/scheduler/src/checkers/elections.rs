@@ -6,7 +6,7 @@ use crate::apply::election::SCAN_MAX;
 use crate::command::{BATCH_MAX, Command, Cursor};
 use crate::entity::*;
 use crate::mutation::mutant;
-use crate::state::{EvacuationKind, Evacuation, State};
+use crate::state::{Evacuation, EvacuationKind, State};
 
 /// Most batches per call; the next call proposes the rest.
 const BATCHES_MAX: usize = 256;
@@ -24,7 +24,8 @@ pub(super) fn propose_failovers(state: &State, soft: &Soft, commands: &mut Vec<C
     let left = |commands: &Vec<Command>| BATCHES_MAX.saturating_sub(commands.len() - first);
     for (key, entry) in state.nodes.iter() {
         if entry.tally.leaders > 0 && !entry.node.may_lead() {
-            let starts = batch_starts(state, *key, EvacuationKind::Leaderships).take(left(commands));
+            let starts =
+                batch_starts(state, *key, EvacuationKind::Leaderships).take(left(commands));
             commands.extend(starts.map(|after| Command::ElectBatch { node: *key, after }));
         }
     }
@@ -40,7 +41,8 @@ pub(super) fn propose_failovers(state: &State, soft: &Soft, commands: &mut Vec<C
         // `in_sync` includes the shards that it leads, which the elections above handle; scan only if there are others.
         let follows = entry.tally.in_sync > entry.tally.leaders && !entry.node.may_follow();
         if follows || entry.tally.eligible > 0 && entry.node.unclean {
-            let starts = batch_starts(state, *key, EvacuationKind::IsrMemberships).take(left(commands));
+            let starts =
+                batch_starts(state, *key, EvacuationKind::IsrMemberships).take(left(commands));
             commands.extend(starts.map(|after| Command::ShrinkBatch { node: *key, after }));
         }
     }
@@ -62,7 +64,11 @@ pub(super) fn propose_handovers(state: &State, soft: &Soft, commands: &mut Vec<C
 }
 
 /// The start cursor of each batch that is needed to evacuate a broker.
-fn batch_starts(state: &State, key: NodeKey, kind: EvacuationKind) -> impl Iterator<Item = Option<Cursor>> {
+fn batch_starts(
+    state: &State,
+    key: NodeKey,
+    kind: EvacuationKind,
+) -> impl Iterator<Item = Option<Cursor>> {
     let evacuation = Evacuation::new(state, key, kind);
     let (mut last, mut counted, mut scanned) = (None, 0, 0);
     state

@@ -4,9 +4,9 @@
 //! A failover takes several passes: the first fences the broker whose lease expired, and later ones elect new leaders
 //! and shrink the ISRs (`elections`). If the broker stays down, its replicas are replaced (`moves`).
 
-mod routine;
 mod elections;
 pub(crate) mod moves;
+mod routine;
 
 use crate::command::{Command, Session};
 use crate::entity::*;
@@ -71,5 +71,7 @@ fn may_serve(state: &State, session: Session) -> bool {
         let is_out_of_service = matches!(node.liveness, Liveness::Fenced | Liveness::Registered);
         is_out_of_service && !node.run.hidden
     };
-    node.is_some_and(|node| waits(node) && state.tally(session.node).pending_failovers(node.unclean) == 0)
+    node.is_some_and(|node| {
+        waits(node) && state.tally(session.node).pending_failovers(node.unclean) == 0
+    })
 }

@@ -2,8 +2,8 @@
 
 use super::Soft;
 use crate::command::{Command, MoveRequest};
-use crate::entity::*;
 use crate::constraints::{Usage, spread};
+use crate::entity::*;
 use crate::state::{NodeEntry, State};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -86,7 +86,9 @@ impl Moves<'_> {
             .map(|slot| slot.node)
             .find(|node| self.is_lost(*node));
         match shard.slots().len() {
-            replicas if replicas > wanted => Some((lost.or_else(|| self.surplus(group, shard)), false)),
+            replicas if replicas > wanted => {
+                Some((lost.or_else(|| self.surplus(group, shard)), false))
+            }
             replicas if replicas < wanted => Some((None, true)),
             _ => lost.map(|node| (Some(node), true)),
         }
@@ -121,8 +123,12 @@ impl Moves<'_> {
                 node: slot.node,
             };
             let node = self.state.node(key);
-            let crowd = node
-                .and_then(|node| near.get(&crate::constraints::FailureDomain::of(node, group.policy.spread)));
+            let crowd = node.and_then(|node| {
+                near.get(&crate::constraints::FailureDomain::of(
+                    node,
+                    group.policy.spread,
+                ))
+            });
             let suitable = node.is_some_and(Node::may_lead);
             let leads = shard.is_led_by(slot.node);
             (

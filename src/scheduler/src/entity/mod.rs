@@ -6,20 +6,20 @@
 mod cluster;
 mod group;
 mod identity;
-mod trailing;
 mod node;
 mod operator;
 mod plan;
 mod shard;
+mod trailing;
 
 pub use cluster::{Balance, Cluster, Config, ConfigScope, Limits};
 pub use group::{Domain, Group, Policy, Strictness, Unclean};
 pub use identity::{ClusterIdentity, IdentityClaim, NodeIdentity};
-pub use trailing::{is_default, late};
 pub use node::{Caps, Labels, Liveness, Node, NodeState, Run};
 pub use operator::{Kind, Operator, Progress, Step};
-pub use plan::{StartedMove, Move, Plan, PlanState};
+pub use plan::{Move, Plan, PlanState, StartedMove};
 pub use shard::{Handover, InSync, Leader, Role, Shard, Slot};
+pub use trailing::{is_default, late};
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -1,8 +1,8 @@
 //! What keeps a replica or a leadership from moving, and what an administrator can do about it.
 
 use super::IntentContext;
-use crate::entity::*;
 use crate::constraints::TargetCheck;
+use crate::entity::*;
 use crate::reply::{Constraint, Refusal};
 
 /// A constraint and its remedy.
@@ -82,7 +82,9 @@ impl IntentContext<'_> {
             match targets.constraint(node.id) {
                 Some(Constraint::HasReplica | Constraint::Hidden) => {}
                 Some(constraint) => others.push((node.id, constraint)),
-                None if self.down.contains(node.id) => others.push((node.id, Constraint::NotServing)),
+                None if self.down.contains(node.id) => {
+                    others.push((node.id, Constraint::NotServing))
+                }
                 None => return None,
             }
         }

@@ -22,7 +22,9 @@ impl Run<'_> {
             for pass in Pass::ALL {
                 while self.round(pass) {}
             }
-            if !self.balance_by_chain(Pass::OverToRoom) && !self.balance_by_chain(Pass::SpareToUnder) {
+            if !self.balance_by_chain(Pass::OverToRoom)
+                && !self.balance_by_chain(Pass::SpareToUnder)
+            {
                 return;
             }
         }
@@ -48,7 +50,10 @@ impl Run<'_> {
     /// Moves one replica off each source node, fullest first. Returns whether anything moved.
     fn round(&mut self, pass: Pass) -> bool {
         let nodes = 0..self.targets.len();
-        let mut sources: Vec<usize> = nodes.clone().filter(|it| self.is_source(pass, *it)).collect();
+        let mut sources: Vec<usize> = nodes
+            .clone()
+            .filter(|it| self.is_source(pass, *it))
+            .collect();
         let mut receivers: Vec<usize> = nodes.filter(|it| self.is_receiver(pass, *it)).collect();
         sources.sort_by_key(|node| std::cmp::Reverse(self.fills[*node]));
         let mut moved = false;
@@ -88,13 +93,24 @@ impl Run<'_> {
                 from: Some(from as u32),
                 any_rack: false,
             };
-            self.assignment.hold(shard) == Hold::Free && self.assignment.hard_reject_reason(query, to as u32).is_none()
+            self.assignment.hold(shard) == Hold::Free
+                && self
+                    .assignment
+                    .hard_reject_reason(query, to as u32)
+                    .is_none()
         });
         fit.take(CANDIDATES).max_by_key(|slot| {
             let shard = self.assignment.owner(*slot);
-            let held = |node| self.assignment.spread.get(self.assignment.group(shard), node);
+            let held = |node| {
+                self.assignment
+                    .spread
+                    .get(self.assignment.group(shard), node)
+            };
             let gain = i64::from(held(from).unwrap_or(0)) - i64::from(held(to).unwrap_or(0));
-            ((self.assignment.leader(shard) == from as u32) == leader, gain)
+            (
+                (self.assignment.leader(shard) == from as u32) == leader,
+                gain,
+            )
         })
     }
 

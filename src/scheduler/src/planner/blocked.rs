@@ -44,7 +44,10 @@ impl fmt::Display for Constraint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Constraint::NoSource => {
-                write!(f, "no serving broker has an in-sync replica; bring one back")
+                write!(
+                    f,
+                    "no serving broker has an in-sync replica; bring one back"
+                )
             }
             Constraint::Nodes { wanted, nodes } => {
                 write!(
@@ -92,13 +95,17 @@ fn constraint(run: &Run<'_>, shard: usize) -> Option<Constraint> {
     let assignment = &run.assignment;
     let leader = assignment.leader(shard);
     let unled = leader == NONE || !assignment.node(leader).live;
-    let staying = assignment.holders(shard).filter(|it| !assignment.node(*it).leaves);
+    let staying = assignment
+        .holders(shard)
+        .filter(|it| !assignment.node(*it).leaves);
     let wanted = assignment.wanted(shard);
     let complete = staying.count() as u32 >= wanted;
     if complete && !unled && assignment.crowded(shard) == 0 {
         return None;
     }
-    if assignment.holders(shard).next().is_some() && assignment.leader_candidates(shard).next().is_none() {
+    if assignment.holders(shard).next().is_some()
+        && assignment.leader_candidates(shard).next().is_none()
+    {
         return Some(Constraint::NoSource);
     }
     // A change is in progress; evaluate the shard when it is done.

@@ -33,7 +33,9 @@ impl Run<'_> {
         let mut steps = vec![None; nodes];
         let mut unseen: Vec<u32> = (0..nodes as u32)
             .filter(|node| !search.starts.contains(node))
-            .filter(|node| self.assignment.node(*node).takes_replicas() && !self.assignment.is_over(*node))
+            .filter(|node| {
+                self.assignment.node(*node).takes_replicas() && !self.assignment.is_over(*node)
+            })
             .collect();
         let mut queue = search.starts.to_vec();
         let mut head = 0;
@@ -100,9 +102,14 @@ impl Run<'_> {
     pub(super) fn make_room(&mut self, query: TargetQuery) -> Option<u32> {
         let nodes = self.assignment.problem.nodes.len() as u32;
         let starts: Vec<u32> = (0..nodes)
-            .filter(|node| self.assignment.hard_reject_reason(query, *node).is_none() && !self.assignment.is_over(*node))
+            .filter(|node| {
+                self.assignment.hard_reject_reason(query, *node).is_none()
+                    && !self.assignment.is_over(*node)
+            })
             .collect();
-        let goals: Vec<bool> = (0..nodes).map(|node| !self.assignment.is_full(node)).collect();
+        let goals: Vec<bool> = (0..nodes)
+            .map(|node| !self.assignment.is_full(node))
+            .collect();
         let search = Search {
             starts: &starts,
             goals: &goals,

@@ -78,7 +78,9 @@ impl Plan {
                 let evaluate = |node: u32| match assignment.node(node) {
                     _ if node == to => Evaluation::Chosen,
                     row if !row.live => Evaluation::Excluded(RejectReason::Down),
-                    _ if assignment.leader_candidates(shard).all(|fit| fit != node) => Evaluation::NotInSync,
+                    _ if assignment.leader_candidates(shard).all(|fit| fit != node) => {
+                        Evaluation::NotInSync
+                    }
                     row if row.leaves => Evaluation::Excluded(RejectReason::Leaves),
                     _ => Evaluation::Possible {
                         load: assignment.leads[node as usize],

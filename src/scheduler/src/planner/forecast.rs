@@ -1,8 +1,8 @@
 //! What-if forecasts for node failures, rack failures, added nodes and weight changes.
 
+use super::failover_load::{Losses, Strain};
 use super::plan::{Plan, plan};
 use super::problem::{Invalid, Node, Problem};
-use super::failover_load::{Losses, Strain};
 
 /// A hypothetical event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use super::assignment::NONE;
+use super::count_table::CountTable;
 use super::problem::Hold;
 use super::reason::Reason;
 use super::run::Run;
-use super::count_table::CountTable;
 
 /// A leadership transfer that would improve its group's spread.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,7 +57,9 @@ impl Run<'_> {
         let mut changed: BTreeSet<usize> = (0..members.len()).collect();
         while !changed.is_empty() {
             // A shard's candidate transfers depend only on its own group, so keep those of unchanged groups.
-            transfers.retain(|transfer| !changed.contains(&self.assignment.group(transfer.shard as usize)));
+            transfers.retain(|transfer| {
+                !changed.contains(&self.assignment.group(transfer.shard as usize))
+            });
             for shard in changed.iter().flat_map(|group| &members[*group]) {
                 self.collect_transfers(&counts, *shard, &mut transfers);
             }
@@ -80,7 +82,11 @@ impl Run<'_> {
     }
 
     /// Applies all transfers that are possible now; returns the changed groups.
-    fn apply_transfers(&mut self, counts: &mut CountTable, transfers: &[Transfer]) -> BTreeSet<usize> {
+    fn apply_transfers(
+        &mut self,
+        counts: &mut CountTable,
+        transfers: &[Transfer],
+    ) -> BTreeSet<usize> {
         let before = self.moves.len();
         for pair in transfers.chunk_by(|one, other| one.nodes == other.nodes) {
             let (there, back) = pair.split_at(pair.partition_point(|transfer| !transfer.back));
@@ -94,7 +100,9 @@ impl Run<'_> {
                         self.apply_transfer(counts, one);
                         self.apply_transfer(counts, other);
                     }
-                    (Some(transfer), None) | (None, Some(transfer)) if self.needs_no_swap(transfer) => {
+                    (Some(transfer), None) | (None, Some(transfer))
+                        if self.needs_no_swap(transfer) =>
+                    {
                         self.apply_transfer(counts, transfer);
                     }
                     _ => break,
@@ -113,7 +121,10 @@ impl Run<'_> {
         if self.assignment.hold(shard) != Hold::Free || !self.assignment.node(from).may_lead() {
             return;
         }
-        let others = self.assignment.leader_candidates(shard).filter(|to| *to != from);
+        let others = self
+            .assignment
+            .leader_candidates(shard)
+            .filter(|to| *to != from);
         let others = others.filter(|to| self.assignment.node(*to).may_lead());
         let gaining = others.filter(|to| self.improves_spread(counts, shard, *to));
         transfers.extend(gaining.map(|to| Transfer::new(shard, from, to)));

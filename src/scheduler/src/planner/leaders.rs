@@ -3,7 +3,7 @@
 use super::assignment::NONE;
 use super::pass::Pass;
 use super::problem::Hold;
-use super::reason::{Reason, Imbalance};
+use super::reason::{Imbalance, Reason};
 use super::run::Run;
 
 impl Run<'_> {
@@ -57,7 +57,10 @@ impl Run<'_> {
         self.assignment.hold(shard) == Hold::Free
             && self.assignment.node(to).may_lead()
             && self.assignment.leader(shard) != to
-            && self.assignment.leader_candidates(shard).any(|node| node == to)
+            && self
+                .assignment
+                .leader_candidates(shard)
+                .any(|node| node == to)
     }
 
     fn transfer(&mut self, shard: usize, to: u32) {
@@ -77,7 +80,9 @@ impl Run<'_> {
     /// was such a chain.
     fn transfer_by_chain(&mut self, pass: Pass) -> bool {
         let nodes = self.assignment.problem.nodes.len() as u32;
-        let starts: Vec<u32> = (0..nodes).filter(|node| self.has_surplus(pass, *node)).collect();
+        let starts: Vec<u32> = (0..nodes)
+            .filter(|node| self.has_surplus(pass, *node))
+            .collect();
         let wanted = (0..nodes).any(|node| self.wants_more(pass, node));
         if starts.is_empty() || !wanted {
             return false;

@@ -3,18 +3,20 @@
 //!
 //! A [`Problem`] identifies nodes and shards by index; [`plan()`] returns ordered moves, each with its reason.
 
+mod assignment;
 mod balance;
 mod blocked;
-mod assignment;
 mod chain;
+mod count_table;
 mod deal;
+mod eligibility;
 mod explain;
+mod failover_load;
 mod forecast;
 mod groups;
 mod initial_leaders;
 mod leaders;
 mod lookup;
-mod eligibility;
 mod ownership;
 mod pass;
 mod place;
@@ -25,17 +27,16 @@ mod reason;
 mod repair;
 mod run;
 mod score;
-mod failover_load;
-mod count_table;
 mod targets;
 #[cfg(test)]
 mod tests;
 
 pub use blocked::{Blocked, Constraint};
+pub use eligibility::RejectReason;
 pub use explain::Evaluation;
+pub use failover_load::{Losses, Strain};
 pub use forecast::{Event, Forecast, Load, forecast, loads, strain};
 pub use lookup::shard_of;
-pub use eligibility::RejectReason;
 pub use ownership::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of};
 pub use place::{NewGroup, Refusal, Seat, place};
 pub use plan::{Change, Move, Plan, Stale, plan};
@@ -43,6 +44,5 @@ pub use problem::{
     Group, Hold, Invalid, NODES_MAX, Node, Policy, Problem, REPLICAS_MAX, Racks, Replica, Shard,
     Shards, UNLIMITED, WEIGHT_MAX,
 };
-pub use reason::{Reason, Imbalance};
+pub use reason::{Imbalance, Reason};
 pub use score::{Evenness, Score};
-pub use failover_load::{Losses, Strain};

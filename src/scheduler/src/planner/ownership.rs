@@ -202,7 +202,8 @@ mod tests {
             let moved: Vec<(&usize, &usize)> = moved.collect();
             assert!((1100..2200).contains(&moved.len()), "{}", moved.len());
             let is_right = |(from, to): &(&usize, &usize)| {
-                source.is_none_or(|source| **from == source) && receiver.is_none_or(|receiver| **to == receiver)
+                source.is_none_or(|source| **from == source)
+                    && receiver.is_none_or(|receiver| **to == receiver)
             };
             assert!(moved.iter().all(is_right), "{weights:?}");
         }

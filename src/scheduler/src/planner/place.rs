@@ -7,7 +7,7 @@ use super::deal::deal;
 use super::initial_leaders::choose_leaders;
 use super::problem::{Invalid, Node, Racks, check_nodes, check_replicas};
 use super::racks::RackLimits;
-use super::targets::{Target, NodeCapacity, limit, water_fill_racks};
+use super::targets::{NodeCapacity, Target, limit, water_fill_racks};
 
 /// A candidate node with its current load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

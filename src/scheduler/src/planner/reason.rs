@@ -64,7 +64,10 @@ impl fmt::Display for Reason {
             Reason::Lost => write!(f, "the broker that held this replica is lost"),
             Reason::Extra => write!(f, "the shard has too many replicas"),
             Reason::Crowded { .. } => {
-                write!(f, "one rack holds more replicas of the shard than necessary")
+                write!(
+                    f,
+                    "one rack holds more replicas of the shard than necessary"
+                )
             }
             Reason::Revert => write!(f, "reverts an earlier plan"),
             Reason::Drain => write!(f, "the broker is being drained"),

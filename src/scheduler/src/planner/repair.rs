@@ -17,7 +17,8 @@ impl Run<'_> {
             }
             let down = leader == NONE || !self.assignment.node(leader).live;
             let leader_candidates = self.assignment.leader_candidates(shard);
-            let fit = leader_candidates.filter(|node| down || self.assignment.node(*node).may_lead());
+            let fit =
+                leader_candidates.filter(|node| down || self.assignment.node(*node).may_lead());
             let candidate = fit.min_by_key(|node| {
                 let at = *node as usize;
                 let leads = self.assignment.leads[at] + 1;
@@ -45,7 +46,9 @@ impl Run<'_> {
             for slot in self.assignment.slots(shard) {
                 let node = self.assignment.at(slot);
                 if node == NONE {
-                    if (self.assignment.holders(shard).count() as u32) < self.assignment.wanted(shard) {
+                    if (self.assignment.holders(shard).count() as u32)
+                        < self.assignment.wanted(shard)
+                    {
                         self.place_replica(slot, Reason::Missing);
                     }
                 } else if self.assignment.node(node).leaves && !self.assignment.node(node).live {
@@ -104,7 +107,10 @@ impl Run<'_> {
             let at = self.assignment.at(*slot);
             at != NONE
                 && !self.assignment.node(at).leaves
-                && self.assignment.in_rack(shard, self.assignment.node(at).rack) > most
+                && self
+                    .assignment
+                    .in_rack(shard, self.assignment.node(at).rack)
+                    > most
         });
         crowding_slot.max_by_key(|slot| {
             let at = self.assignment.at(*slot);

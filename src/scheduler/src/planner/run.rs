@@ -5,8 +5,8 @@ use super::assignment::{Assignment, NONE};
 use super::eligibility::TargetQuery;
 use super::plan::{Change, Move};
 use super::problem::{Hold, Problem, REPLICAS_MAX};
-use super::reason::{Reason, Imbalance};
-use super::targets::{Target, NodeCapacity, limit, water_fill, water_fill_racks};
+use super::reason::{Imbalance, Reason};
+use super::targets::{NodeCapacity, Target, limit, water_fill, water_fill_racks};
 
 pub(super) struct Run<'a> {
     pub(super) assignment: Assignment<'a>,
@@ -60,7 +60,9 @@ impl<'a> Run<'a> {
             .map(|rack| {
                 let wants = self.wants.iter().enumerate();
                 wants
-                    .map(|(wanted, count)| self.assignment.limits.capacity(rack, wanted as u32, *count))
+                    .map(|(wanted, count)| {
+                        self.assignment.limits.capacity(rack, wanted as u32, *count)
+                    })
                     .sum()
             })
             .collect();
@@ -193,7 +195,9 @@ impl<'a> Run<'a> {
             .min_by_key(|node| {
                 let at = *node as usize;
                 let crowd = match query.any_rack {
-                    true => self.assignment.in_rack(shard, self.assignment.node(*node).rack),
+                    true => self
+                        .assignment
+                        .in_rack(shard, self.assignment.node(*node).rack),
                     false => 0,
                 };
                 (

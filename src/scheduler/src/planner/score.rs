@@ -111,8 +111,8 @@ pub(super) fn lower_bound(run: &Run<'_>) -> u64 {
         let need = Need::of(assignment, shard);
         let misplaced = need.missing + need.crowded + need.leaving;
         needed += misplaced.saturating_sub(need.extra);
-        absent +=
-            u64::from(assignment.wanted(shard)).saturating_sub(assignment.holders(shard).count() as u64);
+        absent += u64::from(assignment.wanted(shard))
+            .saturating_sub(assignment.holders(shard).count() as u64);
         extra += need.extra;
     }
     if !run.unbalanced {

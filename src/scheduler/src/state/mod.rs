@@ -1,24 +1,24 @@
 //! The in-memory placement state and its queries. Only `apply` changes it, and it can be rebuilt from its records.
 
-mod unhealthy;
 mod evacuation;
 mod handovers;
 mod identities;
 mod index;
+mod leader_election;
 mod nodes;
 mod restore;
 mod shard_set;
-mod leader_election;
+mod unhealthy;
 mod walk;
 
-use unhealthy::UnhealthyShards;
-pub(crate) use evacuation::{EvacuationKind, Evacuation};
+pub(crate) use evacuation::{Evacuation, EvacuationKind};
 use handovers::Handovers;
 use identities::Identities;
 pub use identities::StrayVerdict;
 pub use index::Tally;
 use nodes::Nodes;
 pub use restore::RestoreError;
+use unhealthy::UnhealthyShards;
 
 use crate::entity::*;
 use crate::record::{Counters, Key, Record};

@@ -30,7 +30,9 @@ impl State {
                 return Err(RestoreError::OutOfOrder(key));
             }
             last = Some(key);
-            state.insert_record(record).ok_or(RestoreError::Orphan(key))?;
+            state
+                .insert_record(record)
+                .ok_or(RestoreError::Orphan(key))?;
         }
         Ok(state)
     }

@@ -187,10 +187,7 @@ fn returning_broker_regains_leaders_after_catching_up() {
     copy(&mut fixture);
     let plan = planned(&fixture).expect("it leads nothing");
     let leads = |part: &Move| matches!(part, Move::Leader { .. });
-    assert!(
-        plan.moves.iter().all(leads),
-        "no replica is misplaced"
-    );
+    assert!(plan.moves.iter().all(leads), "no replica is misplaced");
     fixture.done(Command::Rebalance(plan));
     run_to_completion(&mut fixture, |_| {});
     assert!(fixture.state.tally(key(2)).leaders.abs_diff(20) <= 1);

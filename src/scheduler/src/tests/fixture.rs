@@ -133,7 +133,10 @@ impl Fixture {
     pub fn settle(&mut self, rounds: u32) {
         for _ in 0..rounds {
             let before = self.state.revision();
-            let ceased = self.state.deposed_leaders().map(|(from, _)| (from, u64::MAX));
+            let ceased = self
+                .state
+                .deposed_leaders()
+                .map(|(from, _)| (from, u64::MAX));
             let soft = Soft {
                 ceased: ceased.collect(),
                 ..Soft::default()

@@ -140,7 +140,11 @@ fn expired_broker_gets_no_lease_until_fenced_and_serving_again() {
     assert_eq!(rig.lapsed(3_200), [1]);
     let late = rig.hear(1, 9, 3_201).expect("known");
     assert_eq!((late.lease_ms, late.state), (0, NodeState::Fenced));
-    assert_eq!(rig.lapsed(3_202), [1], "a late heartbeat does not cancel the fence");
+    assert_eq!(
+        rig.lapsed(3_202),
+        [1],
+        "a late heartbeat does not cancel the fence"
+    );
     rig.apply(Command::FenceNode(suspect));
     rig.sessions.learn(Census::take(&rig.state), 3_210);
     let report = rig.judge(3_210);
@@ -251,10 +255,17 @@ fn handover_from_force_removed_broker_waits_for_lease_expiry() {
     rig.learn(Command::Unregister { node, force }, 5_010);
     rig.learn(Command::ElectBatch { node, after: None }, 5_020);
     assert_eq!(rig.judge(8_199).ceased, []);
-    assert!(rig.hear(1, 9, 8_199).is_none(), "a removed broker gets no lease");
+    assert!(
+        rig.hear(1, 9, 8_199).is_none(),
+        "a removed broker gets no lease"
+    );
     assert_eq!(rig.judge(8_200).ceased, [(session, u64::MAX)]);
     rig.sessions.promote(7, &rig.state, 9_000, 1_009_000);
-    assert_eq!(rig.judge(9_000).ceased, [], "a new leader assumes a full lease");
+    assert_eq!(
+        rig.judge(9_000).ceased,
+        [],
+        "a new leader assumes a full lease"
+    );
 }
 
 #[test]

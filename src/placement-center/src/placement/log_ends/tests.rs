@@ -124,7 +124,11 @@ fn longest_log_leads_after_the_wait() {
     let mut reported = LogEnds::default();
     reported.hear(&state, session(&state, 1), &[log(&state, 7)], 1_000);
     reported.hear(&state, session(&state, 2), &[log(&state, 9)], 2_000);
-    assert_eq!(reported.decide(&state, 30_900, WAIT), [], "node 3 may return");
+    assert_eq!(
+        reported.decide(&state, 30_900, WAIT),
+        [],
+        "node 3 may return"
+    );
     assert_eq!(
         reported.decide(&state, 31_200, WAIT),
         [],

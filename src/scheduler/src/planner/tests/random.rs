@@ -122,14 +122,20 @@ fn check_allowed(problem: &Problem, step: &Move) {
         any_rack,
     };
     let any_rack = !assignment.strict(shard);
-    assert_eq!(assignment.reject_reason(query(any_rack), to), None, "{step:?}");
+    assert_eq!(
+        assignment.reject_reason(query(any_rack), to),
+        None,
+        "{step:?}"
+    );
 }
 
 /// Asserts that no single move could repair what the plan left.
 fn check_unavoidable(problem: &Problem) {
     let assignment = Assignment::new(problem);
     for shard in 0..assignment.shards() {
-        let held = assignment.holders(shard).filter(|it| !assignment.node(*it).leaves);
+        let held = assignment
+            .holders(shard)
+            .filter(|it| !assignment.node(*it).leaves);
         let lacks = (held.count() as u32) < assignment.wanted(shard);
         if assignment.hold(shard) == Hold::Busy || (!lacks && assignment.crowded(shard) == 0) {
             continue;
@@ -140,8 +146,8 @@ fn check_unavoidable(problem: &Problem) {
             from: None,
             any_rack,
         };
-        let place =
-            (0..problem.nodes.len() as u32).find(|it| assignment.reject_reason(query, *it).is_none());
+        let place = (0..problem.nodes.len() as u32)
+            .find(|it| assignment.reject_reason(query, *it).is_none());
         assert_eq!(place, None, "shard {shard} could be better");
     }
 }

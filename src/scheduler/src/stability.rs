@@ -63,7 +63,11 @@ impl Outline {
         let plan = planner::plan(&self.problem).ok()?;
         // Every leader change disturbs clients, so spreading leaders within groups does not justify a plan by itself.
         let is_cosmetic = |reason| matches!(reason, Reason::GroupLeaders { .. });
-        if plan.moves.iter().all(|plan_move| is_cosmetic(plan_move.reason)) {
+        if plan
+            .moves
+            .iter()
+            .all(|plan_move| is_cosmetic(plan_move.reason))
+        {
             return None;
         }
         self.proposal(&plan)

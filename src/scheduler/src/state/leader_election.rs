@@ -47,7 +47,12 @@ impl State {
     /// Returns the shard after `leader` is replaced. A dead leader is always removed, even if that leaves the shard
     /// leaderless. A live one that may no longer lead stays until there is a suitable candidate, unless it is stopping
     /// and no replica can catch up. `None` if there is nothing to do yet.
-    pub(crate) fn after_leader_leaves(&self, id: ShardId, shard: &Shard, leader: NodeId) -> Option<Shard> {
+    pub(crate) fn after_leader_leaves(
+        &self,
+        id: ShardId,
+        shard: &Shard,
+        leader: NodeId,
+    ) -> Option<Shard> {
         let current = shard.leader.filter(|current| current.node == leader)?;
         let group = self.group(id.group)?;
         let node = &self.node_entry(group.cluster, leader)?.node;
@@ -81,7 +86,12 @@ impl State {
 
     /// Returns the shard after `follower` leaves the ISR because it is down or stopping, or leaves the ELR because it
     /// lost data. `None` if there is nothing to do yet.
-    pub(crate) fn after_follower_leaves(&self, id: ShardId, shard: &Shard, follower: NodeId) -> Option<Shard> {
+    pub(crate) fn after_follower_leaves(
+        &self,
+        id: ShardId,
+        shard: &Shard,
+        follower: NodeId,
+    ) -> Option<Shard> {
         let slot = shard
             .slot(follower)
             .filter(|_| !shard.is_led_by(follower))?;

@@ -71,9 +71,11 @@ impl Draft {
                 Some(_) => broker(node, "maintenance", "is under maintenance"),
                 None => broker(node, "maintained", "is no longer under maintenance"),
             },
-            ExpireMaintenance { node } => {
-                broker(node, "maintained", "reached the end of its maintenance window")
-            }
+            ExpireMaintenance { node } => broker(
+                node,
+                "maintained",
+                "reached the end of its maintenance window",
+            ),
             DescribeNode(request) => broker(
                 &request.node,
                 "described",
@@ -131,7 +133,10 @@ impl Draft {
             }
             StartMove(request) => {
                 let (cluster, name) = shard_name(state, request.shard)?;
-                let text = format!("{name}: {} started", describe_move(request.from, request.to));
+                let text = format!(
+                    "{name}: {} started",
+                    describe_move(request.from, request.to)
+                );
                 Some(draft(cluster, "move", text))
             }
             StepOperator { operator, .. }

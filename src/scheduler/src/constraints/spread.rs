@@ -25,6 +25,8 @@ impl<'a> Spread<'a> {
     /// Whether a rack, zone or host holds more of the shard's replicas than necessary.
     pub fn is_crowded(&self, shard: &Shard) -> bool {
         let counts = spread(self.state, self.group, shard, None);
-        counts.values().any(|count| *count > self.limit.max_replicas)
+        counts
+            .values()
+            .any(|count| *count > self.limit.max_replicas)
     }
 }

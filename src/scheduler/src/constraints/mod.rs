@@ -29,8 +29,9 @@ impl DomainLimit {
         let staying =
             |node: &&Node| node.liveness != Liveness::Removed && !node.draining && !node.run.hidden;
         let nodes = state.nodes(cluster).filter(staying);
-        let mut domains: Vec<FailureDomain<'_>> =
-            nodes.map(|node| FailureDomain::of(node, policy.spread)).collect();
+        let mut domains: Vec<FailureDomain<'_>> = nodes
+            .map(|node| FailureDomain::of(node, policy.spread))
+            .collect();
         domains.sort_unstable();
         domains.dedup();
         let domains = u32::try_from(domains.len()).unwrap_or(u32::MAX).max(1);

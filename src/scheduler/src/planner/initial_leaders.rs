@@ -37,7 +37,12 @@ impl Leads<'_> {
                 let all = seat.leaders.saturating_add(more);
                 let hash = mix(group.seed ^ shard, at as u64);
                 let full = all > seat.node.leaders_max;
-                (full, weighted_load(seat, more), weighted_load(seat, all), hash)
+                (
+                    full,
+                    weighted_load(seat, more),
+                    weighted_load(seat, all),
+                    hash,
+                )
             });
             if let Some(best) = best {
                 self.leads[nodes[best] as usize] += 1;
@@ -51,7 +56,8 @@ impl Leads<'_> {
         let mut failed = Vec::new();
         while failed.len() < FAILED_MAX {
             let others = (0..self.seats.len()).filter(|node| !failed.contains(node));
-            let busiest = others.max_by_key(|node| weighted_load(&self.seats[*node], self.leads[*node]));
+            let busiest =
+                others.max_by_key(|node| weighted_load(&self.seats[*node], self.leads[*node]));
             match busiest {
                 Some(node) if self.shed_one(node) => failed.clear(),
                 Some(node) => failed.push(node),
@@ -93,7 +99,8 @@ impl Leads<'_> {
 
     fn may_lead_more(&self, node: usize, bound: u64) -> bool {
         let (seat, more) = (&self.seats[node], self.leads[node] + 1);
-        weighted_load(seat, more) < bound && seat.leaders.saturating_add(more) <= seat.node.leaders_max
+        weighted_load(seat, more) < bound
+            && seat.leaders.saturating_add(more) <= seat.node.leaders_max
     }
 
     /// Transfers the leaderships along the path from `from` to `to`.

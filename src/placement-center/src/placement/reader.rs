@@ -2,7 +2,7 @@
 //! too many to copy, so readers hold the lock briefly and read in small pages.
 
 use super::journal::{Draft, Journal, Page};
-use super::recent::{Changed, Delta, Interest, ChangeHistory};
+use super::recent::{ChangeHistory, Changed, Delta, Interest};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use scheduler::entity::NodeKey;
 use scheduler::{Command, Outcome, Refusal, Reply, State};

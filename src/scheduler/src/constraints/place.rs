@@ -74,9 +74,14 @@ fn check_domains(
     }
     let mut sizes = BTreeMap::new();
     for node in nodes {
-        *sizes.entry(FailureDomain::of(node, policy.spread)).or_insert(0_u32) += 1;
+        *sizes
+            .entry(FailureDomain::of(node, policy.spread))
+            .or_insert(0_u32) += 1;
     }
-    let DomainLimit { domains, max_replicas } = DomainLimit::of(state, cluster, policy);
+    let DomainLimit {
+        domains,
+        max_replicas,
+    } = DomainLimit::of(state, cluster, policy);
     let possible = sizes.values().map(|size| max_replicas.min(*size)).sum();
     if policy.strictness == Strictness::Strict && possible < wanted {
         return Err(Refusal::TooFewDomains {

@@ -3,9 +3,9 @@
 
 use std::ops::Range;
 
+use super::count_table::CountTable;
 use super::problem::{Hold, Node, Problem, Racks};
 use super::racks::RackLimits;
-use super::count_table::CountTable;
 
 /// No node.
 pub(super) const NONE: u32 = u32::MAX;

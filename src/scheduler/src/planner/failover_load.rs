@@ -84,7 +84,10 @@ impl Losses {
         for (lost, loss) in (0..).zip(&self.nodes).filter(|(_, loss)| loss.weight > 0) {
             worst.leaderless = worst.leaderless.max(loss.leaderless);
             let rest = weight - u64::from(loss.weight);
-            let takeovers = loss.takeovers.iter().map(|(candidate, more)| (*candidate, *more));
+            let takeovers = loss
+                .takeovers
+                .iter()
+                .map(|(candidate, more)| (*candidate, *more));
             // Of the nodes that take over nothing, only the busiest matters.
             let others = busiest.iter().filter(|node| **node != lost);
             for (survivor, more) in takeovers.chain(others.map(|node| (*node, 0))) {

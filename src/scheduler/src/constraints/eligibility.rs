@@ -62,11 +62,17 @@ impl State {
             .caps
             .leaders
             .is_some_and(|cap| self.tally(key).leaders >= cap);
-        node.state_constraint().or(full.then_some(Constraint::LeaderCap))
+        node.state_constraint()
+            .or(full.then_some(Constraint::LeaderCap))
     }
 
     /// Why `to` cannot receive a replica of a shard to replace the one on `from`; `None` if it can.
-    pub fn replica_constraint(&self, id: ShardId, from: Option<NodeId>, to: NodeId) -> Option<Constraint> {
+    pub fn replica_constraint(
+        &self,
+        id: ShardId,
+        from: Option<NodeId>,
+        to: NodeId,
+    ) -> Option<Constraint> {
         TargetCheck::of(self, id, from)?.constraint(to)
     }
 
@@ -80,12 +86,14 @@ impl State {
         fits: impl Fn(&Node) -> bool,
     ) -> Option<NodeId> {
         let targets = TargetCheck::of(self, id, from)?;
-        let open = self.node_entries(targets.group.cluster).filter_map(|entry| {
-            let has_replica = targets.shard.slot(entry.node.id).is_some();
-            let open = !has_replica && entry.target_constraint().is_none();
-            let open = open && targets.domain_constraint(&entry.node).is_none();
-            open.then(|| (targets.near(&entry.node), entry))
-        });
+        let open = self
+            .node_entries(targets.group.cluster)
+            .filter_map(|entry| {
+                let has_replica = targets.shard.slot(entry.node.id).is_some();
+                let open = !has_replica && entry.target_constraint().is_none();
+                let open = open && targets.domain_constraint(&entry.node).is_none();
+                open.then(|| (targets.near(&entry.node), entry))
+            });
         let targets: Vec<(u32, &NodeEntry)> = open.collect();
         let nearest = targets.iter().map(|(near, _)| *near).min()?;
         let apart = targets.into_iter().filter(|(near, _)| *near == nearest);
@@ -112,7 +120,11 @@ pub(crate) struct TargetCheck<'a> {
 
 impl<'a> TargetCheck<'a> {
     /// Prepares to replace the replica on `from`. `None` if the shard does not exist.
-    pub(crate) fn of(state: &'a State, id: ShardId, from: Option<NodeId>) -> Option<TargetCheck<'a>> {
+    pub(crate) fn of(
+        state: &'a State,
+        id: ShardId,
+        from: Option<NodeId>,
+    ) -> Option<TargetCheck<'a>> {
         let (group, shard) = state.group(id.group).zip(state.shard(id))?;
         Some(TargetCheck {
             state,
