@@ -134,12 +134,12 @@ impl Previous {
             violations.require(Rule::OneByOne, others.is_none(), || {
                 format!("{others:?} and {id} run")
             });
-            let turn = restart.turn().map(|(node, _)| Key::Node(node));
+            let current = restart.turn().map(|(node, _)| Key::Node(node));
             let mut dead = events
                 .iter()
                 .filter(|event| event.place.cluster == cluster && fell(event));
             let was_running = self.state.running(cluster).is_some();
-            let alone = dead.all(|event| Some(&event.place.key) == turn.as_ref());
+            let alone = dead.all(|event| Some(&event.place.key) == current.as_ref());
             violations.require(Rule::OneByOne, alone || !was_running, || {
                 format!("{restart:?} after {events:?}")
             });

@@ -1,5 +1,5 @@
 //! Mutants for mutation testing, each of which disables one guard. Compiled only for this crate's tests and the
-//! simulator; in production `planted!` is `false`. The active mutant is thread-local.
+//! simulator; in production `mutant!` is `false`. The active mutant is thread-local.
 
 #[cfg(any(test, feature = "mutants"))]
 pub(crate) use plant::is_active_mutant;

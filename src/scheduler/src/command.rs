@@ -4,7 +4,7 @@
 use crate::entity::*;
 use serde::{Deserialize, Serialize};
 
-/// A requested change. A rejected command (see [`Refusal`](crate::Refusal)) changes nothing, nor does one whose effect
+/// A requested change. A rejected one (see [`Refusal`](crate::Refusal)) changes nothing, nor does one whose effect
 /// is already in place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {

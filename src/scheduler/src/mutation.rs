@@ -1,4 +1,4 @@
-//! Mutants for mutation testing, each of which disables one guard. Compiled only for tests; in production `planted!` is
+//! Mutants for mutation testing, each of which disables one guard. Compiled only for tests; in production `mutant!` is
 //! `false`. The active mutant is thread-local.
 
 #[cfg(any(test, feature = "mutants"))]

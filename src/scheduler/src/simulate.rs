@@ -60,8 +60,9 @@ impl Outline {
                     Event::LoseNode(at as u32)
                 }
                 WhatIf::LoseDomain(label) => {
-                    let nobody = || Refusal::Invalid(format!("no broker has the label {label:?}"));
-                    Event::LoseRack(*domains.get(label).ok_or_else(nobody)?)
+                    let unknown_label =
+                        || Refusal::Invalid(format!("no broker has the label {label:?}"));
+                    Event::LoseRack(*domains.get(label).ok_or_else(unknown_label)?)
                 }
                 WhatIf::AddNode { label, weight } => {
                     let known = domains.get(label).copied().filter(|_| !label.is_empty());

@@ -128,7 +128,7 @@ pub struct Sessions {
 #[derive(Clone, Copy, Debug)]
 struct BrokerSession {
     info: BrokerInfo,
-    /// Placement revision at which the current `info` were first observed.
+    /// Placement revision at which the current `info` was first observed.
     info_revision: u64,
     /// When the current liveness was first observed.
     state_since: u64,
@@ -227,14 +227,14 @@ impl Sessions {
         self.revision = revision;
         self.handovers.update(snapshot.deposed, now);
         let known = self.brokers.keys();
-        if known.eq(snapshot.info.iter().map(|(key, _)| key)) {
-            for (broker, (_, info)) in self.brokers.values_mut().zip(snapshot.info) {
+        if known.eq(snapshot.brokers.iter().map(|(key, _)| key)) {
+            for (broker, (_, info)) in self.brokers.values_mut().zip(snapshot.brokers) {
                 *broker = broker.updated(info, revision, now, &self.config);
             }
             return;
         }
         let old = std::mem::take(&mut self.brokers);
-        let brokers = snapshot.info.into_iter().map(|(key, info)| {
+        let brokers = snapshot.brokers.into_iter().map(|(key, info)| {
             let broker = match old.get(&key) {
                 Some(broker) => broker.updated(info, revision, now, &self.config),
                 None => BrokerSession::new(info, revision, now, &self.config),

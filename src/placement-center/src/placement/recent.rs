@@ -431,26 +431,26 @@ mod tests {
         let between = rig.apply(Command::StartMove(request));
         let operator = rig.state.operator_of(shard).expect("it has begun").id;
         let reason = String::new();
-        let changes_after = rig.apply(Command::CancelOperator { operator, reason });
-        [before, between, changes_after]
+        let end = rig.apply(Command::CancelOperator { operator, reason });
+        [before, between, end]
     }
 
     #[test]
     fn broker_sees_only_shards_it_has_or_had() {
         let (mut rig, shard) = one_shard(100);
-        let [before, between, changes_after] = move_and_cancel(&mut rig, shard, 2);
+        let [before, between, end] = move_and_cancel(&mut rig, shard, 2);
         let own = VecDeque::from([Subject::Shard(shard)]);
         // Broker 2 had a replica and lost it; broker 3 never had one.
         for (node, after, expected) in [
             (1, before, &own),
             (2, before, &own),
             (2, between, &own),
-            (2, changes_after, &VecDeque::new()),
+            (2, end, &VecDeque::new()),
             (3, before, &VecDeque::new()),
         ] {
             let seen = rig.seen_by(Some(node), after, 9).expect("known");
             assert_eq!(&seen.subjects, expected, "node {node} after {after}");
-            assert_eq!(seen.revision, changes_after);
+            assert_eq!(seen.revision, end);
         }
         let page = rig.seen_by(Some(1), before, 1).expect("known");
         assert_eq!(
@@ -460,7 +460,7 @@ mod tests {
         // Cluster-wide changes are merged in revision order.
         let set = rig.set(1, 1);
         let [_, later, _] = move_and_cancel(&mut rig, shard, 3);
-        let page = rig.seen_by(Some(1), changes_after, 2).expect("known");
+        let page = rig.seen_by(Some(1), end, 2).expect("known");
         assert_eq!(page.subjects.len(), 2, "{page:?}");
         assert_eq!((set < later, page.revision), (true, later));
     }
@@ -469,10 +469,10 @@ mod tests {
     fn per_broker_indexes_are_trimmed_on_eviction() {
         let (mut rig, shard) = one_shard(16);
         for to in [2, 3].into_iter().cycle().take(200) {
-            let [before, _, changes_after] = move_and_cancel(&mut rig, shard, to);
+            let [before, _, end] = move_and_cancel(&mut rig, shard, to);
             let seen = |node, after| rig.seen_by(Some(node), after, 9).expect("known").subjects;
             assert_eq!(seen(to, before), [Subject::Shard(shard)]);
-            assert_eq!(seen(to, changes_after), []);
+            assert_eq!(seen(to, end), []);
             assert_eq!(seen(5 - to, before), []);
         }
         let kept: usize = rig.recent.shards.values().map(VecDeque::len).sum();

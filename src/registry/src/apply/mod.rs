@@ -40,16 +40,16 @@ pub struct Turn<'a> {
 
 impl State {
     /// Expires everything that is due, then applies the command.
-    pub fn apply(&mut self, turn: &Turn<'_>, command: Command) -> Outcome {
+    pub fn apply(&mut self, context: &Turn<'_>, command: Command) -> Outcome {
         // Expiry gets its own revision, so a claim that changes holder twice gets two tokens.
-        let ((), mut events) = self.edit(turn, |edit| edit.expire());
+        let ((), mut events) = self.edit(context, |edit| edit.expire());
         let run = |edit: &mut Edit<'_>| {
             if let Some(owner) = command.owner() {
-                edit.check_owner(command.cluster(), owner, turn)?;
+                edit.check_owner(command.cluster(), owner, context)?;
             }
             edit.run(command)
         };
-        let (result, own) = self.edit(turn, run);
+        let (result, own) = self.edit(context, run);
         events.extend(own);
         Outcome {
             reply: result.unwrap_or_else(Reply::Refused),
@@ -61,37 +61,37 @@ impl State {
     /// entry that caused the change.
     pub fn see_node(
         &mut self,
-        turn: &Turn<'_>,
+        context: &Turn<'_>,
         cluster: ClusterId,
         node: NodeId,
         presence: Option<Presence>,
     ) -> Vec<Event> {
-        self.edit(turn, |edit| edit.see_node(cluster, node, presence))
+        self.edit(context, |edit| edit.see_node(cluster, node, presence))
             .1
     }
 
     /// Releases what the given leases owned, in order. Call it while applying the log entry that ended them.
-    pub fn end_leases(&mut self, turn: &Turn<'_>, leases: &[i64]) -> Vec<Event> {
+    pub fn end_leases(&mut self, context: &Turn<'_>, leases: &[i64]) -> Vec<Event> {
         let owners = leases.iter().copied().map(Owner::Lease);
-        self.edit(turn, |edit| edit.end_owners(None, owners)).1
+        self.edit(context, |edit| edit.end_owners(None, owners)).1
     }
 
     /// Removes all entries of a deleted cluster. Call it while applying the log entry that deleted it.
-    pub fn remove_cluster(&mut self, turn: &Turn<'_>, cluster: ClusterId) -> Vec<Event> {
+    pub fn remove_cluster(&mut self, context: &Turn<'_>, cluster: ClusterId) -> Vec<Event> {
         let entries = self.entries_from(cluster, std::ops::Bound::Unbounded);
         let places: Vec<Place> = entries.map(|(place, _)| place.clone()).collect();
-        self.edit(turn, |edit| places.iter().for_each(|it| edit.remove(it)))
+        self.edit(context, |edit| places.iter().for_each(|it| edit.remove(it)))
             .1
     }
 
     fn edit<T>(
         &mut self,
-        turn: &Turn<'_>,
+        context: &Turn<'_>,
         work: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> (T, Vec<Event>) {
         let mut edit = Edit {
-            revision: turn.index.max(self.counters.revision + 1),
-            now: turn.time.max(self.counters.time),
+            revision: context.index.max(self.counters.revision + 1),
+            now: context.time.max(self.counters.time),
             state: self,
             touched: BTreeMap::new(),
         };

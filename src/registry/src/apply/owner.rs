@@ -12,11 +12,11 @@ impl Edit<'_> {
         &self,
         cluster: ClusterId,
         owner: Owner,
-        turn: &Turn<'_>,
+        context: &Turn<'_>,
     ) -> Result<(), Refusal> {
         let (node, epoch) = match owner {
             Owner::Node(node, epoch) => (node, epoch),
-            Owner::Lease(lease) if (turn.lease_lives)(lease) => return Ok(()),
+            Owner::Lease(lease) if (context.lease_lives)(lease) => return Ok(()),
             Owner::Lease(lease) => return Err(Refusal::Unknown(format!("lease {lease}"))),
         };
         let presence = self.state.presence(cluster, node);

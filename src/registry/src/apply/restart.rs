@@ -60,15 +60,15 @@ impl Edit<'_> {
         node: NodeId,
     ) -> ApplyResult {
         let (place, mut restart) = self.restart(cluster, restart)?;
-        let Some((turn, epoch)) = restart.turn().filter(|(turn, _)| *turn == node) else {
+        let Some((current, epoch)) = restart.turn().filter(|(current, _)| *current == node) else {
             return Err(Refusal::Ended);
         };
-        let presence = self.state.presence(cluster, turn);
+        let presence = self.state.presence(cluster, current);
         let is_back = presence.is_some_and(|presence| presence.up && presence.epoch > epoch);
         if !is_back && !mutant!(NextBeforeBack) {
-            return Err(Refusal::Waiting(turn));
+            return Err(Refusal::Waiting(current));
         }
-        restart.done.push(turn);
+        restart.done.push(current);
         self.advance_restart(&place, restart);
         Ok(Reply::Done)
     }
@@ -104,7 +104,7 @@ impl Edit<'_> {
         let Some((id, restart)) = running else {
             return;
         };
-        if restart.turn().is_some_and(|(turn, _)| turn != node) && !mutant!(DeathIgnored) {
+        if restart.turn().is_some_and(|(current, _)| current != node) && !mutant!(DeathIgnored) {
             let key = Key::Restart(id);
             let reason = format!("node {node} stopped serving, and it was not its turn");
             self.stop(&Place { cluster, key }, restart, reason);

@@ -52,8 +52,8 @@ impl Restart {
     }
 
     pub(super) fn includes(&self, node: NodeId) -> bool {
-        let turn = self.turn().map(|(node, _)| node);
-        turn == Some(node) || self.done.contains(&node) || self.waiting.contains(&node)
+        let current = self.turn().map(|(node, _)| node);
+        current == Some(node) || self.done.contains(&node) || self.waiting.contains(&node)
     }
 
     pub(super) fn size(&self) -> usize {

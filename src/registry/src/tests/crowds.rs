@@ -32,7 +32,7 @@ fn queue(name: &str, leases: &[i64]) -> (Place, Entry) {
         hold: (lease % 2 == 0).then_some(50),
     });
     let claim = Claim {
-        holder: waiting.next().expect("somebody has it").holder,
+        holder: waiting.next().expect("at least one lease").holder,
         token: 1,
         until: None,
         waiting: waiting.collect(),

@@ -15,7 +15,7 @@ fn publish(patience: Millis) -> Command {
 
 fn acknowledge(owner: Owner, broadcast: u64, word: Word) -> Command {
     let Owner::Node(node, epoch) = owner else {
-        panic!("brokers answer");
+        panic!("only brokers acknowledge");
     };
     Command::Acknowledge {
         cluster: CLUSTER,
@@ -41,7 +41,7 @@ impl Fixture {
         }
     }
 
-    fn course(&self, id: u64) -> Course {
+    fn restart_state(&self, id: u64) -> Course {
         match self.entry(Key::Restart(id)) {
             Some(Entry::Restart(restart)) => restart.course,
             other => panic!("{other:?}"),
@@ -140,7 +140,7 @@ fn restart_advances_when_broker_returns_with_new_epoch() {
     assert_eq!(fixture.refused(start), Refusal::Busy(id));
     fixture.start(1);
     assert_eq!(fixture.proceed(id, 1), Reply::Done);
-    assert_eq!(fixture.course(id), Course::Done);
+    assert_eq!(fixture.restart_state(id), Course::Done);
 }
 
 #[test]
@@ -148,12 +148,16 @@ fn restart_stops_on_failure_or_timeout() {
     let mut fixture = Fixture::new();
     let id = fixture.restart(&[]);
     fixture.fence(3);
-    assert!(matches!(fixture.course(id), Course::Stopped(reason) if reason.contains("node 3")));
+    assert!(
+        matches!(fixture.restart_state(id), Course::Stopped(reason) if reason.contains("node 3"))
+    );
     assert_eq!(fixture.proceed(id, 1), Reply::Refused(Refusal::Ended));
     let slow = fixture.restart(&[1, 2]);
     fixture.now += 1_000;
     fixture.done(Command::Expire);
-    assert!(matches!(fixture.course(slow), Course::Stopped(reason) if reason.contains("too long")));
+    assert!(
+        matches!(fixture.restart_state(slow), Course::Stopped(reason) if reason.contains("too long"))
+    );
     let dead = Command::StartRestart {
         cluster: CLUSTER,
         nodes: vec![NodeId(3)],

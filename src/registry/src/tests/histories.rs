@@ -34,7 +34,7 @@ enum Step {
     Release(Actor),
     Register(Actor, u8, u32),
     Unregister(u8),
-    Examined(u8, bool),
+    ReportHealth(u8, bool),
     SetService(bool),
     Publish,
     Acknowledge(Actor),
@@ -65,7 +65,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         3 => actor().prop_map(Step::Release),
         4 => (actor(), 0..3u8, 0..3u32).prop_map(|(actor, id, gather)| Step::Register(actor, id, gather)),
         1 => (0..3u8).prop_map(Step::Unregister),
-        2 => (0..3u8, any::<bool>()).prop_map(|(id, well)| Step::Examined(id, well)),
+        2 => (0..3u8, any::<bool>()).prop_map(|(id, well)| Step::ReportHealth(id, well)),
         1 => any::<bool>().prop_map(Step::SetService),
         1 => Just(Step::Publish),
         3 => actor().prop_map(Step::Acknowledge),
@@ -163,7 +163,7 @@ fn command(fixture: &mut Fixture, step: Step, made: &Made) -> Option<Command> {
             id: id.to_string(),
             epoch: None,
         }),
-        Step::Examined(id, is_healthy) => {
+        Step::ReportHealth(id, is_healthy) => {
             let key = Key::Instance("s".to_owned(), id.to_string());
             match fixture.entry(key) {
                 Some(Entry::Instance(instance)) => Some(Command::Examined(Finding {

@@ -31,7 +31,11 @@ fn acquire_as(fixture: &mut Fixture, identity: Identity) -> Claim {
 fn successor_process_gets_a_new_token() {
     let mut fixture = Fixture::new();
     let first = acquire_as(&mut fixture, run(1));
-    assert_eq!(acquire_as(&mut fixture, run(1)), first, "asked again");
+    assert_eq!(
+        acquire_as(&mut fixture, run(1)),
+        first,
+        "a retry changes nothing"
+    );
     let unsaid = acquire_as(&mut fixture, Identity::default());
     assert_eq!(unsaid, first, "an empty identity changes nothing");
     let vague = acquire_as(&mut fixture, run(0));
@@ -85,9 +89,9 @@ fn superseded_process_cannot_dequeue_its_successor() {
 fn new_incarnation_gets_a_new_instance_epoch() {
     let mut fixture = Fixture::new();
     let mut register = |incarnation| {
-        let mut message = registration("s", "i", Some(Owner::Lease(1)));
-        message.incarnation = incarnation;
-        match fixture.done(Command::Register(message)) {
+        let mut request = registration("s", "i", Some(Owner::Lease(1)));
+        request.incarnation = incarnation;
+        match fixture.done(Command::Register(request)) {
             Reply::Registered(epoch) => epoch,
             reply => panic!("{reply:?}"),
         }

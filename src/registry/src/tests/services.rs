@@ -55,7 +55,11 @@ fn instances_end_with_owner_and_service_with_last_instance() {
     let owner = fixture.node(1);
     let epoch = fixture.add("i", Some(owner));
     fixture.add("j", Some(Owner::Lease(1)));
-    assert_eq!(fixture.add("i", Some(owner)), epoch, "asked again");
+    assert_eq!(
+        fixture.add("i", Some(owner)),
+        epoch,
+        "a retry changes nothing"
+    );
     let stolen = Command::Register(registration("s", "i", Some(Owner::Lease(1))));
     assert_eq!(fixture.refused(stolen), Refusal::Taken("i".to_owned()));
     fixture.fence(1);

@@ -16,14 +16,14 @@ const REPLICAS_MAX: u8 = 32;
 
 impl Edit<'_> {
     /// Creates a group under `id`, or else under the next unused one.
-    pub(super) fn create_group(&mut self, message: NewGroup, id: Option<GroupId>) -> ApplyResult {
+    pub(super) fn create_group(&mut self, request: NewGroup, id: Option<GroupId>) -> ApplyResult {
         let NewGroup {
             cluster,
             name,
             policy,
             shards,
             assignment,
-        } = message;
+        } = request;
         let mut group = Group {
             id: GroupId(0),
             cluster,
@@ -128,7 +128,7 @@ impl Edit<'_> {
         let numbers: Vec<u32> = led.map(|(number, _)| number).collect();
         for number in numbers {
             self.edit_shard(ShardId { group: id, number }, |shard| {
-                shard.clear_group_elr(policy)
+                shard.prune_elr(policy)
             });
         }
     }

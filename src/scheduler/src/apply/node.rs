@@ -246,8 +246,8 @@ impl Edit<'_> {
             node.weight = weight.unwrap_or(node.weight);
             node.caps = caps.unwrap_or(node.caps);
             if let Some(labels) = labels {
-                let reported_labels = node.reported_labels().clone();
-                node.set_labels(labels, reported_labels);
+                let reported = node.reported_labels().clone();
+                node.set_labels(labels, reported);
             }
         })
     }
@@ -271,19 +271,17 @@ impl Node {
     }
 
     /// Sets the effective labels, and keeps the broker's own if they differ.
-    fn set_labels(&mut self, labels: Labels, reported_labels: Labels) {
-        self.run.labels = (labels != reported_labels).then(|| Box::new(reported_labels));
+    fn set_labels(&mut self, labels: Labels, reported: Labels) {
+        self.run.labels = (labels != reported).then(|| Box::new(reported));
         self.labels = labels;
     }
 
     /// Reapplies an administrator's label overrides from `before` to a broker that has just registered.
     fn with_label_overrides(mut self, before: &Node) -> Node {
-        let reported_labels = std::mem::take(&mut self.labels);
+        let reported = std::mem::take(&mut self.labels);
         self.set_labels(
-            before
-                .labels
-                .merged(before.reported_labels(), &reported_labels),
-            reported_labels,
+            before.labels.merged(before.reported_labels(), &reported),
+            reported,
         );
         self
     }
@@ -293,9 +291,9 @@ impl Labels {
     /// Three-way merge: keeps the labels that differ from what the broker reported `before`, and takes the rest from
     /// what it reports `now`.
     fn merged(&self, before: &Labels, now: &Labels) -> Labels {
-        let chosen = |set_labels: fn(&Labels) -> &String| {
-            let is_own = set_labels(self) == set_labels(before);
-            set_labels(if is_own { now } else { self }).clone()
+        let chosen = |label: fn(&Labels) -> &String| {
+            let is_own = label(self) == label(before);
+            label(if is_own { now } else { self }).clone()
         };
         let names: BTreeSet<&String> = self.others.keys().chain(now.others.keys()).collect();
         let others = names.into_iter().filter_map(|name| {
@@ -357,6 +355,6 @@ fn check_labels(labels: &Labels) -> Result<(), Refusal> {
     let mut given = own
         .into_iter()
         .chain(others)
-        .filter(|set_labels| !set_labels.is_empty());
-    given.try_for_each(|set_labels| check_name(set_labels))
+        .filter(|label| !label.is_empty());
+    given.try_for_each(|label| check_name(label))
 }

@@ -113,7 +113,7 @@ pub(crate) struct TargetCheck<'a> {
     group: &'a Group,
     shard: &'a Shard,
     /// Replicas per domain, excluding the one that leaves.
-    max_replicas: BTreeMap<FailureDomain<'a>, u32>,
+    per_domain: BTreeMap<FailureDomain<'a>, u32>,
     /// Maximum replicas per domain. Computed lazily, because it visits every broker.
     allowed: OnceCell<u32>,
 }
@@ -130,7 +130,7 @@ impl<'a> TargetCheck<'a> {
             state,
             group,
             shard,
-            max_replicas: spread(state, group, shard, from),
+            per_domain: spread(state, group, shard, from),
             allowed: OnceCell::new(),
         })
     }
@@ -156,7 +156,7 @@ impl<'a> TargetCheck<'a> {
     /// Number of the shard's replicas in a broker's domain.
     pub(crate) fn near(&self, node: &Node) -> u32 {
         let place = FailureDomain::of(node, self.group.policy.spread);
-        self.max_replicas.get(&place).copied().unwrap_or_default()
+        self.per_domain.get(&place).copied().unwrap_or_default()
     }
 
     /// Maximum replicas per domain when they are spread as evenly as possible.

@@ -114,8 +114,8 @@ impl<'a> Assignment<'a> {
         // data, so none of them is dropped.
         let nodes = &self.problem.nodes;
         let source = |node: u32| nodes[node as usize].live;
-        let copies = row.replicas.iter();
-        let has_source = copies.filter(|it| it.in_sync).any(|it| source(it.node));
+        let replicas = row.replicas.iter();
+        let has_source = replicas.filter(|it| it.in_sync).any(|it| source(it.node));
         let stuck = !has_source && !row.replicas.is_empty();
         self.rows.push(Row {
             start,

@@ -137,7 +137,7 @@ impl Run<'_> {
         let Some((slot, to)) = chain.pop() else {
             return false;
         };
-        self.follow(chain);
+        self.apply_chain(chain);
         let reason = self.compare(from, to);
         self.relocate(slot, to, reason);
         true

@@ -50,8 +50,8 @@ mod tests {
 
     #[test]
     fn mapping_is_stable() {
-        let answers = ["", "a", "orders/42"].map(|key| shard_of(key.as_bytes(), 1000).unwrap());
-        assert_eq!(answers, [241, 350, 354]);
+        let results = ["", "a", "orders/42"].map(|key| shard_of(key.as_bytes(), 1000).unwrap());
+        assert_eq!(results, [241, 350, 354]);
         assert_eq!(shard_of(b"a", 0), None);
         assert_eq!(shard_of(b"a", 1), Some(0));
     }

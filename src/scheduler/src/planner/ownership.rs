@@ -175,8 +175,8 @@ mod tests {
     #[test]
     fn assignment_is_stable() {
         let owners = fleet(&[1, 2, 1, 4, 1]);
-        let answers = ["", "a", "orders/42"].map(|key| owners_of(key.as_bytes(), &owners, 3));
-        assert_eq!(answers, [[3, 1, 2], [1, 0, 2], [3, 2, 4]]);
+        let results = ["", "a", "orders/42"].map(|key| owners_of(key.as_bytes(), &owners, 3));
+        assert_eq!(results, [[3, 1, 2], [1, 0, 2], [3, 2, 4]]);
         let parts = assign(12, &fleet(&[1, 2, 1]));
         assert_eq!(parts, [0, 1, 2, 1, 1, 1, 1, 2, 1, 1, 2, 2]);
     }

@@ -39,7 +39,7 @@ impl Evacuation {
         }
     }
 
-    /// Whether `evacuated` would return a shard. For a leader that is down this skips the candidate search, which keeps a
+    /// Whether `evacuated` would return a shard. For a leader that is down it skips the candidate search, which keeps a
     /// scan of the whole cluster cheap.
     pub(crate) fn is_pending(&self, state: &State, id: ShardId, shard: &Shard) -> bool {
         match self.kind {

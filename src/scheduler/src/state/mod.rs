@@ -137,7 +137,7 @@ impl State {
         );
         let names = self.names.range(behind);
         names
-            .take_while(move |((target, _), _)| *target == cluster)
+            .take_while(move |((owner, _), _)| *owner == cluster)
             .filter_map(|(_, id)| self.group(*id))
     }
 

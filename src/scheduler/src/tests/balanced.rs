@@ -17,7 +17,7 @@ fn planned(fixture: &Fixture) -> Option<NewPlan> {
 }
 
 /// Every leader reports that its followers have caught up.
-fn copy(fixture: &mut Fixture) {
+fn catch_up_all(fixture: &mut Fixture) {
     let ailing: Vec<ShardId> = fixture.state.ailing().collect();
     for id in ailing {
         if fixture.shard(id).leader.is_some() {
@@ -31,7 +31,7 @@ fn run_to_completion(fixture: &mut Fixture, mut after: impl FnMut(&mut Fixture))
     for _ in 0..10_000 {
         let before = fixture.state.revision();
         fixture.settle(50);
-        copy(fixture);
+        catch_up_all(fixture);
         after(fixture);
         if fixture.state.revision() == before {
             return;
@@ -113,8 +113,8 @@ fn crowded_rack_is_repaired_by_spread_operators() {
     assert!(crowded(&fixture) > 0);
     let plan = planned(&fixture).expect("a rack is crowded");
     fixture.done(Command::Rebalance(plan));
-    let begun = fixture.state.operators().count();
-    assert_eq!(begun, 0, "storing a plan starts no operator");
+    let started = fixture.state.operators().count();
+    assert_eq!(started, 0, "storing a plan starts no operator");
     run_to_completion(&mut fixture, |_| {});
     assert_eq!(crowded(&fixture), 0);
     let spread = |operator: &&Operator| operator.kind == Kind::Spread;
@@ -184,7 +184,7 @@ fn returning_broker_regains_leaders_after_catching_up() {
     fixture.start(2, "b");
     fixture.now += STABLE_WAIT;
     assert_eq!(planned(&fixture), None, "it is behind");
-    copy(&mut fixture);
+    catch_up_all(&mut fixture);
     let plan = planned(&fixture).expect("it leads nothing");
     let leads = |part: &Move| matches!(part, Move::Leader { .. });
     assert!(plan.moves.iter().all(leads), "no replica is misplaced");

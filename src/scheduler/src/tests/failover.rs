@@ -16,7 +16,7 @@ fn shards_of_a_fenced_node_get_live_leaders() {
     assert_eq!(cluster.state.tally(key(1)).leaders, 0);
     assert_eq!(cluster.state.tally(key(1)).in_sync, 0);
     for shard in cluster.state.shards(group) {
-        let leader = shard.leader.expect("two live copies were in sync");
+        let leader = shard.leader.expect("two live replicas were in sync");
         assert_ne!(leader.node, NodeId(1));
         assert!(shard.isr().any(|node| node == leader.node));
     }
@@ -193,14 +193,14 @@ fn shutdown_waits_for_pending_handovers() {
     let leads = |session: &Session| cluster.state.tally(session.node).leaders > 0;
     let session = session.into_iter().find(leads).expect("a leader");
     cluster.done(Command::RequestShutdown(session));
-    let mut asks = |ceased| {
+    let mut request_shutdown = |ceased| {
         run_checkers(&mut cluster, ceased);
         run_checkers(&mut cluster, Vec::new());
         cluster.done(Command::RequestShutdown(session))
     };
     let needed = |reply: &Reply| matches!(reply, Reply::Shutdown { leaders: 1.., .. });
-    assert!(needed(&asks(Vec::new())));
-    assert!(!needed(&asks(vec![(session, u64::MAX)])));
+    assert!(needed(&request_shutdown(Vec::new())));
+    assert!(!needed(&request_shutdown(vec![(session, u64::MAX)])));
 }
 
 #[test]
@@ -243,7 +243,7 @@ fn fenced_leader_is_rejected_until_failover_completes() {
     let new = cluster
         .shard(id)
         .leader
-        .expect("two copies were in sync")
+        .expect("two replicas were in sync")
         .node
         .0;
     cluster.report(id, &[new, leader]);

@@ -44,12 +44,12 @@ fn unplaceable_replicas_do_not_starve_other_repairs() {
     cluster.group("orders", 600, strict);
     let audit = cluster.group("audit", 1, Policy::default());
     lose(&mut cluster, 3);
-    let mut looks = 0..10;
-    let begun = looks.find_map(|_| {
+    let mut passes = 0..10;
+    let started = passes.find_map(|_| {
         cluster.now += 100;
         wanted(&cluster, &Soft::default()).pop()
     });
-    let shard = begun.map(|request| request.shard.group);
+    let shard = started.map(|request| request.shard.group);
     assert_eq!(shard, Some(audit));
 }
 
@@ -58,7 +58,7 @@ fn repair_starts_on_time_when_log_time_is_ahead() {
     let mut cluster = Fixture::new(4);
     cluster.group("orders", 1, Policy::default());
     let target = |id: &u32| cluster.state.tally(key(*id)).replicas == 1;
-    let node = (1..=4).find(target).expect("a shard has copies");
+    let node = (1..=4).find(target).expect("a shard has replicas");
     lose(&mut cluster, node);
     cluster.now -= Limits::default().replace_after + 500_000;
     let away = |time: Millis| Soft {

@@ -154,21 +154,21 @@ fn group_with_another_spread_counts_only_as_load() {
 fn simulate_predicts_events_and_rejects_invalid_ones() {
     let mut fixture = Fixture::new(6);
     fixture.group("orders", 60, Policy::default());
-    let ask = |events: &[WhatIf]| {
+    let simulate = |events: &[WhatIf]| {
         let result = fixture
             .state
             .simulate(CLUSTER, Domain::Rack, fixture.now, events);
         result.map(|(_, forecast)| forecast)
     };
-    let lost = ask(&[WhatIf::LoseNode(NodeId(2))]).unwrap();
+    let lost = simulate(&[WhatIf::LoseNode(NodeId(2))]).unwrap();
     assert_eq!((lost.plan.copies(), lost.loads[1].replicas), (30, 0));
-    let rack = ask(&[WhatIf::LoseDomain("b".to_owned())]).unwrap();
+    let rack = simulate(&[WhatIf::LoseDomain("b".to_owned())]).unwrap();
     assert_eq!((rack.loads[1].replicas, rack.loads[4].replicas), (0, 0));
     let added = |label: &str, weight| {
         let label = label.to_owned();
         WhatIf::AddNode { label, weight }
     };
-    let grown = ask(&[added("a", 100), added("b", 100), added("c", 100)]).unwrap();
+    let grown = simulate(&[added("a", 100), added("b", 100), added("c", 100)]).unwrap();
     assert_eq!((grown.plan.copies(), grown.loads[8].replicas), (60, 20));
     for invalid in [
         WhatIf::LoseNode(NodeId(9)),
@@ -176,6 +176,6 @@ fn simulate_predicts_events_and_rejects_invalid_ones() {
         WhatIf::LoseDomain(String::new()),
         added("a", 0),
     ] {
-        assert!(ask(&[invalid]).is_err());
+        assert!(simulate(&[invalid]).is_err());
     }
 }

@@ -31,7 +31,7 @@ fn isr_reports_are_validated_in_order() {
     let outsider = (1..=4)
         .map(NodeId)
         .find(|node| shard.slot(*node).is_none())
-        .expect("four nodes, three copies");
+        .expect("four brokers, three replicas");
     let report = IsrReport {
         leader: Session {
             node: key(leader.node.0),
@@ -208,7 +208,7 @@ fn unsatisfiable_policies_are_rejected() {
     assert_eq!(
         cluster.group("orders", 1, strict),
         GroupId(1),
-        "two racks are left for two copies"
+        "two racks are left for two replicas"
     );
 }
 
@@ -425,7 +425,7 @@ fn automatic_unclean_election_waits_for_the_last_known_isr() {
     assert_eq!(
         cluster.state.recovery(id, &[], true),
         None,
-        "nobody can lead"
+        "no replica has reported"
     );
     let due = cluster
         .state

@@ -20,7 +20,7 @@ pub(super) struct BrokerInfo {
 pub struct Census {
     pub(super) revision: u64,
     /// Sorted by key.
-    pub(super) info: Vec<(NodeKey, BrokerInfo)>,
+    pub(super) brokers: Vec<(NodeKey, BrokerInfo)>,
     /// See [`State::deposed_leaders`].
     pub(super) deposed: Vec<(Session, u64)>,
 }
@@ -28,19 +28,19 @@ pub struct Census {
 impl Census {
     /// Takes a snapshot of all brokers.
     pub fn take(state: &State) -> Census {
-        let mut info = Vec::new();
+        let mut brokers = Vec::new();
         for cluster in state.clusters() {
             for node in state.nodes(cluster.id) {
                 let key = NodeKey {
                     cluster: cluster.id,
                     node: node.id,
                 };
-                info.push((key, BrokerInfo::of(state, key, node)));
+                brokers.push((key, BrokerInfo::of(state, key, node)));
             }
         }
         Census {
             revision: state.revision(),
-            info,
+            brokers,
             deposed: state.deposed_leaders().collect(),
         }
     }

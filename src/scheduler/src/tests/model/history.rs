@@ -114,14 +114,14 @@ impl World {
         else {
             return;
         };
-        let ask = |min_isr| Command::UpdateGroup {
+        let set_min_isr = |min_isr| Command::UpdateGroup {
             group: id.group,
             policy: Some(policy(replicas, min_isr)),
             shards: None,
         };
-        self.apply(ask(1));
+        self.apply(set_min_isr(1));
         self.deliver_all();
-        self.apply(ask(replicas));
+        self.apply(set_min_isr(replicas));
         if let Some(leader) = self.state.shard(id).and_then(|shard| shard.leader) {
             self.report(id, ALONE);
             self.produce(id, leader.node);

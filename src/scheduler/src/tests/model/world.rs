@@ -309,15 +309,15 @@ impl World {
                     continue;
                 }
                 let end = data.length(node);
-                let told = Shard {
+                let delivered = Shard {
                     leader: shard.acting_leader(),
                     ..shard.clone()
                 };
                 let view = broker
                     .views
                     .entry(id)
-                    .or_insert_with(|| View::new(told.clone(), min_isr, end));
-                view.learn(&told, min_isr, end);
+                    .or_insert_with(|| View::new(delivered.clone(), min_isr, end));
+                view.learn(&delivered, min_isr, end);
             }
         }
         broker.views.retain(|id, _| self.state.shard(*id).is_some());
