@@ -1,5 +1,4 @@
-//! What must hold after every turn, as a function that looks for what does not. Knows the rules, not the code that
-//! keeps them.
+//! Checks the invariants that must hold after every command, independently of the code that maintains them.
 
 use crate::entity::*;
 use crate::reply::Event;
@@ -7,46 +6,46 @@ use crate::state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A rule that does not hold, and how it is broken.
+/// A violated invariant, with details.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation(pub Rule, pub String);
 
-/// The rules.
+/// The invariants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
-    /// Whatever belongs to somebody, or is waited for, does so to an owner that lives.
+    /// Every holder, waiter and owned instance has a live owner.
     OwnersLive,
-    /// Another holder of a claim has a greater token than all before it, and so has another instance an epoch.
+    /// Each new holder of a claim gets a greater token, and each new registration of an instance a greater epoch.
     TokensRise,
-    /// Who waits has its turn in the order of coming.
+    /// Waiters acquire a claim in arrival order.
     FirstComeFirstServed,
-    /// What belongs to one owner is not given to another while it lives.
+    /// An instance does not change owner while its owner lives.
     NotStolen,
-    /// A service knows how many instances it has, and how they are.
+    /// A service's counts match its instances.
     Counted,
     /// A closed broadcast does not change.
     ClosedForGood,
-    /// One restart at a time; one broker at a time; none after another broker died.
+    /// One rolling restart and one broker at a time, and the restart stops when another broker fails.
     OneByOne,
-    /// The events make the state of that before it, and count up.
+    /// Replaying the events on the previous state gives the new state, and revisions increase.
     EventsComplete,
-    /// The records of a state make the same state again.
+    /// Restoring from the records gives the same state.
     Restorable,
 }
 
-/// A state, and what it and those before it have fixed for ever.
+/// The previous state, and the greatest token or epoch ever seen for each key.
 #[derive(Clone, Debug, Default)]
 pub struct Previous {
     state: State,
     tokens: BTreeMap<Place, u64>,
 }
 
-/// The rules that do not hold, as they are found.
+/// Collects violations.
 #[derive(Default)]
-struct Broken(Vec<Violation>);
+struct Violations(Vec<Violation>);
 
-impl Broken {
-    /// Nearly all hold, so that nobody asks how they are broken.
+impl Violations {
+    /// `how` is lazy because nearly all checks pass.
     fn require(&mut self, rule: Rule, holds: bool, how: impl FnOnce() -> String) {
         if !holds {
             self.0.push(Violation(rule, how()));
@@ -55,14 +54,14 @@ impl Broken {
 }
 
 impl Previous {
-    /// Every rule that does not hold in a state that came out of this one by `events`. Goes on to that state.
+    /// Returns the violations in `state`, which `events` produced from the previous state, and advances to it.
     pub fn advance(
         &mut self,
         state: &State,
         events: &[Event],
         lease_lives: impl Fn(i64) -> bool,
     ) -> Vec<Violation> {
-        let mut broken = Broken::default();
+        let mut violations = Violations::default();
         let lives = |cluster: ClusterId, owner: &Owner| match *owner {
             Owner::Lease(lease) => lease_lives(lease),
             Owner::Node(node, epoch) => {
@@ -75,32 +74,32 @@ impl Previous {
         for (place, entry) in state.entries() {
             let owners = entry.owners();
             let all_live = owners.iter().all(|owner| lives(place.cluster, owner));
-            broken.require(Rule::OwnersLive, all_live, || {
+            violations.require(Rule::OwnersLive, all_live, || {
                 format!("{place:?}: {entry:?}")
             });
         }
         for event in events {
-            self.tokens(event, &mut broken);
-            changes(event, &lives, &mut broken);
+            self.tokens(event, &mut violations);
+            changes(event, &lives, &mut violations);
         }
-        counted(state, &mut broken);
-        self.restarts(state, events, &mut broken);
+        counted(state, &mut violations);
+        self.restarts(state, events, &mut violations);
         let entries = state
             .entries()
             .map(|(place, entry)| (place.clone(), Arc::clone(entry)));
         let restored = State::restore_shared(state.counters(), entries);
-        broken.require(Rule::Restorable, restored.as_ref() == Ok(state), || {
+        violations.require(Rule::Restorable, restored.as_ref() == Ok(state), || {
             "another state".to_owned()
         });
         let is_complete = self.follow(state, events);
-        broken.require(Rule::EventsComplete, is_complete, || format!("{events:?}"));
+        violations.require(Rule::EventsComplete, is_complete, || format!("{events:?}"));
         if !is_complete {
             self.state = state.clone();
         }
-        broken.0
+        violations.0
     }
 
-    fn tokens(&mut self, event: &Event, broken: &mut Broken) {
+    fn tokens(&mut self, event: &Event, violations: &mut Violations) {
         let same_holder = match (event.before.as_deref(), event.after.as_deref()) {
             (Some(Entry::Claim(before)), Some(Entry::Claim(after))) => {
                 let (before, after) = (&before.holder, &after.holder);
@@ -116,13 +115,13 @@ impl Previous {
         let is_instance = matches!(event.before.as_deref(), Some(Entry::Instance(_)));
         let greatest = self.tokens.entry(event.place.clone()).or_default();
         let holds = token > *greatest || token == *greatest && (same_holder || is_instance);
-        broken.require(Rule::TokensRise, holds, || {
+        violations.require(Rule::TokensRise, holds, || {
             format!("{greatest}, then {event:?}")
         });
         *greatest = token.max(*greatest);
     }
 
-    fn restarts(&self, state: &State, events: &[Event], broken: &mut Broken) {
+    fn restarts(&self, state: &State, events: &[Event], violations: &mut Violations) {
         let fell = |event: &Event| match (event.before.as_deref(), event.after.as_deref()) {
             (Some(Entry::Presence(before)), after) => {
                 before.up && after != Some(&Entry::Presence(*before))
@@ -132,16 +131,16 @@ impl Previous {
         let mut running = BTreeMap::new();
         for (cluster, id, restart) in state.all_running() {
             let others = running.insert(cluster, id);
-            broken.require(Rule::OneByOne, others.is_none(), || {
+            violations.require(Rule::OneByOne, others.is_none(), || {
                 format!("{others:?} and {id} run")
             });
-            let turn = restart.turn().map(|(node, _)| Key::Node(node));
+            let current = restart.turn().map(|(node, _)| Key::Node(node));
             let mut dead = events
                 .iter()
                 .filter(|event| event.place.cluster == cluster && fell(event));
             let was_running = self.state.running(cluster).is_some();
-            let alone = dead.all(|event| Some(&event.place.key) == turn.as_ref());
-            broken.require(Rule::OneByOne, alone || !was_running, || {
+            let alone = dead.all(|event| Some(&event.place.key) == current.as_ref());
+            violations.require(Rule::OneByOne, alone || !was_running, || {
                 format!("{restart:?} after {events:?}")
             });
             for node in &restart.done {
@@ -152,14 +151,14 @@ impl Previous {
                 let up = state
                     .presence(cluster, *node)
                     .is_some_and(|presence| presence.up);
-                broken.require(Rule::OneByOne, was_done || up, || {
+                violations.require(Rule::OneByOne, was_done || up, || {
                     format!("node {node} is not back")
                 });
             }
         }
     }
 
-    /// Follows the events from the state before. Do they make `state` of it?
+    /// Replays the events on the previous state. Returns whether the result equals `state`.
     fn follow(&mut self, state: &State, events: &[Event]) -> bool {
         let mut revision = self.state.revision();
         let is_counted = events.first().is_none_or(|event| event.revision > revision);
@@ -175,8 +174,8 @@ impl Previous {
     }
 }
 
-/// Rules on what may become of a thing.
-fn changes(event: &Event, lives: &impl Fn(ClusterId, &Owner) -> bool, broken: &mut Broken) {
+/// Checks the invariants on a single change.
+fn changes(event: &Event, lives: &impl Fn(ClusterId, &Owner) -> bool, violations: &mut Violations) {
     match (event.before.as_deref(), event.after.as_deref()) {
         (Some(Entry::Claim(before)), Some(Entry::Claim(after)))
             if !before.holder.is(&after.holder) =>
@@ -184,23 +183,23 @@ fn changes(event: &Event, lives: &impl Fn(ClusterId, &Owner) -> bool, broken: &m
             let mut waiting = before.waiting.iter().map(|waiter| &waiter.holder);
             let next = waiting.find(|holder| lives(event.place.cluster, &holder.owner));
             let in_order = next == Some(&after.holder);
-            broken.require(Rule::FirstComeFirstServed, in_order, || {
+            violations.require(Rule::FirstComeFirstServed, in_order, || {
                 format!("{event:?}")
             });
         }
         (Some(Entry::Instance(before)), Some(Entry::Instance(after))) => {
             let is_same = before.owner == after.owner;
-            broken.require(Rule::NotStolen, is_same, || format!("{event:?}"));
+            violations.require(Rule::NotStolen, is_same, || format!("{event:?}"));
         }
         (Some(Entry::Broadcast(before)), Some(_)) => {
-            broken.require(Rule::ClosedForGood, !before.closed, || format!("{event:?}"));
+            violations.require(Rule::ClosedForGood, !before.closed, || format!("{event:?}"));
         }
         _ => {}
     }
 }
 
-/// Counts the instances of every service anew.
-fn counted(state: &State, broken: &mut Broken) {
+/// Recounts the instances of every service.
+fn counted(state: &State, violations: &mut Violations) {
     let mut counts: BTreeMap<(ClusterId, &str), [u32; 3]> = BTreeMap::new();
     for (place, entry) in state.entries() {
         if let (Key::Instance(service, _), Entry::Instance(instance)) = (&place.key, &**entry) {
@@ -215,13 +214,13 @@ fn counted(state: &State, broken: &mut Broken) {
             let count = counts
                 .remove(&(place.cluster, name.as_str()))
                 .unwrap_or_default();
-            let told = [service.instances, service.healthy, service.unhealthy];
-            broken.require(Rule::Counted, told == count, || {
-                format!("{name}: {told:?}, not {count:?}")
+            let stored = [service.instances, service.healthy, service.unhealthy];
+            violations.require(Rule::Counted, stored == count, || {
+                format!("{name}: {stored:?}, not {count:?}")
             });
         }
     }
-    broken.require(Rule::Counted, counts.is_empty(), || {
+    violations.require(Rule::Counted, counts.is_empty(), || {
         format!("{counts:?} are without a service")
     });
 }

@@ -6,7 +6,7 @@ mod blockers;
 use crate::availability::DownNodes;
 use crate::command::Session;
 use crate::entity::*;
-use crate::state::{Carrier, State};
+use crate::state::{NodeEntry, State};
 use blockers::Blocker;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -19,11 +19,11 @@ pub struct Intent {
     pub kind: IntentKind,
     /// The id of the broker, group, plan, operator or restart, by kind.
     pub id: u64,
-    /// The broker that it is about, or whose turn it is.
+    /// The broker concerned; for a rolling restart, the one that is restarting.
     pub node: Option<NodeId>,
     /// Names the work, such as `drain broker 3`.
     pub title: String,
-    /// How it stands.
+    /// Its progress.
     pub state: IntentState,
     /// What is left to do, counted in `unit`.
     pub remaining: u64,
@@ -55,13 +55,13 @@ pub enum IntentKind {
     RollingRestart,
 }
 
-/// How an [`Intent`] stands.
+/// The progress of an [`Intent`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum IntentState {
-    /// Some of what is left is under way, or about to start.
+    /// Some of the remaining work is running or about to start.
     Progressing,
-    /// Nothing that is left can proceed.
+    /// None of the remaining work can proceed.
     Blocked,
     /// Nothing is left.
     Done,
@@ -95,7 +95,7 @@ impl Intent {
         }
     }
 
-    /// The same, blocked if there is a reason and its remedy.
+    /// Marks progressing work as blocked, if `blocker` gives a reason and a remedy.
     #[must_use]
     pub fn blocked_by(mut self, blocker: Option<(String, String)>) -> Intent {
         if self.state == IntentState::Progressing && blocker.is_some() {
@@ -105,7 +105,7 @@ impl Intent {
         self
     }
 
-    /// The same, ended early.
+    /// Marks the work as cancelled.
     #[must_use]
     pub fn cancelled(mut self, reason: String) -> Intent {
         (self.state, self.reason) = (IntentState::Cancelled, Some(reason));
@@ -113,8 +113,8 @@ impl Intent {
     }
 }
 
-/// One cluster at one moment.
-struct Survey<'a> {
+/// The inputs from which a cluster's intents are derived.
+struct IntentContext<'a> {
     state: &'a State,
     cluster: &'a Cluster,
     down: &'a DownNodes,
@@ -122,31 +122,31 @@ struct Survey<'a> {
 }
 
 impl State {
-    /// The work in a cluster. Repairs and changes of the replica count are listed until they are done; of plans and
-    /// manual moves that have ended, the newest.
+    /// Lists the work in a cluster. Repairs and replica count changes are listed until they are done; of finished plans
+    /// and manual moves, only the newest is listed.
     pub fn intents(&self, cluster: ClusterId, down: &DownNodes, now: Millis) -> Vec<Intent> {
         let Some(cluster) = self.cluster(cluster) else {
             return Vec::new();
         };
-        let survey = Survey {
+        let context = IntentContext {
             state: self,
             cluster,
             down,
             now,
         };
-        let nodes = self.carriers(cluster.id);
-        let nodes = nodes.flat_map(|it| [survey.evacuation(it), survey.maintenance(it)]);
+        let nodes = self.node_entries(cluster.id);
+        let nodes = nodes.flat_map(|it| [context.evacuation(it), context.maintenance(it)]);
         let mut intents: Vec<Intent> = nodes.flatten().collect();
-        intents.extend(survey.replica_counts());
-        intents.extend(survey.rebalance());
-        intents.extend(survey.moves());
+        intents.extend(context.replica_counts());
+        intents.extend(context.rebalance());
+        intents.extend(context.moves());
         intents
     }
 }
 
-impl Survey<'_> {
+impl IntentContext<'_> {
     /// The drain of a broker, or the repair of one that is down.
-    fn evacuation(&self, Carrier { node, tally }: &Carrier) -> Option<Intent> {
+    fn evacuation(&self, NodeEntry { node, tally }: &NodeEntry) -> Option<Intent> {
         let id = node.id;
         let is_gone = node.liveness == Liveness::Removed;
         let is_down = node.liveness != Liveness::Serving && node.maintenance.is_none();
@@ -168,14 +168,14 @@ impl Survey<'_> {
         Some(intent.blocked_by(blocker))
     }
 
-    fn maintenance(&self, Carrier { node, tally }: &Carrier) -> Option<Intent> {
+    fn maintenance(&self, NodeEntry { node, tally }: &NodeEntry) -> Option<Intent> {
         node.maintenance?;
         let (id, cluster) = (node.id, self.cluster.id);
         let session = Session {
             node: NodeKey { cluster, node: id },
             epoch: node.epoch,
         };
-        let left = tally.leaders as usize + self.state.waiting_for(session, u64::MAX).count();
+        let left = tally.leaders as usize + self.state.handovers_from(session, u64::MAX).count();
         let title = format!("prepare broker {id} for maintenance");
         let mut intent = Intent::new(IntentKind::Maintenance, id.0.into(), title, left);
         intent.node = Some(id);
@@ -184,7 +184,7 @@ impl Survey<'_> {
 
     fn replica_counts(&self) -> impl Iterator<Item = Intent> {
         let mut groups: BTreeMap<GroupId, (usize, Vec<ShardId>)> = BTreeMap::new();
-        for id in self.state.pressing() {
+        for id in self.state.urgent() {
             let Some((group, shard)) = self.shard(id) else {
                 continue;
             };
@@ -210,7 +210,7 @@ impl Survey<'_> {
         let cluster = self.cluster.id;
         let mut plans = self.state.plans().rev();
         let ended = plans.find(|it| it.cluster == cluster && it.state != PlanState::Proposed);
-        let plan = self.state.plan_under_way(cluster).or(ended)?;
+        let plan = self.state.active_plan(cluster).or(ended)?;
         let running = || self.operators().filter(|it| it.plan == Some(plan.id));
         let title = format!("rebalance by plan {}", plan.id.0);
         let remaining = plan.moves.len() + running().count();
@@ -218,12 +218,12 @@ impl Survey<'_> {
         if plan.state == PlanState::Cancelled {
             return Some(intent.cancelled("it was cancelled, or a broker changed".to_owned()));
         }
-        // A move that waits has no leader, or waits for the operators that fill the limits.
+        // A pending move waits for its shard to get a leader, or for the operators that use up the limits.
         let leaders = plan.moves.iter().map(|it| self.leader_blocker(it.shard()));
         let mut operators = self.operators().map(|it| self.operator_blocker(it));
         let blocker = match plan.moves.is_empty() {
             true => blockers::first_of_all(running().map(|it| self.operator_blocker(it))),
-            false if self.state.is_ripe(plan) || operators.any(|it| it.is_none()) => None,
+            false if self.state.can_advance(plan) || operators.any(|it| it.is_none()) => None,
             false => {
                 let operators = self.operators().map(|it| self.operator_blocker(it));
                 operators.chain(leaders).flatten().next()
@@ -268,7 +268,7 @@ impl Survey<'_> {
             Liveness::Fenced => {
                 format!("start it, or replace them now: `placement-ctl node drain {id}`")
             }
-            _ => "it has registered and does not serve yet: read its log".to_owned(),
+            _ => "it has registered but is not serving yet: check its log".to_owned(),
         };
         let reason = format!("broker {id} has {seconds} s left to return (replace_after_ms)");
         (is_waited_for && seconds > 0).then_some((reason, remedy))

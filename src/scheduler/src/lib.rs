@@ -1,7 +1,7 @@
-//! Which broker has which shard, and who leads it: the placement model of the center. Pure: the same
-//! commands give the same state on every machine, without clock, chance, threads or floating point.
+//! The placement state machine: which brokers host each shard, and which one leads it. Deterministic: no clock,
+//! randomness, threads or floating point.
 //!
-//! [`Command`]s go in, an [`Outcome`] with a [`Reply`] and the [`Key`]s of all changed records comes out.
+//! Applying a [`Command`] returns an [`Outcome`] with a [`Reply`] and the [`Key`]s of all changed records.
 
 pub mod entity;
 pub mod invariants;
@@ -9,34 +9,34 @@ pub mod planner;
 
 mod apply;
 mod availability;
-mod calm;
 mod checkers;
 mod command;
+mod constraints;
 mod explain;
 mod intents;
 mod mutation;
 mod owners;
-mod placement;
 mod proposal;
 mod record;
 mod reply;
 mod revert;
 mod simulate;
+mod stability;
 mod state;
 #[cfg(test)]
 mod tests;
 
 pub use availability::{Availability, DownNodes, ShardCounts};
-pub use calm::Standing;
 pub use checkers::{Soft, checkers};
 pub use command::*;
+pub use constraints::{Spread, place};
 pub use explain::{Explanation, Reason};
 pub use intents::{Intent, IntentKind, IntentState};
 #[cfg(any(test, feature = "mutants"))]
 pub use mutation::{Mutation, plant};
-pub use placement::{Spread, place};
 pub use proposal::{Outline, left_out};
 pub use record::{Counters, Key, Record};
-pub use reply::{Missing, Obstacle, Outcome, Refusal, Reply};
+pub use reply::{Constraint, Missing, Outcome, Refusal, Reply};
 pub use simulate::WhatIf;
+pub use stability::Standing;
 pub use state::{RestoreError, State, StrayVerdict, Tally};

@@ -1,4 +1,4 @@
-//! The way back from a plan: what it has moved, moved back, as a plan of its own.
+//! Builds the plan that undoes a finished plan.
 
 use crate::command::{MOVES_MAX, NewPlan};
 use crate::entity::*;
@@ -8,15 +8,14 @@ use crate::state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl State {
-    /// A plan that brings back the copies and leaders that an ended plan has moved, the last first. What was moved
-    /// again since stays where it is.
+    /// Returns a plan that undoes the moves of a finished plan in reverse order. Skips replicas and leaders that have
+    /// moved again since.
     ///
     /// # Errors
-    /// When the plan is unknown, has not ended, or has left nothing to bring back; and when the center would balance
-    /// the cluster again.
+    /// When the plan is unknown, unfinished or has nothing to undo, or when automatic rebalancing is on.
     pub fn revert(&self, id: PlanId) -> Result<NewPlan, Refusal> {
         let plan = self.plan(id).ok_or(Refusal::Unknown(Missing::Plan(id)))?;
-        if plan.is_under_way() || plan.state == PlanState::Proposed {
+        if plan.is_active() || plan.state == PlanState::Proposed {
             let wanted = "the plan has not ended: cancel it first";
             return Err(Refusal::Waiting(wanted.to_owned()));
         }
@@ -25,24 +24,24 @@ impl State {
         }
         let unknown = Refusal::Unknown(Missing::Cluster(plan.cluster));
         let base = self.cluster(plan.cluster).ok_or(unknown)?.layout;
-        let mut homes: BTreeMap<ShardId, BTreeSet<NodeId>> = BTreeMap::new();
+        let mut holders: BTreeMap<ShardId, BTreeSet<NodeId>> = BTreeMap::new();
         let mut moves = Vec::new();
-        for Begun { part, leader } in plan.begun.iter().rev() {
-            let Some(now) = self.shard(part.shard()) else {
+        for StartedMove { plan_move, leader } in plan.started.iter().rev() {
+            let Some(now) = self.shard(plan_move.shard()) else {
                 continue;
             };
             let slots = || now.slots().iter().map(|slot| slot.node).collect();
-            let homes = homes.entry(part.shard()).or_insert_with(slots);
-            match (*part, *leader) {
+            let holders = holders.entry(plan_move.shard()).or_insert_with(slots);
+            match (*plan_move, *leader) {
                 (Move::Replica { shard, from, to }, _)
-                    if !homes.contains(&from) && homes.remove(&to) =>
+                    if !holders.contains(&from) && holders.remove(&to) =>
                 {
-                    homes.insert(from);
+                    holders.insert(from);
                     let (from, to) = (to, from);
                     moves.push(Move::Replica { shard, from, to });
                 }
                 (Move::Leader { shard, to }, Some(before))
-                    if now.is_led_by(to) && homes.contains(&before) =>
+                    if now.is_led_by(to) && holders.contains(&before) =>
                 {
                     moves.push(Move::Leader { shard, to: before });
                 }
@@ -51,7 +50,7 @@ impl State {
         }
         moves.truncate(MOVES_MAX);
         if moves.is_empty() {
-            let nothing = "nothing that the plan has moved can be brought back";
+            let nothing = "the plan has no moves that can be reverted";
             return Err(Refusal::Invalid(nothing.to_owned()));
         }
         Ok(NewPlan {

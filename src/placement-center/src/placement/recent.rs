@@ -1,5 +1,5 @@
-//! The newest changes of the model, so that who was away for a moment gets what it missed and not the whole. Only
-//! what changed is kept, not how: whoever asks reads the records as they are by then.
+//! Recent placement changes, so that a watcher that reconnects gets a delta instead of a full snapshot. Only the keys
+//! of changed records are kept; the watcher reads their current values.
 
 use rustc_hash::FxHashMap;
 use scheduler::entity::{ClusterId, ConfigScope, GroupId, NodeId, NodeKey, ShardId};
@@ -7,21 +7,21 @@ use scheduler::{Key, State};
 use std::collections::VecDeque;
 use std::num::Wrapping;
 
-/// Changes that are kept: those of a cluster that elects a hundred thousand leaders, and takes the lost broker out of
-/// as many in-sync sets twice over. Some 25 MiB at most, with the lists for the brokers.
+/// Changes retained: enough for a failover that elects 100,000 leaders and shrinks twice as many ISRs. At most about 25
+/// MiB, including the per-broker indexes.
 const CHANGES_MAX: usize = 500_000;
-/// A longer list gets all its room at once, which takes no memory until it is used. Doubling it amid a failover would
-/// copy megabytes while commands wait.
-const GROWN_MAX: usize = 4_096;
+/// Above this length the buffer reserves its full capacity, which costs no memory until it is used. Doubling it during
+/// a failover would copy megabytes while commands wait.
+const RESERVE_ABOVE: usize = 4_096;
 
-/// Something that watchers of a cluster are told of.
+/// A record whose changes are sent to the watchers of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Subject {
-    /// What its brokers are told.
+    /// Broker configuration.
     Config(ConfigScope),
     /// A broker.
     Node(NodeKey),
-    /// A group. Gone with it are all of its shards.
+    /// A group. Its deletion implies the deletion of its shards.
     Group(GroupId),
     /// A shard.
     Shard(ShardId),
@@ -30,29 +30,29 @@ pub enum Subject {
 /// What changed between two revisions.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Delta {
-    /// In order, each once.
+    /// Sorted, without duplicates.
     pub subjects: VecDeque<Subject>,
-    /// What the changes bring a reader to.
+    /// Revision to resume from.
     pub revision: u64,
 }
 
-/// The number of a change. Far fewer are kept than it takes for one to come round again.
+/// Wrapping sequence number of a change. Far fewer changes are retained than it takes to wrap around.
 type Serial = Wrapping<u32>;
 
 #[derive(Debug)]
-pub(super) struct Recent {
+pub(super) struct ChangeHistory {
     changes: VecDeque<Change>,
-    /// Of the first of them.
+    /// Sequence number of the oldest retained change.
     first: Serial,
-    /// The same for a broker that wants to know of its own shards alone: after a hundred thousand elections each of
-    /// a hundred brokers has a few thousand to look at.
-    few: VecDeque<Change>,
+    /// The changes other than those of shards. With the per-broker index in `shards`, this serves a broker that watches
+    /// only its own shards: after 100,000 elections each of 100 brokers scans a few thousand changes.
+    non_shard: VecDeque<Change>,
     shards: FxHashMap<NodeKey, VecDeque<Serial>>,
-    /// Every change above this revision is known.
+    /// All changes above this revision are retained.
     floor: u64,
     count_max: usize,
-    /// Changes forgotten since the lists of the brokers were cut.
-    uncut: usize,
+    /// Changes evicted since the per-broker indexes were last trimmed.
+    untrimmed: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -62,59 +62,59 @@ struct Change {
     subject: Subject,
 }
 
-/// What one command changed, as far as it matters here.
+/// The changes made by one command.
 pub(super) struct Changed<'a> {
     pub(super) keys: &'a [Key],
-    /// Nodes that lost a copy of a shard.
-    pub(super) parted: &'a [(ShardId, NodeId)],
-    /// The cluster of the group that was deleted, if one was.
+    /// Brokers that lost a replica of a shard.
+    pub(super) removed_replicas: &'a [(ShardId, NodeId)],
+    /// The cluster of the deleted group, if the command deleted one.
     pub(super) gone: Option<ClusterId>,
 }
 
-/// Whose changes somebody wants to know.
+/// Selects the changes that a watcher receives.
 #[derive(Clone, Copy, Debug)]
 pub struct Interest {
-    /// Of this cluster.
+    /// The watched cluster.
     pub cluster: ClusterId,
-    /// Of shards, only those that this node has or had a copy of.
+    /// Limits shard changes to shards of which this broker has or had a replica.
     pub only: Option<NodeId>,
 }
 
-impl Recent {
-    /// Knows of no change up to the revision of a model.
-    pub(super) fn new(revision: u64) -> Recent {
-        Recent::with_room(revision, CHANGES_MAX)
+impl ChangeHistory {
+    /// Creates an empty history that starts after `revision`.
+    pub(super) fn new(revision: u64) -> ChangeHistory {
+        ChangeHistory::with_capacity(revision, CHANGES_MAX)
     }
 
-    fn with_room(revision: u64, count_max: usize) -> Recent {
-        Recent {
+    fn with_capacity(revision: u64, count_max: usize) -> ChangeHistory {
+        ChangeHistory {
             changes: VecDeque::new(),
-            // Comes round at once, so that it does in tests too.
+            // Wraps almost immediately, so that tests cover it.
             first: Wrapping(u32::MAX - 8),
-            few: VecDeque::new(),
+            non_shard: VecDeque::new(),
             shards: FxHashMap::default(),
             floor: revision,
             count_max,
-            uncut: 0,
+            untrimmed: 0,
         }
     }
 
-    /// Takes note of what one command changed.
+    /// Records the changes of one command.
     pub(super) fn add(&mut self, state: &State, changed: &Changed<'_>) {
         let revision = state.revision();
-        if self.changes.len() > GROWN_MAX {
-            let room = self.count_max + GROWN_MAX;
+        if self.changes.len() > RESERVE_ABOVE {
+            let room = self.count_max + RESERVE_ABOVE;
             self.changes
                 .reserve_exact(room.saturating_sub(self.changes.len()));
         }
-        let home = |group: GroupId| state.group(group).map(|group| group.cluster);
+        let cluster_of = |group: GroupId| state.group(group).map(|group| group.cluster);
         for key in changed.keys {
             let (cluster, subject) = match *key {
                 Key::Config(scope) => (Some(scope.cluster), Subject::Config(scope)),
                 Key::Node(node) => (Some(node.cluster), Subject::Node(node)),
-                Key::Group(group) => (home(group).or(changed.gone), Subject::Group(group)),
-                // Those of a deleted group go without saying.
-                Key::Shard(shard) => (home(shard.group), Subject::Shard(shard)),
+                Key::Group(group) => (cluster_of(group).or(changed.gone), Subject::Group(group)),
+                // Shards of a deleted group are implied by the group's change.
+                Key::Shard(shard) => (cluster_of(shard.group), Subject::Shard(shard)),
                 Key::Counters
                 | Key::Cluster(_)
                 | Key::Operator(_)
@@ -132,26 +132,26 @@ impl Recent {
             };
             let serial = self.push(change);
             let Subject::Shard(id) = subject else {
-                self.few.push_back(change);
+                self.non_shard.push_back(change);
                 continue;
             };
             let slots = state.shard(id).into_iter().flat_map(|shard| shard.slots());
             for slot in slots {
-                self.concern(cluster, slot.node, serial);
+                self.index_for_broker(cluster, slot.node, serial);
             }
         }
-        for (id, node) in changed.parted {
-            if let Some(cluster) = home(id.group) {
+        for (id, node) in changed.removed_replicas {
+            if let Some(cluster) = cluster_of(id.group) {
                 let subject = Subject::Shard(*id);
                 let serial = self.push(Change {
                     revision,
                     cluster,
                     subject,
                 });
-                self.concern(cluster, *node, serial);
+                self.index_for_broker(cluster, *node, serial);
             }
         }
-        self.forget();
+        self.evict();
     }
 
     fn push(&mut self, change: Change) -> Serial {
@@ -160,15 +160,15 @@ impl Recent {
         serial
     }
 
-    fn concern(&mut self, cluster: ClusterId, node: NodeId, change: Serial) {
+    fn index_for_broker(&mut self, cluster: ClusterId, node: NodeId, change: Serial) {
         let shards = self.shards.entry(NodeKey { cluster, node });
         shards.or_default().push_back(change);
     }
 
-    fn forget(&mut self) {
+    fn evict(&mut self) {
         let before = self.changes.len();
         while self.changes.len() > self.count_max {
-            // A revision is known as a whole or not at all.
+            // A revision is retained completely or not at all.
             if let Some(oldest) = self.changes.pop_front() {
                 self.floor = oldest.revision;
             }
@@ -176,13 +176,13 @@ impl Recent {
         let floor = self.floor;
         let is_old = |change: &mut Change| change.revision <= floor;
         while self.changes.pop_front_if(is_old).is_some() {}
-        while self.few.pop_front_if(is_old).is_some() {}
-        let forgotten = before - self.changes.len();
-        self.first += forgotten as u32;
-        // Now and then, because there is a list for every broker.
-        self.uncut += forgotten;
-        if self.uncut > self.count_max / 8 {
-            self.uncut = 0;
+        while self.non_shard.pop_front_if(is_old).is_some() {}
+        let evicted = before - self.changes.len();
+        self.first += evicted as u32;
+        // Trim only occasionally, because it visits every broker's index.
+        self.untrimmed += evicted;
+        if self.untrimmed > self.count_max / 8 {
+            self.untrimmed = 0;
             self.shards.retain(|_, shards| {
                 shards.drain(..count_before(shards, self.first));
                 !shards.is_empty()
@@ -190,8 +190,8 @@ impl Recent {
         }
     }
 
-    /// What changed behind `after` and is of interest: whole revisions, at least `wanted` subjects if there are as
-    /// many. `None`: the changes since are not all known, or `after` is not of this model.
+    /// Returns the changes after `after` that match `interest`: whole revisions, with at least `wanted` subjects if
+    /// there are that many. `None` if `after` is outside the retained history.
     pub(super) fn since(
         &self,
         after: u64,
@@ -208,24 +208,24 @@ impl Recent {
             revision: newest,
         };
         let Some(node) = only else {
-            delta.take(behind(&self.changes, after, cluster), after, wanted);
+            delta.take(changes_after(&self.changes, after, cluster), after, wanted);
             return Some(delta);
         };
-        let mut few = behind(&self.few, after, cluster).peekable();
+        let mut non_shard = changes_after(&self.non_shard, after, cluster).peekable();
         let own = self.shards.get(&NodeKey { cluster, node });
-        let told = self
+        let seen = self
             .changes
             .partition_point(|change| change.revision <= after);
-        let next = self.first + Wrapping(told as u32);
+        let next = self.first + Wrapping(seen as u32);
         let mut own = own
             .into_iter()
             .flat_map(|shards| shards.range(count_before(shards, next)..))
             .map(|serial| self.changes[(serial - self.first).0 as usize])
             .map(|change| (change.revision, change.subject))
             .peekable();
-        let merged = std::iter::from_fn(|| match (few.peek(), own.peek()) {
-            (Some((revision, _)), Some((own, _))) if revision <= own => few.next(),
-            (_, None) => few.next(),
+        let merged = std::iter::from_fn(|| match (non_shard.peek(), own.peek()) {
+            (Some((revision, _)), Some((own, _))) if revision <= own => non_shard.next(),
+            (_, None) => non_shard.next(),
             (_, Some(_)) => own.next(),
         });
         delta.take(merged, after, wanted);
@@ -233,13 +233,13 @@ impl Recent {
     }
 }
 
-/// How many changes of a list are older than one. Serial numbers compare as in RFC 1982.
+/// Counts the entries of `list` that are older than `change`. Serial numbers compare as in RFC 1982.
 fn count_before(list: &VecDeque<Serial>, change: Serial) -> usize {
     list.partition_point(|serial| (serial - change).0.cast_signed() < 0)
 }
 
-/// The changes of a cluster behind a revision, in order.
-fn behind(
+/// The changes of a cluster after a revision, in order.
+fn changes_after(
     changes: &VecDeque<Change>,
     after: u64,
     cluster: ClusterId,
@@ -254,7 +254,7 @@ impl Delta {
     /// Takes whole revisions until there are enough subjects.
     fn take(&mut self, changes: impl Iterator<Item = (u64, Subject)>, after: u64, wanted: usize) {
         let mut last = after;
-        // Doubles are dropped when there seem to be enough, and not again before there are as many more.
+        // Deduplicate only when there seem to be enough subjects, and again only after `wanted` more.
         let mut enough = wanted;
         let mut subjects = Vec::new();
         for (revision, subject) in changes {
@@ -287,10 +287,10 @@ mod tests {
 
     const CLUSTER: ClusterId = ClusterId(1);
 
-    /// A model in which each command changes one setting of one of two clusters.
+    /// A placement state with two clusters, and its change history.
     struct Rig {
         state: State,
-        recent: Recent,
+        recent: ChangeHistory,
     }
 
     impl Rig {
@@ -300,7 +300,7 @@ mod tests {
                 let (name, kind) = (name.to_owned(), "log".to_owned());
                 state.apply(0, 0, Command::CreateCluster { name, kind });
             }
-            let recent = Recent::with_room(state.revision(), count_max);
+            let recent = ChangeHistory::with_capacity(state.revision(), count_max);
             Rig { state, recent }
         }
 
@@ -318,7 +318,7 @@ mod tests {
             let outcome = self.state.apply(0, 0, command);
             let changed = Changed {
                 keys: &outcome.changes,
-                parted: &outcome.parted,
+                removed_replicas: &outcome.removed_replicas,
                 gone: None,
             };
             self.recent.add(&self.state, &changed);
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_away_gets_what_changed_since() {
+    fn since_returns_changes_after_a_revision() {
         let mut rig = Rig::new(10);
         let start = rig.state.revision();
         assert_eq!(
@@ -360,7 +360,7 @@ mod tests {
         assert_eq!(delta.subjects, [Subject::Config(scope(1))]);
         assert_eq!(
             delta.revision, other,
-            "another cluster's change is passed, too"
+            "the revision advances past other clusters' changes"
         );
         let second = rig.set(1, 2);
         let page = rig.since(start, 1).expect("known");
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_forgotten_is_not_told_in_part() {
+    fn evicted_history_returns_no_partial_delta() {
         let mut rig = Rig::new(3);
         let start = rig.state.revision();
         let revisions: Vec<u64> = (0..5).map(|value| rig.set(1, value)).collect();
@@ -379,7 +379,7 @@ mod tests {
         assert!(rig.since(revisions[1], 9).is_some());
     }
 
-    /// Three brokers that serve, and a group with one shard, which the first has alone.
+    /// Three serving brokers and one shard, whose only replica is on broker 1.
     fn one_shard(count_max: usize) -> (Rig, ShardId) {
         let mut rig = Rig::new(count_max);
         for id in 1..=3 {
@@ -417,10 +417,10 @@ mod tests {
         (rig, ShardId { group, number: 0 })
     }
 
-    /// Begins to move the shard, and gives up: the revisions before, between and behind.
+    /// Starts a replica move and cancels it. Returns the revisions before, between and after.
     fn move_and_cancel(rig: &mut Rig, shard: ShardId, to: u32) -> [u64; 3] {
         let before = rig.state.revision();
-        let wish = scheduler::MoveRequest {
+        let request = scheduler::MoveRequest {
             shard,
             expected: rig.state.shard(shard).expect("it is there").shard_epoch,
             kind: Kind::Manual,
@@ -428,52 +428,52 @@ mod tests {
             to: Some(NodeId(to)),
             plan: None,
         };
-        let between = rig.apply(Command::StartMove(wish));
+        let between = rig.apply(Command::StartMove(request));
         let operator = rig.state.operator_of(shard).expect("it has begun").id;
         let reason = String::new();
-        let behind = rig.apply(Command::CancelOperator { operator, reason });
-        [before, between, behind]
+        let end = rig.apply(Command::CancelOperator { operator, reason });
+        [before, between, end]
     }
 
     #[test]
-    fn a_broker_hears_of_the_shards_that_it_has_or_had_and_of_no_others() {
+    fn broker_sees_only_shards_it_has_or_had() {
         let (mut rig, shard) = one_shard(100);
-        let [before, between, behind] = move_and_cancel(&mut rig, shard, 2);
+        let [before, between, end] = move_and_cancel(&mut rig, shard, 2);
         let own = VecDeque::from([Subject::Shard(shard)]);
-        // The second had a copy and lost it, the third never had one.
+        // Broker 2 had a replica and lost it; broker 3 never had one.
         for (node, after, expected) in [
             (1, before, &own),
             (2, before, &own),
             (2, between, &own),
-            (2, behind, &VecDeque::new()),
+            (2, end, &VecDeque::new()),
             (3, before, &VecDeque::new()),
         ] {
             let seen = rig.seen_by(Some(node), after, 9).expect("known");
-            assert_eq!(&seen.subjects, expected, "node {node} behind {after}");
-            assert_eq!(seen.revision, behind);
+            assert_eq!(&seen.subjects, expected, "node {node} after {after}");
+            assert_eq!(seen.revision, end);
         }
         let page = rig.seen_by(Some(1), before, 1).expect("known");
         assert_eq!(
             page.revision, between,
             "whole revisions, and no more than wanted"
         );
-        // What everybody hears of comes in between, in its place.
+        // Cluster-wide changes are merged in revision order.
         let set = rig.set(1, 1);
         let [_, later, _] = move_and_cancel(&mut rig, shard, 3);
-        let page = rig.seen_by(Some(1), behind, 2).expect("known");
+        let page = rig.seen_by(Some(1), end, 2).expect("known");
         assert_eq!(page.subjects.len(), 2, "{page:?}");
         assert_eq!((set < later, page.revision), (true, later));
     }
 
     #[test]
-    fn the_lists_of_brokers_are_forgotten_with_the_rest() {
+    fn per_broker_indexes_are_trimmed_on_eviction() {
         let (mut rig, shard) = one_shard(16);
         for to in [2, 3].into_iter().cycle().take(200) {
-            let [before, _, behind] = move_and_cancel(&mut rig, shard, to);
-            let told = |node, after| rig.seen_by(Some(node), after, 9).expect("known").subjects;
-            assert_eq!(told(to, before), [Subject::Shard(shard)]);
-            assert_eq!(told(to, behind), []);
-            assert_eq!(told(5 - to, before), []);
+            let [before, _, end] = move_and_cancel(&mut rig, shard, to);
+            let seen = |node, after| rig.seen_by(Some(node), after, 9).expect("known").subjects;
+            assert_eq!(seen(to, before), [Subject::Shard(shard)]);
+            assert_eq!(seen(to, end), []);
+            assert_eq!(seen(5 - to, before), []);
         }
         let kept: usize = rig.recent.shards.values().map(VecDeque::len).sum();
         assert!(kept <= 3 * (16 + 16 / 8 + 2), "{kept}");

@@ -1,23 +1,23 @@
-//! Claims change hands.
+//! Acquiring and releasing claims, and passing them to the next waiter.
 
-use super::{ADDRESS_MAX, Answer, Edit, check_length, check_name};
+use super::{ADDRESS_MAX, ApplyResult, Edit, check_length, check_name};
 use crate::command::Bid;
 use crate::entity::*;
-use crate::mutation::planted;
+use crate::mutation::mutant;
 use crate::reply::{Refusal, Reply};
 use std::collections::BTreeMap;
 
-/// Longest id of a holder, in bytes.
+/// Maximum length of a holder id, in bytes.
 const ID_MAX: usize = 256;
-/// Longest value of a holder, in bytes.
+/// Maximum length of a holder value, in bytes.
 const VALUE_MAX: usize = 4 * 1024;
-/// Most who wait for one claim.
+/// Maximum number of waiters per claim.
 const WAITING_MAX: usize = 1_000;
-/// Longest claim, in bytes: it is told as a whole.
+/// Maximum size of a claim in bytes, because it is always sent whole.
 const CLAIM_MAX: usize = 512 * 1024;
 
 impl Edit<'_> {
-    pub(super) fn acquire(&mut self, bid: Bid) -> Answer {
+    pub(super) fn acquire(&mut self, bid: Bid) -> ApplyResult {
         let Bid {
             cluster,
             purpose,
@@ -32,24 +32,24 @@ impl Edit<'_> {
         check_length("an address", &holder.identity.address, ADDRESS_MAX)?;
         if hold == Some(0) {
             return Err(Refusal::Invalid(
-                "nobody holds a claim for no time".to_owned(),
+                "the hold time must be greater than 0".to_owned(),
             ));
         }
         let key = Key::Claim(purpose, name);
         let place = Place { cluster, key };
         let waiter = Waiter { holder, hold };
         let claim = match self.claim(&place).cloned() {
-            Some(claim) if claim.holder.is(&waiter.holder) => self.taken_again(claim, &waiter),
+            Some(claim) if claim.holder.is(&waiter.holder) => self.reacquired(claim, &waiter),
             Some(claim) => queued(claim, &waiter, waits)?,
-            None => self.given(waiter.clone(), Vec::new()),
+            None => self.granted(waiter.clone(), Vec::new()),
         };
         let known = self.claim(&place);
-        // Who leaves a queue needs no room for it.
+        // Leaving the queue must succeed even when the quota is exhausted.
         let more = claim
             .size()
             .saturating_sub(known.map_or(0, |known| known.size()));
         if more > 0 {
-            self.check_room(cluster, more)?;
+            self.check_quota(cluster, more)?;
         }
         if known != Some(&claim) {
             self.put(&place, Entry::Claim(claim.clone()));
@@ -67,37 +67,42 @@ impl Edit<'_> {
         }
     }
 
-    /// The holder asks for what it has. A process that has come into the place of another gets a token of its own:
-    /// the other may still act under the old one.
-    fn taken_again(&self, claim: Claim, by: &Waiter) -> Claim {
+    /// The current holder acquires again. A new process under the same holder id gets a new fencing token, because the
+    /// previous process may still act under the old one.
+    fn reacquired(&self, claim: Claim, by: &Waiter) -> Claim {
         let is_other = by.holder.identity.is_other(&claim.holder.identity);
         let mut holder = by.holder.clone();
-        let (said, known) = (&holder.identity, &claim.holder.identity);
-        // Who leaves out which run it is does not make the known one forgotten.
-        if !said.is_said() || said.incarnation == 0 && known.incarnation != 0 {
+        let (reported, known) = (&holder.identity, &claim.holder.identity);
+        // A request without an incarnation does not erase the recorded identity.
+        if !reported.is_said() || reported.incarnation == 0 && known.incarnation != 0 {
             holder.identity = claim.holder.identity;
         }
         Claim {
-            token: match is_other && !planted!(SuccessorUnnoticed) {
+            token: match is_other && !mutant!(SuccessorUnnoticed) {
                 true => self.revision,
                 false => claim.token,
             },
-            until: self.end_of(by.hold),
+            until: self.hold_deadline(by.hold),
             holder,
             waiting: claim.waiting,
         }
     }
 
-    pub(super) fn release(&mut self, place: &Place, holder: &Holder, token: Option<u64>) -> Answer {
+    pub(super) fn release(
+        &mut self,
+        place: &Place,
+        holder: &Holder,
+        token: Option<u64>,
+    ) -> ApplyResult {
         let Some(Entry::Claim(mut claim)) = self.entry(place) else {
             return Ok(Reply::Released(false));
         };
-        // A process that has lost its place to another gives up nothing of the other's.
+        // A superseded process cannot release its successor's claim.
         let is_own = |known: &Holder| known.is_still(holder);
         if claim.holder.is(holder) {
             let is_meant = is_own(&claim.holder) && token.is_none_or(|token| token == claim.token);
             if is_meant {
-                self.pass_on(place, claim);
+                self.pass_to_next(place, claim);
             }
             return Ok(Reply::Released(is_meant));
         }
@@ -110,26 +115,26 @@ impl Edit<'_> {
         Ok(Reply::Released(has_waited))
     }
 
-    /// The holder has it no more; the next one has.
-    pub(super) fn pass_on(&mut self, place: &Place, mut claim: Claim) {
+    /// Passes the claim to the next waiter, or removes it if there is none.
+    pub(super) fn pass_to_next(&mut self, place: &Place, mut claim: Claim) {
         if claim.waiting.is_empty() {
             self.remove(place);
             return;
         }
-        let next = match planted!(LastComesFirst) {
+        let next = match mutant!(LastComesFirst) {
             true => claim.waiting.len() - 1,
             false => 0,
         };
         let next = claim.waiting.remove(next);
-        let mut passed = self.given(next, claim.waiting);
-        if planted!(TokenKept) {
+        let mut passed = self.granted(next, claim.waiting);
+        if mutant!(TokenKept) {
             passed.token = claim.token;
         }
         self.put(place, Entry::Claim(passed));
     }
 
-    /// Takes a claim from owners that have ended, each in its revision.
-    pub(super) fn take_from(
+    /// Removes ended owners from a claim. `ends` gives the revision at which each one ended.
+    pub(super) fn remove_owners(
         &mut self,
         place: &Place,
         mut claim: Claim,
@@ -138,9 +143,9 @@ impl Edit<'_> {
         let end = |waiter: &Waiter| ends.get(&waiter.holder.owner).copied();
         let mut waiting = std::mem::take(&mut claim.waiting).into_iter();
         while let Some(ended) = ends.get(&claim.holder.owner)
-            && !planted!(DeadKeepClaims)
+            && !mutant!(DeadKeepClaims)
         {
-            // Who has ended by then waits no more; who ends later has it until it does.
+            // Skip waiters that had ended by then. One that ends later holds the claim until it does.
             let next = waiting.find(|waiter| end(waiter).is_none_or(|end| end > *ended));
             let Some(next) = next else {
                 self.remove(place);
@@ -148,30 +153,29 @@ impl Edit<'_> {
             };
             claim = Claim {
                 token: *ended,
-                ..self.given(next, Vec::new())
+                ..self.granted(next, Vec::new())
             };
         }
-        let waiting = waiting.filter(|waiter| end(waiter).is_none() || planted!(DeadWait));
+        let waiting = waiting.filter(|waiter| end(waiter).is_none() || mutant!(DeadWait));
         claim.waiting = waiting.collect();
         self.put(place, Entry::Claim(claim));
     }
 
-    fn given(&self, to: Waiter, waiting: Vec<Waiter>) -> Claim {
+    fn granted(&self, to: Waiter, waiting: Vec<Waiter>) -> Claim {
         Claim {
             holder: to.holder,
             token: self.revision,
-            until: self.end_of(to.hold),
+            until: self.hold_deadline(to.hold),
             waiting,
         }
     }
 
-    fn end_of(&self, hold: Option<Millis>) -> Option<Millis> {
+    fn hold_deadline(&self, hold: Option<Millis>) -> Option<Millis> {
         hold.map(|hold| self.now.saturating_add(hold))
     }
 }
 
-/// A claim that somebody else holds, with one more who waits, or one less. A process whose place another has come into
-/// takes nothing from that when it gives up.
+/// Adds a waiter to the queue of a claim, or removes it. A superseded process cannot remove its successor.
 fn queued(mut claim: Claim, waiter: &Waiter, waits: bool) -> Result<Claim, Refusal> {
     let mut queue = claim.waiting.iter();
     let at = queue.position(|known| known.holder.is(&waiter.holder));
@@ -184,7 +188,7 @@ fn queued(mut claim: Claim, waiter: &Waiter, waits: bool) -> Result<Claim, Refus
         (false, _) => return Ok(claim),
     }
     if waits && (claim.waiting.len() > WAITING_MAX || claim.size() > CLAIM_MAX) {
-        let limit = format!("{WAITING_MAX} who wait, and {CLAIM_MAX} bytes of them");
+        let limit = format!("{WAITING_MAX} waiters or {CLAIM_MAX} bytes per claim");
         return Err(Refusal::Limit(limit));
     }
     Ok(claim)

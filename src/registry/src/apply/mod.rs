@@ -1,5 +1,5 @@
-//! The one way in which the registry changes. Every decision is taken here, on the state as it is when the command's
-//! turn comes.
+//! Applies commands, the only way the registry changes. Every decision is made here, against the state at the command's
+//! position in the log.
 
 mod broadcast;
 mod claim;
@@ -7,7 +7,7 @@ mod owner;
 mod restart;
 mod service;
 
-pub(crate) use service::FALLS_MAX;
+pub(crate) use service::FLAPS_MAX;
 
 use crate::command::Command;
 use crate::entity::*;
@@ -16,81 +16,82 @@ use crate::state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Longest address, in bytes.
+/// Maximum length of an address, in bytes.
 const ADDRESS_MAX: usize = 256;
-/// Longest name of anything, in bytes.
+/// Maximum length of a name, in bytes.
 const NAME_MAX: usize = 256;
-/// Room for the entries of one cluster, in bytes.
-const ROOM: usize = 64 * 1024 * 1024;
-/// Things due that one command does at most. The leader asks again while there are more.
+/// Quota for the entries of one cluster, in bytes.
+const QUOTA: usize = 64 * 1024 * 1024;
+/// Maximum expirations per command. The leader proposes `Expire` again while more are due.
 const DUE_MAX: usize = 1_000;
 
-type Answer = Result<Reply, Refusal>;
+type ApplyResult = Result<Reply, Refusal>;
 
-/// When a command has its turn, and what is true outside of the registry by then.
+/// The log position and time of a command, and the external state that it depends on.
 #[derive(Clone, Copy)]
 pub struct Turn<'a> {
-    /// Place of the command in the log.
+    /// Log index of the command.
     pub index: u64,
-    /// What the leader of the center stamped on it. Time that goes back stands still here.
+    /// Timestamp set by the Raft leader. If it goes backwards, registry time stands still.
     pub time: Millis,
-    /// Whether a lease lives.
+    /// Whether a lease is alive.
     pub lease_lives: &'a dyn Fn(i64) -> bool,
 }
 
 impl State {
-    /// Applies a command, after everything that is due.
-    pub fn apply(&mut self, turn: &Turn<'_>, command: Command) -> Outcome {
-        // In a revision of its own: what changes hands twice does so in two.
-        let ((), mut events) = self.edit(turn, |edit| edit.expire());
+    /// Expires everything that is due, then applies the command.
+    pub fn apply(&mut self, context: &Turn<'_>, command: Command) -> Outcome {
+        // Expiry gets its own revision, so a claim that changes holder twice gets two tokens.
+        let ((), mut events) = self.edit(context, |edit| edit.expire());
         let run = |edit: &mut Edit<'_>| {
             if let Some(owner) = command.owner() {
-                edit.check_owner(command.cluster(), owner, turn)?;
+                edit.check_owner(command.cluster(), owner, context)?;
             }
             edit.run(command)
         };
-        let (answer, own) = self.edit(turn, run);
+        let (result, own) = self.edit(context, run);
         events.extend(own);
         Outcome {
-            reply: answer.unwrap_or_else(Reply::Refused),
+            reply: result.unwrap_or_else(Reply::Refused),
             events,
         }
     }
 
-    /// A broker has registered, serves, was fenced, or is gone. To be told in the same turn.
+    /// Records that a broker registered, started serving, was fenced or was removed. Call it while applying the log
+    /// entry that caused the change.
     pub fn see_node(
         &mut self,
-        turn: &Turn<'_>,
+        context: &Turn<'_>,
         cluster: ClusterId,
         node: NodeId,
         presence: Option<Presence>,
     ) -> Vec<Event> {
-        self.edit(turn, |edit| edit.see_node(cluster, node, presence))
+        self.edit(context, |edit| edit.see_node(cluster, node, presence))
             .1
     }
 
-    /// Leases have ended, one after the other. To be told in the same turn.
-    pub fn end_leases(&mut self, turn: &Turn<'_>, leases: &[i64]) -> Vec<Event> {
+    /// Releases what the given leases owned, in order. Call it while applying the log entry that ended them.
+    pub fn end_leases(&mut self, context: &Turn<'_>, leases: &[i64]) -> Vec<Event> {
         let owners = leases.iter().copied().map(Owner::Lease);
-        self.edit(turn, |edit| edit.end_owners(None, owners)).1
+        self.edit(context, |edit| edit.end_owners(None, owners)).1
     }
 
-    /// A cluster was deleted: all of its entries go. To be called in the same turn.
-    pub fn remove_cluster(&mut self, turn: &Turn<'_>, cluster: ClusterId) -> Vec<Event> {
+    /// Removes all entries of a deleted cluster. Call it while applying the log entry that deleted it.
+    pub fn remove_cluster(&mut self, context: &Turn<'_>, cluster: ClusterId) -> Vec<Event> {
         let entries = self.entries_from(cluster, std::ops::Bound::Unbounded);
         let places: Vec<Place> = entries.map(|(place, _)| place.clone()).collect();
-        self.edit(turn, |edit| places.iter().for_each(|it| edit.remove(it)))
+        self.edit(context, |edit| places.iter().for_each(|it| edit.remove(it)))
             .1
     }
 
     fn edit<T>(
         &mut self,
-        turn: &Turn<'_>,
+        context: &Turn<'_>,
         work: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> (T, Vec<Event>) {
         let mut edit = Edit {
-            revision: turn.index.max(self.counters.revision + 1),
-            now: turn.time.max(self.counters.time),
+            revision: context.index.max(self.counters.revision + 1),
+            now: context.time.max(self.counters.time),
             state: self,
             touched: BTreeMap::new(),
         };
@@ -99,17 +100,17 @@ impl State {
     }
 }
 
-/// The registry while one command is applied, and what was where the command has changed something.
+/// The registry during one command, with the previous values of the entries changed so far.
 struct Edit<'a> {
     state: &'a mut State,
-    /// Of the last change, if there is any.
+    /// Revision that the changes get, if there are any.
     revision: u64,
     now: Millis,
     touched: BTreeMap<Place, Option<Arc<Entry>>>,
 }
 
 impl Edit<'_> {
-    fn run(&mut self, command: Command) -> Answer {
+    fn run(&mut self, command: Command) -> ApplyResult {
         match command {
             Command::Acquire(bid) => self.acquire(bid),
             Command::Release {
@@ -138,7 +139,7 @@ impl Edit<'_> {
                 check,
                 protect,
             } => self.set_service(cluster, name, check, protect),
-            Command::Examined(finding) => self.examined(finding),
+            Command::Examined(finding) => self.report_health(finding),
             Command::Add {
                 cluster,
                 name,
@@ -180,19 +181,19 @@ impl Edit<'_> {
         }
     }
 
-    /// Does what is due.
+    /// Expires the claims, broadcasts and restarts whose deadline has passed.
     fn expire(&mut self) {
         for place in self.state.due_by(self.now, DUE_MAX) {
             match self.entry(&place) {
-                Some(Entry::Claim(claim)) => self.pass_on(&place, claim),
+                Some(Entry::Claim(claim)) => self.pass_to_next(&place, claim),
                 Some(Entry::Broadcast(broadcast)) => self.close(&place, broadcast),
-                Some(Entry::Restart(restart)) => self.give_up(&place, restart),
+                Some(Entry::Restart(restart)) => self.time_out(&place, restart),
                 _ => {}
             }
         }
     }
 
-    /// Counts what was changed; returns it.
+    /// Returns the events, and advances the revision if there are any.
     fn finish(self) -> Vec<Event> {
         let Edit {
             state,
@@ -216,7 +217,7 @@ impl Edit<'_> {
         events
     }
 
-    /// A copy of what is at a place, to be changed.
+    /// Clones an entry for modification.
     fn entry(&self, place: &Place) -> Option<Entry> {
         self.state.get(place).map(|entry| Entry::clone(entry))
     }
@@ -237,7 +238,13 @@ impl Edit<'_> {
     }
 
     /// Adds to a counter.
-    fn add(&mut self, cluster: ClusterId, name: String, add: i64, expected: Option<i64>) -> Answer {
+    fn add(
+        &mut self,
+        cluster: ClusterId,
+        name: String,
+        add: i64,
+        expected: Option<i64>,
+    ) -> ApplyResult {
         check_name(&name)?;
         let key = Key::Counter(name);
         let place = Place { cluster, key };
@@ -249,28 +256,30 @@ impl Edit<'_> {
             return Err(Refusal::Unexpected(value));
         }
         let Some(sum) = value.checked_add(add) else {
-            return Err(Refusal::Limit("a counter has 64 bits".to_owned()));
+            return Err(Refusal::Limit(
+                "the counter would overflow 64 bits".to_owned(),
+            ));
         };
         if sum == 0 {
             self.remove(&place);
         } else if sum != value {
-            self.check_room(cluster, 0)?;
+            self.check_quota(cluster, 0)?;
             self.put(&place, Entry::Counter(sum));
         }
         Ok(Reply::Counter(sum))
     }
 
-    /// Refuses what the cluster has no room for, beside so many bytes.
-    fn check_room(&self, cluster: ClusterId, bytes: usize) -> Result<(), Refusal> {
-        if self.state.size(cluster) + bytes <= ROOM {
+    /// Rejects the command if `bytes` more would exceed the cluster's quota.
+    fn check_quota(&self, cluster: ClusterId, bytes: usize) -> Result<(), Refusal> {
+        if self.state.size(cluster) + bytes <= QUOTA {
             return Ok(());
         }
-        let limit = format!("{ROOM} bytes in the registry of a cluster");
+        let limit = format!("{QUOTA} bytes in the registry of a cluster");
         Err(Refusal::Limit(limit))
     }
 
-    /// Removes the oldest of a sort of things beyond as many as are kept.
-    fn forget_oldest(&mut self, cluster: ClusterId, kept: usize, is_one: fn(&Key) -> bool) {
+    /// Removes the oldest entries that match `is_one`, keeping the newest `kept`.
+    fn evict_oldest(&mut self, cluster: ClusterId, kept: usize, is_one: fn(&Key) -> bool) {
         let first = std::ops::Bound::Included(Key::Broadcast(0));
         let entries = self.state.entries_from(cluster, first);
         let places = entries.filter(|(place, _)| is_one(&place.key));
@@ -282,21 +291,21 @@ impl Edit<'_> {
     }
 }
 
-/// A name that people and keys can carry.
+/// Checks that a name is non-empty, short and printable.
 fn check_name(name: &str) -> Result<(), Refusal> {
     let printable = name.chars().all(|character| !character.is_control());
     if name.is_empty() || name.len() > NAME_MAX || !printable {
-        let wanted = format!("a name has 1 to {NAME_MAX} bytes without control characters");
-        return Err(Refusal::Invalid(wanted));
+        let message = format!("a name must be 1 to {NAME_MAX} bytes without control characters");
+        return Err(Refusal::Invalid(message));
     }
     Ok(())
 }
 
-/// Refuses a text that is too long.
+/// Rejects a text longer than `bytes_max`.
 fn check_length(what: &str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
     if text.len() <= bytes_max {
         return Ok(());
     }
-    let wanted = format!("{what} has at most {bytes_max} bytes");
-    Err(Refusal::Invalid(wanted))
+    let message = format!("{what} must be at most {bytes_max} bytes");
+    Err(Refusal::Invalid(message))
 }

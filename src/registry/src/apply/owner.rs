@@ -1,22 +1,22 @@
-//! Owners: who may have something, and what goes with whom.
+//! Validates owners, and releases their claims and instances when they end.
 
 use super::{Edit, Turn};
 use crate::entity::*;
-use crate::mutation::planted;
+use crate::mutation::mutant;
 use crate::reply::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Edit<'_> {
-    /// Refuses an owner that is not known, or not alive.
+    /// Rejects an owner that is unknown or not alive.
     pub(super) fn check_owner(
         &self,
         cluster: ClusterId,
         owner: Owner,
-        turn: &Turn<'_>,
+        context: &Turn<'_>,
     ) -> Result<(), Refusal> {
         let (node, epoch) = match owner {
             Owner::Node(node, epoch) => (node, epoch),
-            Owner::Lease(lease) if (turn.lease_lives)(lease) => return Ok(()),
+            Owner::Lease(lease) if (context.lease_lives)(lease) => return Ok(()),
             Owner::Lease(lease) => return Err(Refusal::Unknown(format!("lease {lease}"))),
         };
         let presence = self.state.presence(cluster, node);
@@ -24,11 +24,11 @@ impl Edit<'_> {
         if presence.hidden {
             return Err(Refusal::Hidden(node));
         }
-        if presence.epoch != epoch && !planted!(StaleOwnerAccepted) {
+        if presence.epoch != epoch && !mutant!(StaleOwnerAccepted) {
             let current = presence.epoch;
             return Err(Refusal::StaleNode { node, current });
         }
-        if !presence.up && !planted!(FencedOwnerAccepted) {
+        if !presence.up && !mutant!(FencedOwnerAccepted) {
             return Err(Refusal::NotServing(node));
         }
         Ok(())
@@ -51,11 +51,11 @@ impl Edit<'_> {
             return;
         };
         self.end_owners(Some(cluster), [Owner::Node(node, old.epoch)]);
-        self.lost(cluster, node);
+        self.on_broker_lost(cluster, node);
     }
 
-    /// Takes from owners what they have, and what they wait for. It comes to the same as if one ended after the other,
-    /// each in a revision of its own; but what very many of them wait for is changed only once.
+    /// Removes the owners' claims, instances and queue positions. Equivalent to ending each owner in its own revision,
+    /// but a claim with many waiters is rewritten only once.
     pub(super) fn end_owners(
         &mut self,
         cluster: Option<ClusterId>,
@@ -73,8 +73,8 @@ impl Edit<'_> {
         }
         for place in places {
             match self.entry(&place) {
-                Some(Entry::Claim(claim)) => self.take_from(&place, claim, &ends),
-                Some(Entry::Instance(_)) => self.take_out(&place),
+                Some(Entry::Claim(claim)) => self.remove_owners(&place, claim, &ends),
+                Some(Entry::Instance(_)) => self.remove_instance(&place),
                 _ => {}
             }
         }

@@ -1,4 +1,4 @@
-//! A registry of one cluster with brokers and leases, every step of which is held against the invariants.
+//! A one-cluster registry with brokers and leases that checks the invariants after every step.
 
 use crate::entity::*;
 use crate::invariants::Previous;
@@ -16,7 +16,7 @@ pub struct Fixture {
 }
 
 impl Fixture {
-    /// Brokers 1, 2 and 3 serve, leases 1 and 2 live.
+    /// Brokers 1, 2 and 3 are serving; leases 1 and 2 are alive.
     pub fn new() -> Fixture {
         let mut fixture = Fixture {
             state: State::default(),
@@ -34,7 +34,7 @@ impl Fixture {
     fn turn<T>(
         &mut self,
         step: impl FnOnce(&mut State, &Turn<'_>) -> T,
-        told: fn(&T) -> &[Event],
+        observed: fn(&T) -> &[Event],
     ) -> T {
         self.index += 1;
         let leases = &self.leases;
@@ -45,8 +45,10 @@ impl Fixture {
             lease_lives: &lease_lives,
         };
         let done = step(&mut self.state, &turn);
-        let violations = self.previous.advance(&self.state, told(&done), lease_lives);
-        assert_eq!(violations, [], "after {:?}", told(&done));
+        let violations = self
+            .previous
+            .advance(&self.state, observed(&done), lease_lives);
+        assert_eq!(violations, [], "after {:?}", observed(&done));
         done
     }
 
@@ -66,16 +68,16 @@ impl Fixture {
     pub fn done(&mut self, command: Command) -> Reply {
         let text = format!("{command:?}");
         match self.apply(command).reply {
-            Reply::Refused(refusal) => panic!("{text}: {refusal}"),
+            Reply::Refused(rejection) => panic!("{text}: {rejection}"),
             reply => reply,
         }
     }
 
-    /// Applies a command that must be refused.
+    /// Applies a command that must be rejected.
     pub fn refused(&mut self, command: Command) -> Refusal {
         let text = format!("{command:?}");
         match self.apply(command).reply {
-            Reply::Refused(refusal) => refusal,
+            Reply::Refused(rejection) => rejection,
             reply => panic!("{text}: {reply:?}"),
         }
     }
@@ -87,7 +89,7 @@ impl Fixture {
         self.turn(see, |events| events)
     }
 
-    /// Another run of a broker serves.
+    /// Starts a new incarnation of a broker.
     pub fn start(&mut self, node: u32) -> Owner {
         let epoch = self.index + 1;
         self.see(node, Some(present(epoch)));
@@ -128,7 +130,7 @@ impl Fixture {
         self.leases.insert(lease);
     }
 
-    /// Somebody asks for the lock "a".
+    /// Tries to acquire the lock "a".
     pub fn bid(&mut self, owner: Owner, waits: bool) -> (bool, Claim) {
         match self.done(lock(owner, waits)) {
             Reply::Claim { acquired, claim } => (acquired, claim),
@@ -152,7 +154,7 @@ pub fn holder(owner: Owner) -> Holder {
     }
 }
 
-/// A broker that serves.
+/// The presence of a serving broker.
 pub fn present(epoch: u64) -> Presence {
     Presence {
         epoch,

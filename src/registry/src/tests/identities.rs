@@ -1,4 +1,4 @@
-//! Who is behind a registration, and those who may own nothing.
+//! Process identities behind claims and instances, and hidden brokers.
 
 use super::fixture::*;
 use crate::entity::*;
@@ -12,8 +12,8 @@ fn run(incarnation: u128) -> Identity {
     }
 }
 
-/// A process asks for the lock "a" under the lease 1.
-fn ask(fixture: &mut Fixture, identity: Identity) -> Claim {
+/// Acquires the lock "a" under lease 1 as the given process.
+fn acquire_as(fixture: &mut Fixture, identity: Identity) -> Claim {
     let Command::Acquire(mut bid) = lock(Owner::Lease(1), false) else {
         panic!("a lock is acquired");
     };
@@ -28,26 +28,30 @@ fn ask(fixture: &mut Fixture, identity: Identity) -> Claim {
 }
 
 #[test]
-fn a_process_in_the_place_of_another_has_a_token_of_its_own() {
+fn successor_process_gets_a_new_token() {
     let mut fixture = Fixture::new();
-    let first = ask(&mut fixture, run(1));
-    assert_eq!(ask(&mut fixture, run(1)), first, "asked again");
-    let unsaid = ask(&mut fixture, Identity::default());
-    assert_eq!(unsaid, first, "what says nothing changes nothing");
-    let vague = ask(&mut fixture, run(0));
-    assert_eq!(vague, first, "nor does what does not say which run it is");
-    // The same address, number and start: a machine that was set up again.
-    let second = ask(&mut fixture, run(2));
+    let first = acquire_as(&mut fixture, run(1));
+    assert_eq!(
+        acquire_as(&mut fixture, run(1)),
+        first,
+        "a retry changes nothing"
+    );
+    let unsaid = acquire_as(&mut fixture, Identity::default());
+    assert_eq!(unsaid, first, "an empty identity changes nothing");
+    let vague = acquire_as(&mut fixture, run(0));
+    assert_eq!(vague, first, "nor does one without an incarnation");
+    // Same address, PID and start time, as on a reimaged machine.
+    let second = acquire_as(&mut fixture, run(2));
     assert!(second.token > first.token);
     assert_eq!(second.holder.identity, run(2));
 }
 
 #[test]
-fn a_process_that_lost_its_place_gives_up_nothing_of_its_successor() {
+fn superseded_process_cannot_release_the_claim() {
     let mut fixture = Fixture::new();
-    ask(&mut fixture, run(1));
-    let claim = ask(&mut fixture, run(2));
-    let mut give_up = |identity| {
+    acquire_as(&mut fixture, run(1));
+    let claim = acquire_as(&mut fixture, run(2));
+    let mut time_out = |identity| {
         let mut command = release(Owner::Lease(1), None);
         if let Command::Release { holder, .. } = &mut command {
             holder.identity = identity;
@@ -55,16 +59,16 @@ fn a_process_that_lost_its_place_gives_up_nothing_of_its_successor() {
         fixture.done(command)
     };
     assert_eq!(claim.holder.identity, run(2));
-    assert_eq!(give_up(run(1)), Reply::Released(false));
-    assert_eq!(give_up(run(2)), Reply::Released(true));
+    assert_eq!(time_out(run(1)), Reply::Released(false));
+    assert_eq!(time_out(run(2)), Reply::Released(true));
 }
 
 #[test]
-fn who_gives_up_waiting_takes_no_place_from_its_successor() {
+fn superseded_process_cannot_dequeue_its_successor() {
     let mut fixture = Fixture::new();
     let owner = fixture.node(1);
     fixture.bid(owner, false);
-    let mut ask = |identity, waits| {
+    let mut acquire_as = |identity, waits| {
         let Command::Acquire(mut bid) = lock(Owner::Lease(1), waits) else {
             panic!("a lock is acquired");
         };
@@ -74,20 +78,20 @@ fn who_gives_up_waiting_takes_no_place_from_its_successor() {
             reply => panic!("{reply:?}"),
         }
     };
-    assert_eq!(ask(run(1), true).len(), 1);
-    let waiting = ask(run(2), true);
+    assert_eq!(acquire_as(run(1), true).len(), 1);
+    let waiting = acquire_as(run(2), true);
     assert_eq!(waiting.len(), 1, "in the place of the first");
-    assert_eq!(ask(run(1), false), waiting);
-    assert_eq!(ask(run(2), false), []);
+    assert_eq!(acquire_as(run(1), false), waiting);
+    assert_eq!(acquire_as(run(2), false), []);
 }
 
 #[test]
-fn an_instance_of_another_run_is_another_instance() {
+fn new_incarnation_gets_a_new_instance_epoch() {
     let mut fixture = Fixture::new();
     let mut register = |incarnation| {
-        let mut wanted = registration("s", "i", Some(Owner::Lease(1)));
-        wanted.incarnation = incarnation;
-        match fixture.done(Command::Register(wanted)) {
+        let mut request = registration("s", "i", Some(Owner::Lease(1)));
+        request.incarnation = incarnation;
+        match fixture.done(Command::Register(request)) {
             Reply::Registered(epoch) => epoch,
             reply => panic!("{reply:?}"),
         }
@@ -98,7 +102,7 @@ fn an_instance_of_another_run_is_another_instance() {
 }
 
 #[test]
-fn a_hidden_node_looks_and_owns_nothing() {
+fn hidden_broker_owns_nothing_and_gets_no_receipt() {
     let mut fixture = Fixture::new();
     let presence = Presence {
         up: false,
@@ -123,6 +127,10 @@ fn a_hidden_node_looks_and_owns_nothing() {
     let Some(Entry::Broadcast(broadcast)) = fixture.entry(Key::Broadcast(id)) else {
         panic!("it is there");
     };
-    let told = broadcast.receipts.iter().map(|receipt| receipt.node.0);
-    assert_eq!(told.collect::<Vec<_>>(), [1, 2, 3], "nobody waits for it");
+    let observed = broadcast.receipts.iter().map(|receipt| receipt.node.0);
+    assert_eq!(
+        observed.collect::<Vec<_>>(),
+        [1, 2, 3],
+        "no receipt for the hidden broker"
+    );
 }

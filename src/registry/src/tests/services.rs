@@ -1,4 +1,4 @@
-//! Services, instances, and how their health comes about.
+//! Services, instances and health checks.
 
 use super::fixture::*;
 use crate::entity::*;
@@ -50,12 +50,16 @@ impl Fixture {
 }
 
 #[test]
-fn instances_go_with_their_owner_and_services_with_their_instances() {
+fn instances_end_with_owner_and_service_with_last_instance() {
     let mut fixture = Fixture::new();
     let owner = fixture.node(1);
     let epoch = fixture.add("i", Some(owner));
     fixture.add("j", Some(Owner::Lease(1)));
-    assert_eq!(fixture.add("i", Some(owner)), epoch, "asked again");
+    assert_eq!(
+        fixture.add("i", Some(owner)),
+        epoch,
+        "a retry changes nothing"
+    );
     let stolen = Command::Register(registration("s", "i", Some(Owner::Lease(1))));
     assert_eq!(fixture.refused(stolen), Refusal::Taken("i".to_owned()));
     fixture.fence(1);
@@ -68,7 +72,7 @@ fn instances_go_with_their_owner_and_services_with_their_instances() {
 }
 
 #[test]
-fn another_process_at_the_same_address_is_another_instance() {
+fn new_process_at_same_address_gets_a_new_epoch() {
     let mut fixture = Fixture::new();
     let owner = Some(fixture.node(1));
     let epoch = fixture.add("i", owner);
@@ -88,7 +92,7 @@ fn another_process_at_the_same_address_is_another_instance() {
 }
 
 #[test]
-fn all_are_to_be_used_when_too_few_are_healthy() {
+fn protection_starts_below_the_healthy_threshold() {
     let mut fixture = Fixture::new();
     fixture.done(set(Some(check(2, 2)), 50));
     for id in ["i", "j", "k", "l"] {
@@ -108,12 +112,16 @@ fn all_are_to_be_used_when_too_few_are_healthy() {
     fixture.find("k", false);
     assert!(fixture.service().is_protecting());
     fixture.done(set(None, 50));
-    assert_eq!(fixture.service().healthy, 4, "without checks they are well");
+    assert_eq!(
+        fixture.service().healthy,
+        4,
+        "without checks all are healthy"
+    );
 }
 
 #[test]
 fn thresholds_are_exact() {
-    let instance = |health, falls| Instance {
+    let instance = |health, flaps| Instance {
         epoch: 1,
         owner: None,
         incarnation: 0,
@@ -124,13 +132,13 @@ fn thresholds_are_exact() {
         health,
         seen: String::new(),
         since: 0,
-        falls,
+        flaps,
     };
     for threshold in 2..=10 {
         let check = check(threshold, threshold);
-        let trials = |instance: &Instance, is_good: bool| {
+        let probes = |instance: &Instance, is_good: bool| {
             let mut streak = Streak::default();
-            // The last trial before that says the opposite, so that only those in a row count.
+            // Break the streak one probe short of the threshold: only consecutive results count.
             for _ in 1..threshold {
                 assert_eq!(streak.see(&check, instance, is_good), None);
             }
@@ -138,16 +146,16 @@ fn thresholds_are_exact() {
             (1..=200).find(|_| streak.see(&check, instance, is_good) == Some(is_good))
         };
         let needed = Some(u32::from(threshold));
-        assert_eq!(trials(&instance(Health::Healthy, 0), false), needed);
-        assert_eq!(trials(&instance(Health::Initial, 0), false), needed);
-        assert_eq!(trials(&instance(Health::Unhealthy, 0), true), needed);
-        let flapping = trials(&instance(Health::Unhealthy, 2), true);
+        assert_eq!(probes(&instance(Health::Healthy, 0), false), needed);
+        assert_eq!(probes(&instance(Health::Initial, 0), false), needed);
+        assert_eq!(probes(&instance(Health::Unhealthy, 0), true), needed);
+        let flapping = probes(&instance(Health::Unhealthy, 2), true);
         assert_eq!(flapping, Some(u32::from(threshold) * 4));
     }
 }
 
 #[test]
-fn who_falls_soon_again_has_to_prove_more() {
+fn flapping_instance_needs_more_successes() {
     let mut fixture = Fixture::new();
     fixture.done(set(Some(check(2, 2)), 0));
     fixture.add("i", None);
@@ -162,7 +170,7 @@ fn who_falls_soon_again_has_to_prove_more() {
 }
 
 #[test]
-fn who_has_gathered_is_told_even_if_some_leave_at_once() {
+fn barrier_stays_reached_when_instances_leave() {
     let mut fixture = Fixture::new();
     let owners = [fixture.node(1), fixture.node(2)];
     let join = |id: &str, owner| {
@@ -180,7 +188,7 @@ fn who_has_gathered_is_told_even_if_some_leave_at_once() {
 }
 
 #[test]
-fn nonsense_is_refused() {
+fn invalid_checks_and_addresses_are_rejected() {
     let mut fixture = Fixture::new();
     let good = check(2, 10);
     let page = |path: &str, status| Probe::Http {
@@ -229,8 +237,8 @@ fn nonsense_is_refused() {
             ..good.clone()
         },
     ] {
-        let refusal = fixture.refused(set(Some(wrong.clone()), 0));
-        assert!(matches!(refusal, Refusal::Invalid(_)), "{wrong:?}");
+        let rejection = fixture.refused(set(Some(wrong.clone()), 0));
+        assert!(matches!(rejection, Refusal::Invalid(_)), "{wrong:?}");
     }
     assert!(matches!(
         fixture.refused(set(None, 101)),
@@ -239,7 +247,7 @@ fn nonsense_is_refused() {
     for address in ["a", "a:", ":1", "a:0", "a:65536", "a b:1", "a\n:1"] {
         let mut wrong = registration("s", "i", None);
         wrong.address = address.to_owned();
-        let refusal = fixture.refused(Command::Register(wrong));
-        assert!(matches!(refusal, Refusal::Invalid(_)), "{address:?}");
+        let rejection = fixture.refused(Command::Register(wrong));
+        assert!(matches!(rejection, Refusal::Invalid(_)), "{address:?}");
     }
 }

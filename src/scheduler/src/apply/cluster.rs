@@ -1,39 +1,39 @@
-//! Clusters: their names, their limits, and what their brokers are told.
+//! Cluster commands: creation, deletion, limits and broker configuration.
 
-use super::{Answer, Edit};
+use super::{ApplyResult, Edit};
 use crate::command::ConfigChange;
 use crate::entity::*;
 use crate::record::Key;
 use crate::reply::{Refusal, Reply};
 
-/// Longest name of anything, in bytes.
+/// Maximum length of a name, in bytes.
 pub(super) const NAME_MAX: usize = 255;
-/// Longest value of a setting, in bytes.
+/// Maximum length of a setting's value, in bytes.
 const VALUE_MAX: usize = 64 * 1024;
-/// Most settings of one scope.
+/// Maximum number of settings per scope.
 const VALUES_MAX: usize = 1_000;
-/// Most bytes that they have together with their names: brokers are told all of them in one message.
+/// Maximum total size of a scope's names and values, because brokers receive them in one message.
 const SETTINGS_BYTES_MAX: usize = 1024 * 1024;
 
-/// A name that people and keys can carry.
+/// Checks that a name is non-empty, short and printable.
 pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     let printable = name.chars().all(|character| !character.is_control());
     if name.is_empty() || name.len() > NAME_MAX || !printable {
-        let wanted = format!("a name has 1 to {NAME_MAX} bytes without control characters");
+        let wanted = format!("a name must be 1 to {NAME_MAX} bytes without control characters");
         return Err(Refusal::Invalid(wanted));
     }
     Ok(())
 }
 
 impl Edit<'_> {
-    pub(super) fn create_cluster(&mut self, name: String, kind: String) -> Answer {
+    pub(super) fn create_cluster(&mut self, name: String, kind: String) -> ApplyResult {
         check_name(&name)?;
         check_name(&kind)?;
         if self.state.cluster_named(&kind, &name).is_some() {
             return Err(Refusal::NameTaken(name));
         }
         let Some(number) = self.state.counters.clusters.checked_add(1) else {
-            return Err(Refusal::Limit("clusters ever made".to_owned()));
+            return Err(Refusal::Limit("no cluster ids are left".to_owned()));
         };
         self.state.counters.clusters = number;
         let id = ClusterId(number);
@@ -53,7 +53,7 @@ impl Edit<'_> {
         Ok(Reply::Cluster(id))
     }
 
-    pub(super) fn delete_cluster(&mut self, id: ClusterId, force: bool) -> Answer {
+    pub(super) fn delete_cluster(&mut self, id: ClusterId, force: bool) -> ApplyResult {
         self.cluster(id)?;
         let groups: Vec<_> = self.state.groups_by_name(id, "").map(|it| it.id).collect();
         let nodes: Vec<_> = self.state.nodes(id).map(|it| it.id).collect();
@@ -94,7 +94,7 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    pub(super) fn set_limits(&mut self, id: ClusterId, limits: Limits) -> Answer {
+    pub(super) fn set_limits(&mut self, id: ClusterId, limits: Limits) -> ApplyResult {
         let old = self.cluster(id)?;
         let counts = [
             limits.node_in,
@@ -103,7 +103,7 @@ impl Edit<'_> {
             limits.cluster,
         ];
         if counts.contains(&0) || limits.operator_timeout == 0 {
-            let wanted = "limits are at least 1; to stop all moves, cordon the nodes";
+            let wanted = "limits must be at least 1; to stop all moves, cordon the brokers";
             return Err(Refusal::Invalid(wanted.to_owned()));
         }
         if old.limits != limits {
@@ -115,17 +115,17 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    pub(super) fn set_balance(&mut self, id: ClusterId, balance: Balance) -> Answer {
+    pub(super) fn set_balance(&mut self, id: ClusterId, balance: Balance) -> ApplyResult {
         self.cluster(id)?;
         if self.state.balance(id) != balance {
             self.state.balances.insert(id, balance);
             self.touched.push(Key::Balance(id));
-            self.call_off(id);
+            self.cancel_automatic_plan(id);
         }
         Ok(Reply::Done)
     }
 
-    pub(super) fn set_config(&mut self, change: ConfigChange) -> Answer {
+    pub(super) fn set_config(&mut self, change: ConfigChange) -> ApplyResult {
         let ConfigChange {
             scope,
             expected,
@@ -149,7 +149,7 @@ impl Edit<'_> {
             match value {
                 Some(value) if value.len() > VALUE_MAX => {
                     return Err(Refusal::Invalid(format!(
-                        "a value has at most {VALUE_MAX} bytes"
+                        "a value must be at most {VALUE_MAX} bytes"
                     )));
                 }
                 Some(value) => config.values.insert(name, value),
@@ -159,7 +159,7 @@ impl Edit<'_> {
         if config.values.len() > VALUES_MAX {
             return Err(Refusal::Limit(format!("{VALUES_MAX} settings")));
         }
-        // Whoever has more from earlier may still make it less.
+        // A scope that is already over the limit may still shrink.
         if bytes(&config) > SETTINGS_BYTES_MAX.max(bytes(&old)) {
             let limit = format!("{SETTINGS_BYTES_MAX} bytes of settings");
             return Err(Refusal::Limit(limit));

@@ -1,9 +1,9 @@
 //! Maintains the identities of clusters and nodes, and the tombstones of groups.
 
-use super::{Answer, Edit};
+use super::{ApplyResult, Edit};
 use crate::command::Registration;
 use crate::entity::*;
-use crate::mutation::planted;
+use crate::mutation::mutant;
 use crate::record::Key;
 use crate::reply::Reply;
 
@@ -11,7 +11,7 @@ use crate::reply::Reply;
 const TOMBSTONES_MAX: usize = 100_000;
 
 impl Edit<'_> {
-    pub(super) fn identify_cluster(&mut self, id: ClusterId, uuid: String) -> Answer {
+    pub(super) fn identify_cluster(&mut self, id: ClusterId, uuid: String) -> ApplyResult {
         self.cluster(id)?;
         if self.state.cluster_identity(id).is_none() {
             let restored_at = 0;
@@ -22,7 +22,7 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    /// Whether a new run of a broker has every record that the previous run acknowledged.
+    /// Whether a restarted broker still has every record that its previous incarnation acknowledged.
     pub(super) fn is_intact(
         &self,
         previous: &Node,
@@ -36,10 +36,10 @@ impl Edit<'_> {
             return stopped_cleanly;
         };
         let is_same = known.directory == claim.directory && claim.last_epoch >= known.served_epoch;
-        (is_same || planted!(DirectoryUnchecked)) && (stopped_cleanly || known.durable)
+        (is_same || mutant!(DirectoryUnchecked)) && (stopped_cleanly || known.durable)
     }
 
-    /// Records what the run that has just registered declared.
+    /// Records the identity that a broker presented when it registered.
     pub(super) fn record_claim(&mut self, key: NodeKey, claim: Option<IdentityClaim>) {
         let Some(claim) = claim else {
             return self.set_identity(key, None);
@@ -65,7 +65,7 @@ impl Edit<'_> {
         self.set_identity(key, Some(identity));
     }
 
-    /// The registration `epoch` begins to serve, and so to change the directory.
+    /// Records that `epoch` starts serving, and so writing to the data directory.
     pub(super) fn record_serving(&mut self, key: NodeKey, epoch: NodeEpoch) {
         let identity = self.state.node_identity(key).map(|known| NodeIdentity {
             served_epoch: epoch,

@@ -1,5 +1,5 @@
-//! The one way in which the model changes. Every decision is taken here, on the state as it is when the
-//! command's turn comes, so that nothing decided on an older one can undo what happened since.
+//! Applies commands, the only way the placement state changes. Every decision is made here, against the state at the
+//! command's position in the log, so a command built from an older state cannot undo newer changes.
 
 mod advance;
 mod cluster;
@@ -15,55 +15,55 @@ mod restored;
 
 use crate::command::{Command, Session};
 use crate::entity::*;
-use crate::mutation::planted;
+use crate::mutation::mutant;
 use crate::record::Key;
 use crate::reply::{Missing, Outcome, Refusal, Reply};
 use crate::state::State;
 use std::collections::BTreeSet;
 
-type Answer = Result<Reply, Refusal>;
+type ApplyResult = Result<Reply, Refusal>;
 
 impl State {
-    /// Applies a command. `index` is the place of the command in the log, `time` what the leader of the center
-    /// stamped on it; neither may be a local value. Time that goes back stands still here.
+    /// Applies a command. `index` is its log index and `time` the timestamp set by the Raft leader; neither may be a
+    /// local value. If `time` goes backwards, placement time stands still.
     pub fn apply(&mut self, index: u64, time: Millis, command: Command) -> Outcome {
         let mut edit = Edit {
             revision: index.max(self.counters.revision + 1),
             now: time.max(self.counters.time),
             state: self,
             touched: Vec::new(),
-            parted: Vec::new(),
-            relaid: BTreeSet::new(),
-            manned: BTreeSet::new(),
+            removed_replicas: Vec::new(),
+            layout_changed: BTreeSet::new(),
+            nodes_changed: BTreeSet::new(),
         };
         let reply = edit.run(command).unwrap_or_else(Reply::Refused);
-        let parted = std::mem::take(&mut edit.parted);
+        let removed_replicas = std::mem::take(&mut edit.removed_replicas);
         Outcome {
             reply,
             changes: edit.finish(),
-            parted,
+            removed_replicas,
         }
     }
 }
 
-/// The state while one command is applied, and what the command has changed so far.
+/// The state during one command, with the changes made so far.
 struct Edit<'a> {
     state: &'a mut State,
-    /// Of this command, if it changes anything.
+    /// Revision that the command gets if it changes anything.
     revision: u64,
     now: Millis,
-    /// In any order, and perhaps more than once.
+    /// Keys of the changed records; unsorted, with duplicates.
     touched: Vec<Key>,
-    /// See [`Outcome::parted`].
-    parted: Vec<(ShardId, NodeId)>,
-    /// Clusters of which a plan made before is no longer right.
-    relaid: BTreeSet<ClusterId>,
-    /// Clusters of which a node has changed: what the center was doing about the load there is thought over.
-    manned: BTreeSet<ClusterId>,
+    /// See [`Outcome::removed_replicas`].
+    removed_replicas: Vec<(ShardId, NodeId)>,
+    /// Clusters whose layout changed, which makes earlier plans stale.
+    layout_changed: BTreeSet<ClusterId>,
+    /// Clusters in which a broker changed, which cancels their automatic rebalance.
+    nodes_changed: BTreeSet<ClusterId>,
 }
 
 impl Edit<'_> {
-    fn run(&mut self, command: Command) -> Answer {
+    fn run(&mut self, command: Command) -> ApplyResult {
         match command {
             Command::CreateCluster { name, kind } => self.create_cluster(name, kind),
             Command::SetLimits { cluster, limits } => self.set_limits(cluster, limits),
@@ -105,7 +105,7 @@ impl Edit<'_> {
                 self.check_leader(leader, shard, leader_epoch)?;
                 Ok(self.edit_shard(shard, |shard| shard.recovering = false))
             }
-            Command::StartMove(wish) => self.start(&wish).map(Reply::Operator),
+            Command::StartMove(request) => self.start(&request).map(Reply::Operator),
             Command::StepOperator { operator, expected } => self.step(operator, expected),
             Command::CancelOperator { operator, reason } => self.cancel(operator, reason),
             Command::ExpireOperator { operator } => self.expire(operator),
@@ -128,7 +128,7 @@ impl Edit<'_> {
         }
     }
 
-    /// Counts what was changed; returns it.
+    /// Returns the changed keys, and advances the revision if there are any.
     fn finish(mut self) -> Vec<Key> {
         if self.touched.is_empty() {
             return Vec::new();
@@ -136,11 +136,11 @@ impl Edit<'_> {
         self.state.counters.revision = self.revision;
         self.state.counters.time = self.now;
         self.touched.push(Key::Counters);
-        for id in std::mem::take(&mut self.manned) {
-            self.relaid.insert(id);
-            self.call_off(id);
+        for id in std::mem::take(&mut self.nodes_changed) {
+            self.layout_changed.insert(id);
+            self.cancel_automatic_plan(id);
         }
-        for id in self.relaid {
+        for id in self.layout_changed {
             if let Some(cluster) = self.state.clusters.get_mut(&id) {
                 cluster.layout = self.revision;
                 self.touched.push(Key::Cluster(id));
@@ -151,7 +151,7 @@ impl Edit<'_> {
         self.touched
     }
 
-    /// Changes a shard, and its epochs if that makes a difference.
+    /// Modifies a shard, and bumps its epochs if it changed.
     fn edit_shard(&mut self, id: ShardId, change: impl FnOnce(&mut Shard)) -> Reply {
         let Some(shard) = self.state.shard(id) else {
             return Reply::Refused(Refusal::Unknown(Missing::Shard(id)));
@@ -162,8 +162,8 @@ impl Edit<'_> {
         self.epochs(id)
     }
 
-    /// Puts a shard as it shall be in the place of what it is. Once per command and shard, so that no epoch outruns
-    /// the revision: that is what keeps those of a shard made later greater.
+    /// Stores a new version of a shard and bumps its epochs. Call it at most once per command and shard, so that no
+    /// epoch overtakes the revision; the epochs of later shards rely on that to be greater.
     fn put_shard(&mut self, id: ShardId, mut shard: Shard) {
         let Some((group, old)) = self.state.group(id.group).zip(self.state.shard(id)) else {
             return;
@@ -173,25 +173,26 @@ impl Edit<'_> {
         }
         let lacks = |shard: &Shard, slot: &&Slot| shard.slot(slot.node).is_none();
         let gone = old.slots().iter().filter(|slot| lacks(&shard, slot));
-        let parted = self.parted.len();
-        self.parted.extend(gone.map(|slot| (id, slot.node)));
-        let gone = self.parted.len() > parted;
+        let removed_replicas = self.removed_replicas.len();
+        self.removed_replicas
+            .extend(gone.map(|slot| (id, slot.node)));
+        let gone = self.removed_replicas.len() > removed_replicas;
         let come = shard.slots().iter().any(|slot| lacks(old, &slot));
         if shard.leader != old.leader {
             shard.handover = self.handover(group.cluster, old, shard.leader);
         }
-        if gone || shard.acting_leader() != old.acting_leader() && !planted!(LeaderEpochKept) {
+        if gone || shard.acting_leader() != old.acting_leader() && !mutant!(LeaderEpochKept) {
             shard.leader_epoch += 1;
         }
         shard.shard_epoch += 1;
         if gone || come {
-            self.relaid.insert(group.cluster);
+            self.layout_changed.insert(group.cluster);
         }
         self.touched.push(Key::Shard(id));
         self.state.replace_shard(id, shard);
     }
 
-    /// Whom the next leader of a shard has to wait for. Who was fenced leads no more: its lease was over before.
+    /// The handover that a shard's next leader must wait for. A fenced leader needs none: its lease has expired.
     fn handover(
         &self,
         cluster: ClusterId,
@@ -203,12 +204,12 @@ impl Edit<'_> {
             let known = self.state.node(NodeKey { cluster, node });
             known.is_some_and(|node| node.liveness != Liveness::Fenced)
         };
-        let relieved = || {
+        let deposed = || {
             let from = old.leader.filter(may_act)?;
             let revision = self.revision;
-            (!planted!(LeadsUnheard)).then(|| Box::new(Handover { from, revision }))
+            (!mutant!(LeadsUnheard)).then(|| Box::new(Handover { from, revision }))
         };
-        let awaited = old.handover.clone().or_else(relieved);
+        let awaited = old.handover.clone().or_else(deposed);
         awaited.filter(|handover| next != Some(handover.from))
     }
 
@@ -224,16 +225,16 @@ impl Edit<'_> {
         }
     }
 
-    /// Changes a node, if that makes a difference.
+    /// Modifies a broker, and records the change if there is one.
     fn edit_node(&mut self, key: NodeKey, change: impl FnOnce(&mut Node)) {
-        let Some(carrier) = self.state.nodes.get_mut(&key) else {
+        let Some(entry) = self.state.nodes.get_mut(&key) else {
             return;
         };
-        let old = carrier.node.clone();
-        change(&mut carrier.node);
-        if carrier.node != old {
+        let old = entry.node.clone();
+        change(&mut entry.node);
+        if entry.node != old {
             self.touched.push(Key::Node(key));
-            self.manned.insert(key.cluster);
+            self.nodes_changed.insert(key.cluster);
         }
     }
 
@@ -261,7 +262,7 @@ impl Edit<'_> {
             .ok_or(Refusal::Unknown(Missing::Shard(id)))
     }
 
-    /// The node of a session, if the session is its latest.
+    /// Returns the broker of a session, or rejects the command if the epoch is not current.
     fn session(&self, session: Session) -> Result<&Node, Refusal> {
         let node = self.node(session.node)?;
         if session.epoch > node.epoch {
@@ -270,7 +271,7 @@ impl Edit<'_> {
                 current: node.epoch,
             });
         }
-        if session.epoch < node.epoch && !planted!(NodeEpochUnchecked) {
+        if session.epoch < node.epoch && !mutant!(NodeEpochUnchecked) {
             return Err(Refusal::StaleNodeEpoch {
                 node: node.id,
                 current: node.epoch,
@@ -285,7 +286,7 @@ impl Edit<'_> {
         if claimed > current {
             return Err(Refusal::EpochAhead { claimed, current });
         }
-        if claimed < current && !planted!(ShardEpochUnchecked) {
+        if claimed < current && !mutant!(ShardEpochUnchecked) {
             return Err(Refusal::StaleShardEpoch { current });
         }
         Ok(shard)

@@ -1,16 +1,16 @@
-//! The life of a broker: registered, serving, fenced, gone; and what administrators say about it.
+//! Broker lifecycle (registered, serving, fenced, removed) and administrative commands on brokers.
 
 use super::cluster::check_name;
-use super::{Answer, Edit};
+use super::{ApplyResult, Edit};
 use crate::command::{Description, Registration, Session};
 use crate::entity::*;
-use crate::mutation::planted;
+use crate::mutation::mutant;
 use crate::record::Key;
 use crate::reply::{Refusal, Reply};
-use crate::state::{Carrier, Tally};
+use crate::state::{NodeEntry, Tally};
 use std::collections::BTreeSet;
 
-/// Greatest weight, so that products of weights and loads fit.
+/// Maximum weight, chosen so that products of weights and loads cannot overflow.
 pub(crate) const WEIGHT_MAX: u32 = 1_000_000;
 const ADDRESSES_MAX: usize = 8;
 const ADDRESS_BYTES_MAX: usize = 256;
@@ -21,7 +21,7 @@ impl Edit<'_> {
         &mut self,
         registration: Registration,
         claim: Option<IdentityClaim>,
-    ) -> Answer {
+    ) -> ApplyResult {
         let key = registration.node;
         let Cluster { kind, name, .. } = self.cluster(key.cluster)?;
         check_registration(&registration)?;
@@ -31,7 +31,7 @@ impl Edit<'_> {
         let tally = self.state.tally(key);
         let known = self.state.node(key).cloned();
         let node = match known {
-            None => self.newcomer(registration),
+            None => self.new_node(registration),
             Some(node) if node.incarnation == registration.incarnation => {
                 if node.liveness == Liveness::Removed {
                     return Err(Refusal::NotServing {
@@ -55,38 +55,38 @@ impl Edit<'_> {
             Some(node) => {
                 let gone = matches!(node.liveness, Liveness::Fenced | Liveness::Removed);
                 let stopped = node.stopping && tally.leaders == 0 && tally.in_sync == 0;
-                if !gone && !stopped && !planted!(SecondProcessAccepted) {
+                if !gone && !stopped && !mutant!(SecondProcessAccepted) {
                     return Err(Refusal::AlreadyAlive(node.id));
                 }
                 let intact = self.is_intact(&node, &registration, claim.as_ref());
-                let newcomer = self.newcomer(registration);
+                let new_node = self.new_node(registration);
                 Node {
                     weight: node.weight,
                     caps: node.caps,
                     cordoned: node.cordoned,
                     draining: node.draining,
                     maintenance: node.maintenance,
-                    // What an earlier run lost stays lost until every shard has taken note.
-                    unclean: (node.unclean || !intact) && !planted!(UncleanKeepsLogs),
-                    ..newcomer
+                    // An earlier incarnation's data loss stays flagged until every shard reflects it.
+                    unclean: (node.unclean || !intact) && !mutant!(UncleanKeepsLogs),
+                    ..new_node
                 }
             }
         };
         let node = match self.state.node(key) {
-            Some(before) => node.labelled_as(before),
+            Some(before) => node.with_label_overrides(before),
             None => node,
         };
         let (epoch, liveness) = (node.epoch, node.liveness);
         if self.state.node(key) != Some(&node) {
-            self.state.nodes.insert(key, Carrier { node, tally });
+            self.state.nodes.insert(key, NodeEntry { node, tally });
             self.touched.push(Key::Node(key));
-            self.manned.insert(key.cluster);
+            self.nodes_changed.insert(key.cluster);
         }
         self.record_claim(key, claim);
         Ok(Reply::Registered { epoch, liveness })
     }
 
-    fn newcomer(&self, registration: Registration) -> Node {
+    fn new_node(&self, registration: Registration) -> Node {
         Node {
             id: registration.node.node,
             alias: registration.alias,
@@ -107,7 +107,7 @@ impl Edit<'_> {
         }
     }
 
-    pub(super) fn serve(&mut self, session: Session) -> Answer {
+    pub(super) fn serve(&mut self, session: Session) -> ApplyResult {
         let node = self.session(session)?;
         if node.run.hidden {
             return Err(Refusal::Hidden(node.id));
@@ -123,47 +123,49 @@ impl Edit<'_> {
             }
             Liveness::Registered | Liveness::Fenced => {}
         }
-        let owed = tally.owed(node.unclean);
-        if owed > 0 {
+        let pending = tally.pending_failovers(node.unclean);
+        if pending > 0 {
             return Err(Refusal::ElectionsPending {
                 node: node.id,
-                shards: owed,
+                shards: pending,
             });
         }
-        self.turn(session.node, Liveness::Serving);
+        self.set_liveness(session.node, Liveness::Serving);
         self.edit_node(session.node, |node| node.unclean = false);
         self.record_serving(session.node, session.epoch);
         Ok(Reply::Done)
     }
 
-    pub(super) fn fence(&mut self, session: Session) -> Answer {
+    pub(super) fn fence(&mut self, session: Session) -> ApplyResult {
         let node = self.session(session)?;
         if matches!(node.liveness, Liveness::Registered | Liveness::Serving) {
-            self.turn(session.node, Liveness::Fenced);
+            self.set_liveness(session.node, Liveness::Fenced);
         }
         Ok(Reply::Done)
     }
 
-    pub(super) fn request_shutdown(&mut self, session: Session) -> Answer {
+    pub(super) fn request_shutdown(&mut self, session: Session) -> ApplyResult {
         self.session(session)?;
         self.edit_node(session.node, |node| node.stopping = true);
         let Tally {
             leaders, in_sync, ..
         } = self.state.tally(session.node);
-        // Who comes next would wait for its lease if it stopped before it has heard of what was taken from it.
-        let waiting = self.state.waiting_for(session, u64::MAX).count();
+        // Count pending handovers: if the broker stopped now, the new leaders would have to wait out its lease.
+        let waiting = self.state.handovers_from(session, u64::MAX).count();
         let leaders = leaders.saturating_add(u32::try_from(waiting).unwrap_or(u32::MAX));
         Ok(Reply::Shutdown { leaders, in_sync })
     }
 
-    pub(super) fn unregister(&mut self, key: NodeKey, force: bool) -> Answer {
+    pub(super) fn unregister(&mut self, key: NodeKey, force: bool) -> ApplyResult {
         let epoch = self.node(key)?.epoch;
         let replicas = self.state.tally(key).replicas;
-        let is_awaited = self.state.is_awaited(Session { node: key, epoch });
-        if replicas == 0 && !is_awaited {
+        let has_pending_handover = self
+            .state
+            .has_pending_handover(Session { node: key, epoch });
+        if replicas == 0 && !has_pending_handover {
             self.drop_node(key);
         } else if force || replicas == 0 {
-            self.turn(key, Liveness::Removed);
+            self.set_liveness(key, Liveness::Removed);
         } else {
             return Err(Refusal::NotEmpty {
                 node: key.node,
@@ -173,11 +175,11 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    pub(super) fn forget(&mut self, session: Session) -> Answer {
+    pub(super) fn forget(&mut self, session: Session) -> ApplyResult {
         let node = self.session(session)?;
         let replicas = self.state.tally(session.node).replicas;
-        let is_awaited = self.state.is_awaited(session);
-        if node.liveness != Liveness::Removed || replicas > 0 || is_awaited {
+        let has_pending_handover = self.state.has_pending_handover(session);
+        if node.liveness != Liveness::Removed || replicas > 0 || has_pending_handover {
             return Err(Refusal::NotEmpty {
                 node: node.id,
                 replicas,
@@ -198,16 +200,16 @@ impl Edit<'_> {
         }
         self.state.nodes.remove(&key);
         self.touched.push(Key::Node(key));
-        self.manned.insert(key.cluster);
+        self.nodes_changed.insert(key.cluster);
     }
 
-    pub(super) fn mark(&mut self, key: NodeKey, change: impl FnOnce(&mut Node)) -> Answer {
+    pub(super) fn mark(&mut self, key: NodeKey, change: impl FnOnce(&mut Node)) -> ApplyResult {
         self.node(key)?;
         self.edit_node(key, change);
         Ok(Reply::Done)
     }
 
-    pub(super) fn maintain(&mut self, key: NodeKey, until: Option<Millis>) -> Answer {
+    pub(super) fn maintain(&mut self, key: NodeKey, until: Option<Millis>) -> ApplyResult {
         self.node(key)?;
         if until.is_some_and(|end| end <= self.now) {
             return Err(Refusal::Invalid(
@@ -224,14 +226,14 @@ impl Edit<'_> {
         self.mark(key, |node| node.maintenance = until)
     }
 
-    pub(super) fn expire_maintenance(&mut self, key: NodeKey) -> Answer {
+    pub(super) fn expire_maintenance(&mut self, key: NodeKey) -> ApplyResult {
         let now = self.now;
         self.mark(key, |node| {
             node.maintenance = node.maintenance.filter(|end| *end > now)
         })
     }
 
-    pub(super) fn describe(&mut self, description: Description) -> Answer {
+    pub(super) fn describe(&mut self, description: Description) -> ApplyResult {
         let Description {
             node: key,
             weight,
@@ -244,13 +246,13 @@ impl Edit<'_> {
             node.weight = weight.unwrap_or(node.weight);
             node.caps = caps.unwrap_or(node.caps);
             if let Some(labels) = labels {
-                let said = node.said().clone();
-                node.label(labels, said);
+                let reported = node.reported_labels().clone();
+                node.set_labels(labels, reported);
             }
         })
     }
 
-    fn turn(&mut self, key: NodeKey, liveness: Liveness) {
+    fn set_liveness(&mut self, key: NodeKey, liveness: Liveness) {
         let now = self.now;
         if self
             .state
@@ -263,27 +265,31 @@ impl Edit<'_> {
 }
 
 impl Node {
-    /// The labels that its broker gave it.
-    fn said(&self) -> &Labels {
+    /// The labels that the broker itself reported.
+    fn reported_labels(&self) -> &Labels {
         self.run.labels.as_deref().unwrap_or(&self.labels)
     }
 
-    /// Gives it labels, while its broker has `said` others.
-    fn label(&mut self, labels: Labels, said: Labels) {
-        self.run.labels = (labels != said).then(|| Box::new(said));
+    /// Sets the effective labels, and keeps the broker's own if they differ.
+    fn set_labels(&mut self, labels: Labels, reported: Labels) {
+        self.run.labels = (labels != reported).then(|| Box::new(reported));
         self.labels = labels;
     }
 
-    /// A node that its broker has just given its labels, with those that an administrator had changed `before`.
-    fn labelled_as(mut self, before: &Node) -> Node {
-        let said = std::mem::take(&mut self.labels);
-        self.label(before.labels.merged(before.said(), &said), said);
+    /// Reapplies an administrator's label overrides from `before` to a broker that has just registered.
+    fn with_label_overrides(mut self, before: &Node) -> Node {
+        let reported = std::mem::take(&mut self.labels);
+        self.set_labels(
+            before.labels.merged(before.reported_labels(), &reported),
+            reported,
+        );
         self
     }
 }
 
 impl Labels {
-    /// These labels where they differ from what a broker said `before`, and what it says `now` where they do not.
+    /// Three-way merge: keeps the labels that differ from what the broker reported `before`, and takes the rest from
+    /// what it reports `now`.
     fn merged(&self, before: &Labels, now: &Labels) -> Labels {
         let chosen = |label: fn(&Labels) -> &String| {
             let is_own = label(self) == label(before);
@@ -305,9 +311,9 @@ impl Labels {
 }
 
 impl Tally {
-    /// Shards that still count on a run of the node that ended.
-    pub(crate) fn owed(self, unclean: bool) -> u32 {
-        if planted!(ServesBeforeElections) {
+    /// Number of shards that must fail over before the broker may serve again.
+    pub(crate) fn pending_failovers(self, unclean: bool) -> u32 {
+        if mutant!(ServesBeforeElections) {
             return 0;
         }
         let eligible = if unclean { self.eligible } else { 0 };
@@ -336,7 +342,7 @@ fn check_weight(weight: u32) -> Result<(), Refusal> {
         return Ok(());
     }
     Err(Refusal::Invalid(format!(
-        "a weight is from 1 to {WEIGHT_MAX}"
+        "a weight must be from 1 to {WEIGHT_MAX}"
     )))
 }
 

@@ -1,46 +1,46 @@
-//! Going on with a copy that may lack acknowledged records, when no complete one is left. The copies say
-//! what they have; the center chooses.
+//! Unclean leader election: when no in-sync or eligible replica is left, the replicas report their log ends and the
+//! center elects the most complete one, possibly losing acknowledged records.
 
-use super::{Answer, Edit};
+use super::{ApplyResult, Edit};
 use crate::command::{LogReport, Recovery};
 use crate::entity::*;
-use crate::mutation::planted;
-use crate::reply::{Missing, Obstacle, Refusal};
+use crate::mutation::mutant;
+use crate::reply::{Constraint, Missing, Refusal};
 use crate::state::State;
 
 impl Edit<'_> {
-    pub(super) fn recover(&mut self, recovery: &Recovery) -> Answer {
+    pub(super) fn recover(&mut self, recovery: &Recovery) -> ApplyResult {
         let id = recovery.shard;
         let shard = self.check_shard_epoch(id, recovery.expected)?;
         let group = self.group(id.group)?;
-        let leader = self.state.chosen(group, shard, recovery)?;
+        let leader = self.state.choose_unclean_leader(group, shard, recovery)?;
         let policy = group.policy.clone();
         Ok(self.edit_shard(id, |shard| {
             for slot in &mut shard.slots {
                 slot.sync = InSync::No;
             }
             shard.recovering = true;
-            shard.appoint(leader, &policy);
+            shard.set_leader(leader, &policy);
         }))
     }
 }
 
 impl State {
-    /// What to ask for when copies of a shard without leader have said how far their logs go, and the policy of its
-    /// group leaves the choice to the center. Reports that do not count, or not any more, are left out. `waited`: those
-    /// who may know more had their time to answer. `None`: nothing is to be done, or not yet.
+    /// Returns the unclean election to propose for a leaderless shard, if one is due and the group's policy allows it
+    /// without approval. Invalid and stale reports are ignored. `waited` means that the wait for missing reports has
+    /// timed out.
     pub fn recovery(&self, id: ShardId, reports: &[LogReport], waited: bool) -> Option<Recovery> {
         let (group, shard) = self.group(id.group).zip(self.shard(id))?;
         let recovery = Recovery {
             shard: id,
             expected: shard.shard_epoch,
-            reports: self.that_count(id, reports),
+            reports: self.valid_reports(id, reports),
             waited,
             approved: false,
         };
-        // Who had everything last may have lost it since, and one that lagged behind have the most now.
+        // Wait for all replicas: the last in-sync one may have lost data, leaving a lagging one the most complete.
         let all_answered = waited || self.silent_copy(id, reports).is_none();
-        let is_due = all_answered && self.chosen(group, shard, &recovery).is_ok();
+        let is_due = all_answered && self.choose_unclean_leader(group, shard, &recovery).is_ok();
         is_due.then_some(recovery)
     }
 
@@ -58,11 +58,11 @@ impl State {
             waited: true,
             approved: true,
         };
-        Ok(self.chosen(group, shard, &recovery)?.node)
+        Ok(self.choose_unclean_leader(group, shard, &recovery)?.node)
     }
 
-    /// The reports of copies that could lead now.
-    pub fn that_count(&self, id: ShardId, reports: &[LogReport]) -> Vec<LogReport> {
+    /// Filters the reports to those from replicas that could lead now.
+    pub fn valid_reports(&self, id: ShardId, reports: &[LogReport]) -> Vec<LogReport> {
         let Some((group, shard)) = self.group(id.group).zip(self.shard(id)) else {
             return Vec::new();
         };
@@ -70,7 +70,7 @@ impl State {
         reports.iter().filter(counts).copied().collect()
     }
 
-    /// A copy that could lead now and has not said how far it goes.
+    /// Finds a replica that could lead now but has not reported its log end.
     pub fn silent_copy(&self, id: ShardId, reports: &[LogReport]) -> Option<NodeId> {
         let (group, shard) = self.group(id.group).zip(self.shard(id))?;
         let cluster = group.cluster;
@@ -85,22 +85,27 @@ impl State {
             self.check_log(cluster, shard, &report).ok()
         };
         let has_answered = |node: NodeId| {
-            let mut counting = self.that_count(id, reports).into_iter();
+            let mut counting = self.valid_reports(id, reports).into_iter();
             counting.any(|report| report.node == node)
         };
-        let mut copies = shard.replicas();
-        copies.find(|node| could_lead(*node).is_some() && !has_answered(*node))
+        let mut replicas = shard.replicas();
+        replicas.find(|node| could_lead(*node).is_some() && !has_answered(*node))
     }
 
-    /// Who leads by what the copies say.
-    fn chosen(&self, group: &Group, shard: &Shard, recovery: &Recovery) -> Result<Leader, Refusal> {
-        if shard.leader.is_some() || self.revived(recovery.shard, shard).is_some() {
+    /// Picks the leader from the reports, or rejects the recovery.
+    fn choose_unclean_leader(
+        &self,
+        group: &Group,
+        shard: &Shard,
+        recovery: &Recovery,
+    ) -> Result<Leader, Refusal> {
+        if shard.leader.is_some() || self.after_elr_election(recovery.shard, shard).is_some() {
             return Err(Refusal::NotLost);
         }
         let has_answered =
             |node: &NodeId| recovery.reports.iter().any(|report| report.node == *node);
         let allowed = match group.policy.unclean {
-            // No replica can have more than the best of all.
+            // Every replica has reported, so electing the best one loses nothing.
             _ if shard.is_unverified() && shard.replicas().all(|it| has_answered(&it)) => true,
             Unclean::Never => false,
             Unclean::Ask => recovery.approved,
@@ -118,7 +123,7 @@ impl State {
         {
             return Err(Refusal::ReportMissing(missing));
         }
-        // In order of preference; of equals, the first.
+        // Reversed because `max_by_key` returns the last maximum: ties go to the preferred replica.
         let best = shard.slots().iter().rev();
         let best = best.filter_map(|slot| {
             recovery
@@ -128,14 +133,14 @@ impl State {
         });
         let winner = best
             .max_by_key(|report| rank(report))
-            .ok_or_else(|| Refusal::Invalid("no copy has answered".to_owned()))?;
+            .ok_or_else(|| Refusal::Invalid("no replica has reported its log".to_owned()))?;
         Ok(Leader {
             node: winner.node,
             epoch: winner.node_epoch,
         })
     }
 
-    /// Whether a copy can lead that says how far it goes.
+    /// Checks that the reporting replica could lead.
     fn check_log(
         &self,
         cluster: ClusterId,
@@ -145,27 +150,27 @@ impl State {
         let node = report.node;
         let known = self.node(NodeKey { cluster, node });
         let known = known.ok_or(Refusal::Unknown(Missing::Node(node)))?;
-        let obstacle = if shard
+        let constraint = if shard
             .slot(node)
             .is_none_or(|slot| slot.role == Role::Learner)
         {
-            Obstacle::NoCopy
-        } else if known.epoch != report.node_epoch && !planted!(NodeEpochUnchecked) {
-            Obstacle::StaleEpoch
+            Constraint::NoReplica
+        } else if known.epoch != report.node_epoch && !mutant!(NodeEpochUnchecked) {
+            Constraint::StaleEpoch
         } else if known.liveness != Liveness::Serving {
-            Obstacle::NotServing
+            Constraint::NotServing
         } else if known.stopping {
-            Obstacle::Stopping
+            Constraint::Stopping
         } else {
             return Ok(());
         };
-        Err(Refusal::Node { node, obstacle })
+        Err(Refusal::Node { node, constraint })
     }
 }
 
-/// What decides between logs: a later epoch overrules any number of older records.
+/// Orders logs by last epoch, then by length: a later epoch beats any number of older records.
 fn rank(report: &LogReport) -> (u64, u64) {
-    if planted!(LongestLogWins) {
+    if mutant!(LongestLogWins) {
         return (report.end, report.last_epoch);
     }
     (report.last_epoch, report.end)

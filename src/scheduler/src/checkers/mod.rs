@@ -1,33 +1,35 @@
-//! What the leader of the center should ask for next, derived from the state alone. Nothing is remembered
-//! between two calls: what a lost message, a crash or a change of leader left undone is found again.
+//! Derives the commands that the placement controller should propose next. The checkers keep no state between calls, so
+//! work lost to a dropped proposal, a crash or a change of Raft leader is found again.
+//!
+//! A failover takes several passes: the first fences the broker whose lease expired, and later ones elect new leaders
+//! and shrink the ISRs (`elections`). If the broker stays down, its replicas are replaced (`moves`).
 
-mod duties;
 mod elections;
 pub(crate) mod moves;
+mod routine;
 
 use crate::command::{Command, Session};
 use crate::entity::*;
 use crate::state::State;
 use std::collections::BTreeMap;
 
-/// What the leader of the center has observed and nobody has to agree on.
+/// What the Raft leader has concluded from heartbeats. Not replicated.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Soft {
-    /// Brokers whose lease ended.
+    /// Brokers whose lease has expired.
     pub lapsed: Vec<Session>,
-    /// Brokers that are not serving, send heartbeats, and know what they have to: that they registered, or all that
-    /// they lost when they were fenced.
+    /// Brokers ready to serve: they send heartbeats and have applied their registration or, if fenced, their failover.
     pub caught_up: Vec<Session>,
-    /// Relieved leaders that have ceased to lead what was taken from them up to a revision.
+    /// Deposed leaders, each with the revision up to which it is known to have stepped down.
     pub ceased: Vec<(Session, u64)>,
-    /// For how long brokers have not been serving. Time in the log tells that, too, but runs slower for as long as it
-    /// is ahead of the clock.
+    /// How long each broker has been out of service, on the monotonic clock. Log time alone is not enough, because it
+    /// runs slow while it is ahead of the clock.
     pub away: BTreeMap<NodeKey, Millis>,
 }
 
-/// Commands to propose now, the most urgent first. Each is checked again when it is applied, so that old,
-/// doubled or lost ones do no harm. To be called at every tick, and again at once when all that it returned
-/// was applied and it returned elections. `now` is the time that commands would be stamped with.
+/// Returns the commands to propose now, most urgent first. Each is validated again when it is applied, so stale,
+/// duplicate or lost proposals are harmless. Call this on every tick, and again immediately after a result with
+/// elections has been applied. `now` is the current log time.
 pub fn checkers(state: &State, soft: &Soft, now: Millis) -> Vec<Command> {
     let mut commands = Vec::new();
     commands.extend(
@@ -37,20 +39,20 @@ pub fn checkers(state: &State, soft: &Soft, now: Millis) -> Vec<Command> {
             .filter(|session| is_alive(state, *session))
             .map(Command::FenceNode),
     );
-    elections::owed(state, soft, &mut commands);
-    elections::handed_over(state, soft, &mut commands);
+    elections::propose_failovers(state, soft, &mut commands);
+    elections::propose_handovers(state, soft, &mut commands);
     let served = soft
         .caught_up
         .iter()
         .copied()
         .filter(|session| may_serve(state, *session));
     commands.extend(served.map(Command::ServeNode));
-    duties::due(state, now, &mut commands);
+    routine::propose_due(state, now, &mut commands);
     for cluster in state.clusters() {
-        moves::wanted(state, cluster, soft, now, &mut commands);
+        moves::propose(state, cluster, soft, now, &mut commands);
     }
-    // Last, for lost copies and nodes to be emptied go first where the limits leave little room.
-    duties::plans(state, &mut commands);
+    // Plans come last, so that repairs and drains get the cluster's move budget first.
+    routine::propose_plan_steps(state, &mut commands);
     commands
 }
 
@@ -66,8 +68,10 @@ fn may_serve(state: &State, session: Session) -> bool {
         .node(session.node)
         .filter(|node| node.epoch == session.epoch);
     let waits = |node: &Node| {
-        let is_late = matches!(node.liveness, Liveness::Fenced | Liveness::Registered);
-        is_late && !node.run.hidden
+        let is_out_of_service = matches!(node.liveness, Liveness::Fenced | Liveness::Registered);
+        is_out_of_service && !node.run.hidden
     };
-    node.is_some_and(|node| waits(node) && state.tally(session.node).owed(node.unclean) == 0)
+    node.is_some_and(|node| {
+        waits(node) && state.tally(session.node).pending_failovers(node.unclean) == 0
+    })
 }

@@ -1,40 +1,40 @@
-//! What a plan could not put right, and the constraint in the way. Never a list of shards: a limit that binds
-//! binds for many, so they are counted, with one of them named as an example.
+//! Reports what a plan could not repair. One constraint usually blocks many shards, so they are counted, with one
+//! example, instead of listed.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::board::NONE;
-use super::obstacle::{Obstacle, Seeker};
+use super::assignment::NONE;
+use super::eligibility::{RejectReason, TargetQuery};
 use super::problem::Hold;
 use super::run::Run;
 
-/// A constraint in the way, and for how many.
+/// A constraint and the shards that it blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Blocked {
-    /// What is in the way.
+    /// The constraint.
     pub constraint: Constraint,
-    /// Shards for which it is.
+    /// Number of blocked shards.
     pub shards: u64,
     /// The first of them.
     pub example: u32,
 }
 
-/// What can be in the way of a complete and well spread shard.
+/// Why a shard cannot be fully replicated and spread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Constraint {
-    /// No serving node holds a replica that has everything, so there is nothing to copy from or to lead.
+    /// No live node has an in-sync replica to copy from or to elect.
     NoSource,
-    /// The group asks for more replicas than there are nodes for them.
+    /// The group needs more replicas than there are nodes.
     Nodes {
         /// Replicas wanted.
         wanted: u32,
         /// Nodes that can hold replicas.
         nodes: u32,
     },
-    /// Nodes of other racks could take a replica but are at their limits.
+    /// The nodes that could take a replica are at their caps.
     Full,
-    /// Only nodes of racks that hold enough of the shard are left, and the group is strict about racks.
+    /// The group is strict about racks, and every remaining node is in a rack that has its share of the shard.
     Racks,
     /// The nodes that could take a replica are down or cordoned.
     Closed,
@@ -44,37 +44,40 @@ impl fmt::Display for Constraint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Constraint::NoSource => {
-                write!(f, "no serving node holds a replica in sync; bring one back")
+                write!(
+                    f,
+                    "no serving broker has an in-sync replica; bring one back"
+                )
             }
             Constraint::Nodes { wanted, nodes } => {
                 write!(
                     f,
-                    "{wanted} replicas are wanted, but {nodes} nodes can hold one"
+                    "{wanted} replicas are required, but only {nodes} brokers can hold one"
                 )
             }
             Constraint::Full => {
-                write!(f, "all nodes that could take a replica are at their limits")
+                write!(f, "all brokers that could take a replica are at their caps")
             }
             Constraint::Racks => {
                 write!(
                     f,
-                    "all nodes that are left are in racks that hold enough of the shard"
+                    "all remaining brokers are in racks that have enough replicas of the shard"
                 )
             }
             Constraint::Closed => {
                 write!(
                     f,
-                    "all nodes that could take a replica are down or cordoned"
+                    "all brokers that could take a replica are down or cordoned"
                 )
             }
         }
     }
 }
 
-/// Looks for what is left undone.
+/// Collects the shards that still need repair after planning.
 pub(super) fn blocked(run: &Run<'_>) -> Vec<Blocked> {
     let mut found: BTreeMap<Constraint, Blocked> = BTreeMap::new();
-    for shard in run.troubled.iter().copied() {
+    for shard in run.to_repair.iter().copied() {
         let Some(constraint) = constraint(run, shard) else {
             continue;
         };
@@ -89,39 +92,43 @@ pub(super) fn blocked(run: &Run<'_>) -> Vec<Blocked> {
 }
 
 fn constraint(run: &Run<'_>, shard: usize) -> Option<Constraint> {
-    let board = &run.board;
-    let leader = board.leader(shard);
-    let unled = leader == NONE || !board.node(leader).live;
-    let staying = board.holders(shard).filter(|it| !board.node(*it).leaves);
-    let wanted = board.wanted(shard);
+    let assignment = &run.assignment;
+    let leader = assignment.leader(shard);
+    let unled = leader == NONE || !assignment.node(leader).live;
+    let staying = assignment
+        .holders(shard)
+        .filter(|it| !assignment.node(*it).leaves);
+    let wanted = assignment.wanted(shard);
     let complete = staying.count() as u32 >= wanted;
-    if complete && !unled && board.crowded(shard) == 0 {
+    if complete && !unled && assignment.crowded(shard) == 0 {
         return None;
     }
-    if board.holders(shard).next().is_some() && board.successors(shard).next().is_none() {
+    if assignment.holders(shard).next().is_some()
+        && assignment.leader_candidates(shard).next().is_none()
+    {
         return Some(Constraint::NoSource);
     }
-    // A change is under way; it is judged when it is done.
-    if board.hold(shard) == Hold::Busy {
+    // A change is in progress; evaluate the shard when it is done.
+    if assignment.hold(shard) == Hold::Busy {
         return None;
     }
-    let nodes = board.limits.nodes();
+    let nodes = assignment.limits.nodes();
     if wanted > nodes {
         return Some(Constraint::Nodes { wanted, nodes });
     }
-    let seeker = Seeker {
+    let query = TargetQuery {
         shard,
         from: None,
         any_rack: false,
     };
-    let obstacles = 0..board.problem.nodes.len() as u32;
-    let obstacles: Vec<Obstacle> = obstacles
-        .filter_map(|node| board.obstacle(seeker, node))
+    let reasons = 0..assignment.problem.nodes.len() as u32;
+    let reasons: Vec<RejectReason> = reasons
+        .filter_map(|node| assignment.reject_reason(query, node))
         .collect();
-    let any = |test: fn(&Obstacle) -> bool| obstacles.iter().any(test);
-    if any(|it| matches!(it, Obstacle::Full { .. })) {
+    let any = |test: fn(&RejectReason) -> bool| reasons.iter().any(test);
+    if any(|it| matches!(it, RejectReason::Full { .. })) {
         Some(Constraint::Full)
-    } else if any(|it| matches!(it, Obstacle::Down | Obstacle::Cordoned)) {
+    } else if any(|it| matches!(it, RejectReason::Down | RejectReason::Cordoned)) {
         Some(Constraint::Closed)
     } else {
         Some(Constraint::Racks)

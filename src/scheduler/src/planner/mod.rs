@@ -1,20 +1,22 @@
-//! Where replicas and leaders should be, and the fewest moves that bring them there. A pure function of its
-//! input: integers only, no clock, no chance, the same answer on every machine.
+//! Computes where replicas and leaders should be, and the fewest moves that get them there. Deterministic on every
+//! machine: integer arithmetic only, no clock, no randomness.
 //!
-//! A [`Problem`] names nodes and shards by number; [`plan()`] answers with moves in order, each with its reason.
+//! A [`Problem`] identifies nodes and shards by index; [`plan()`] returns ordered moves, each with its reason.
 
+mod assignment;
 mod balance;
 mod blocked;
-mod board;
 mod chain;
+mod count_table;
 mod deal;
+mod eligibility;
 mod explain;
+mod failover_load;
 mod forecast;
 mod groups;
-mod lead;
+mod initial_leaders;
 mod leaders;
 mod lookup;
-mod obstacle;
 mod ownership;
 mod pass;
 mod place;
@@ -25,17 +27,16 @@ mod reason;
 mod repair;
 mod run;
 mod score;
-mod strain;
-mod tally;
 mod targets;
 #[cfg(test)]
 mod tests;
 
 pub use blocked::{Blocked, Constraint};
-pub use explain::Verdict;
+pub use eligibility::RejectReason;
+pub use explain::Evaluation;
+pub use failover_load::{Losses, Strain};
 pub use forecast::{Event, Forecast, Load, forecast, loads, strain};
 pub use lookup::shard_of;
-pub use obstacle::Obstacle;
 pub use ownership::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of};
 pub use place::{NewGroup, Refusal, Seat, place};
 pub use plan::{Change, Move, Plan, Stale, plan};
@@ -43,6 +44,5 @@ pub use problem::{
     Group, Hold, Invalid, NODES_MAX, Node, Policy, Problem, REPLICAS_MAX, Racks, Replica, Shard,
     Shards, UNLIMITED, WEIGHT_MAX,
 };
-pub use reason::{Reason, Uneven};
+pub use reason::{Imbalance, Reason};
 pub use score::{Evenness, Score};
-pub use strain::{Losses, Strain};

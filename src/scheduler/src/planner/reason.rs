@@ -1,55 +1,54 @@
-//! Why a move is made, in words for people.
+//! The reasons for moves, and their display texts.
 
 use std::fmt;
 
-/// What a move is good for.
+/// Why a move is made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// The shard had no leader.
     Leaderless,
     /// Its leader is down.
     LeaderDown,
-    /// Its leader is being emptied.
+    /// Its leader is being drained.
     LeaderLeaves,
     /// The shard has fewer replicas than its group asks for.
     Missing,
-    /// The node of the replica is lost.
+    /// The replica's node is lost.
     Lost,
     /// The shard has more replicas than its group asks for.
     Extra,
-    /// The rack holds more copies of the shard than necessary.
+    /// The rack holds more replicas of the shard than necessary.
     Crowded {
         /// The rack.
         rack: u32,
     },
-    /// The node is being emptied.
+    /// The node is being drained.
     Drain,
-    /// Makes room on a node for a replica that has nowhere else to go. Pays off with the next move that has
-    /// another reason.
+    /// Makes room for a replica that fits nowhere else; that replica is the next move with a different reason.
     Room,
-    /// Replicas are uneven.
-    Replicas(Uneven),
-    /// Leaders are uneven.
-    Leaders(Uneven),
-    /// The leaders of one group are uneven.
+    /// Replicas are unbalanced.
+    Replicas(Imbalance),
+    /// Leaders are unbalanced.
+    Leaders(Imbalance),
+    /// The leaders of one group are unbalanced.
     GroupLeaders {
         /// Shards of the group that the old leader led.
         from: u32,
         /// Shards of the group that the new one led.
         to: u32,
     },
-    /// Takes a plan back.
+    /// Reverts an earlier plan.
     Revert,
 }
 
-/// How uneven two nodes were before a move.
+/// The loads and shares of two nodes before a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Uneven {
-    /// What the giving node had.
+pub struct Imbalance {
+    /// The source's load.
     pub from: u32,
     /// Its share, rounded up.
     pub from_share: u32,
-    /// What the taking node had.
+    /// The target's load.
     pub to: u32,
     /// Its share, rounded up.
     pub to_share: u32,
@@ -60,29 +59,32 @@ impl fmt::Display for Reason {
         match self {
             Reason::Leaderless => write!(f, "the shard had no leader"),
             Reason::LeaderDown => write!(f, "its leader is down"),
-            Reason::LeaderLeaves => write!(f, "its leader is being emptied"),
+            Reason::LeaderLeaves => write!(f, "its leader is being drained"),
             Reason::Missing => write!(f, "the shard has too few replicas"),
-            Reason::Lost => write!(f, "the node that held this replica is lost"),
-            Reason::Extra => write!(f, "the shard has more replicas than wanted"),
+            Reason::Lost => write!(f, "the broker that held this replica is lost"),
+            Reason::Extra => write!(f, "the shard has too many replicas"),
             Reason::Crowded { .. } => {
-                write!(f, "one rack holds more copies of the shard than necessary")
+                write!(
+                    f,
+                    "one rack holds more replicas of the shard than necessary"
+                )
             }
-            Reason::Revert => write!(f, "an earlier plan is taken back"),
-            Reason::Drain => write!(f, "the node is being emptied"),
+            Reason::Revert => write!(f, "reverts an earlier plan"),
+            Reason::Drain => write!(f, "the broker is being drained"),
             Reason::Room => write!(f, "makes room for a replica that fits nowhere else"),
-            Reason::Replicas(uneven) => write!(f, "replicas are uneven: {uneven}"),
-            Reason::Leaders(uneven) => write!(f, "leaders are uneven: {uneven}"),
+            Reason::Replicas(unbalanced) => write!(f, "replicas are unbalanced: {unbalanced}"),
+            Reason::Leaders(unbalanced) => write!(f, "leaders are unbalanced: {unbalanced}"),
             Reason::GroupLeaders { from, to } => write!(
                 f,
-                "leaders of the group are uneven: the old leader led {from} of its shards, the new one {to}"
+                "leaders of the group are unbalanced: the old leader led {from} of its shards, the new one {to}"
             ),
         }
     }
 }
 
-impl fmt::Display for Uneven {
+impl fmt::Display for Imbalance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Uneven {
+        let Imbalance {
             from,
             from_share,
             to,
@@ -90,7 +92,7 @@ impl fmt::Display for Uneven {
         } = self;
         write!(
             f,
-            "the giving node had {from} with a share of {from_share}, the taking one {to} with {to_share}"
+            "the source had {from} (share {from_share}), the target {to} (share {to_share})"
         )
     }
 }

@@ -1,27 +1,27 @@
-//! A plan in the making: the board, the shares that the nodes should reach, and the moves so far. Every move
-//! goes through here, so that board and list cannot part.
+//! The state of one planning run: the assignment, each node's share, and the moves so far. Every move goes through
+//! here, which keeps the assignment and the move list consistent.
 
-use super::board::{Board, NONE};
-use super::obstacle::Seeker;
+use super::assignment::{Assignment, NONE};
+use super::eligibility::TargetQuery;
 use super::plan::{Change, Move};
 use super::problem::{Hold, Problem, REPLICAS_MAX};
-use super::reason::{Reason, Uneven};
-use super::targets::{Target, Vessel, limit, pour, pour_racks};
+use super::reason::{Imbalance, Reason};
+use super::targets::{NodeCapacity, Target, limit, water_fill, water_fill_racks};
 
 pub(super) struct Run<'a> {
-    pub(super) board: Board<'a>,
+    pub(super) assignment: Assignment<'a>,
     pub(super) moves: Vec<Move>,
     /// Node -> replicas it should hold.
     pub(super) targets: Vec<Target>,
-    /// Node -> how full it is, by `targets`.
+    /// Node -> load relative to its target.
     pub(super) fills: Vec<u64>,
     /// Node -> shards it should lead.
     pub(super) leader_targets: Vec<Target>,
-    /// Whether the replicas are to be evened out; once found so, they are to the end.
-    pub(super) uneven: bool,
-    /// Shards that had something to repair at the start. Moves for the sake of balance add none.
-    pub(super) troubled: Vec<usize>,
-    /// Wanted replicas -> shards that want so many.
+    /// Whether replicas are to be rebalanced. Stays set for the rest of the run.
+    pub(super) unbalanced: bool,
+    /// Shards that needed repair at the start. Rebalancing never adds any.
+    pub(super) to_repair: Vec<usize>,
+    /// Replica count -> number of shards with it.
     wants: Vec<u64>,
 }
 
@@ -32,35 +32,37 @@ impl<'a> Run<'a> {
             wants[problem.groups[shard.group as usize].replicas as usize] += 1;
         }
         let mut run = Run {
-            board: Board::new(problem),
+            assignment: Assignment::new(problem),
             moves: Vec::new(),
             targets: Vec::new(),
             fills: Vec::new(),
             leader_targets: Vec::new(),
-            uneven: false,
-            troubled: Vec::new(),
+            unbalanced: false,
+            to_repair: Vec::new(),
             wants,
         };
-        let shards = 0..run.board.shards();
-        run.troubled = shards
-            .filter(|shard| run.board.is_troubled(*shard))
+        let shards = 0..run.assignment.shards();
+        run.to_repair = shards
+            .filter(|shard| run.assignment.needs_repair(*shard))
             .collect();
-        run.aim(true);
-        run.uneven = run.is_uneven();
-        run.aim_leaders(true);
+        run.compute_targets(true);
+        run.unbalanced = run.is_unbalanced();
+        run.compute_leader_targets(true);
         run
     }
 
-    /// Sets the shares: those of the end, with every shard complete and every leaving node empty, or those
-    /// of what the staying nodes hold now.
-    pub(super) fn aim(&mut self, complete: bool) {
-        let nodes = &self.board.problem.nodes;
-        let shards = self.board.shards() as u64;
-        let mut capacity: Vec<u64> = (0..self.board.limits.len())
+    /// Computes the replica targets. With `complete`, for the final state in which all shards are fully replicated and
+    /// leaving nodes are empty; otherwise for the replicas that the staying nodes hold now.
+    pub(super) fn compute_targets(&mut self, complete: bool) {
+        let nodes = &self.assignment.problem.nodes;
+        let shards = self.assignment.shards() as u64;
+        let mut capacity: Vec<u64> = (0..self.assignment.limits.len())
             .map(|rack| {
                 let wants = self.wants.iter().enumerate();
                 wants
-                    .map(|(wanted, count)| self.board.limits.capacity(rack, wanted as u32, *count))
+                    .map(|(wanted, count)| {
+                        self.assignment.limits.capacity(rack, wanted as u32, *count)
+                    })
                     .sum()
             })
             .collect();
@@ -70,9 +72,9 @@ impl<'a> Run<'a> {
             total = wants.map(|(wanted, count)| wanted as u64 * count).sum();
         }
         let mut targets = vec![Target::default(); nodes.len()];
-        let mut vessels = Vec::new();
+        let mut caps = Vec::new();
         for (at, node) in nodes.iter().enumerate() {
-            let load = self.board.load(at);
+            let load = self.assignment.load(at);
             if node.balances() {
                 let max = if node.takes_replicas() {
                     limit(node.replicas_max, shards)
@@ -80,66 +82,66 @@ impl<'a> Run<'a> {
                     node.replicas_max.min(load)
                 };
                 let weight = node.weight;
-                vessels.push(Vessel {
+                caps.push(NodeCapacity {
                     node: at,
                     weight,
                     max,
                 });
                 total += if complete { 0 } else { u64::from(load) };
             } else if !node.leaves {
-                // Down for a while: it keeps what it has, and the others share the rest.
+                // Temporarily down: it keeps its replicas, and the others share the rest.
                 targets[at] = Target::whole(load);
                 let rack = &mut capacity[node.rack as usize];
                 *rack = rack.saturating_sub(u64::from(load));
                 total = total.saturating_sub(if complete { u64::from(load) } else { 0 });
             }
         }
-        pour_racks(total, &vessels, (nodes, &capacity), &mut targets);
+        water_fill_racks(total, &caps, (nodes, &capacity), &mut targets);
         self.targets = targets;
         self.fills = (0..nodes.len()).map(|node| self.fill(node)).collect();
     }
 
-    /// Sets the shares of leaders: those of the end, or those of what the nodes lead and hold now.
-    pub(super) fn aim_leaders(&mut self, complete: bool) {
-        let nodes = &self.board.problem.nodes;
+    /// Computes the leader targets: for the final state with `complete`, otherwise for the current assignment.
+    pub(super) fn compute_leader_targets(&mut self, complete: bool) {
+        let nodes = &self.assignment.problem.nodes;
         let mut led = if complete {
-            self.board.shards() as u64
+            self.assignment.shards() as u64
         } else {
             0
         };
         let mut targets = vec![Target::default(); nodes.len()];
-        let mut vessels = Vec::new();
+        let mut caps = Vec::new();
         for (at, node) in nodes.iter().enumerate() {
             if node.may_lead() {
                 let replicas = if complete {
                     self.targets[at].high
                 } else {
-                    led += u64::from(self.board.leads[at]);
-                    self.board.load(at)
+                    led += u64::from(self.assignment.leads[at]);
+                    self.assignment.load(at)
                 };
-                vessels.push(Vessel {
+                caps.push(NodeCapacity {
                     node: at,
                     weight: node.weight,
                     max: node.leaders_max.min(replicas),
                 });
             }
         }
-        pour(led, &vessels, &mut targets);
+        water_fill(led, &caps, &mut targets);
         self.leader_targets = targets;
     }
 
     fn fill(&self, node: usize) -> u64 {
-        self.targets[node].fill(self.board.load(node))
+        self.targets[node].fill(self.assignment.load(node))
     }
 
-    /// Moves, adds or drops the replica of a slot. Leadership goes along.
+    /// Moves, adds or removes the replica of a slot. Leadership moves with it.
     pub(super) fn relocate(&mut self, slot: usize, to: u32, reason: Reason) {
-        let shard = self.board.owner(slot);
-        let from = self.board.at(slot);
-        let leads = from != NONE && self.board.leader(shard) == from;
-        self.board.put(slot, to);
+        let shard = self.assignment.owner(slot);
+        let from = self.assignment.at(slot);
+        let leads = from != NONE && self.assignment.leader(shard) == from;
+        self.assignment.put(slot, to);
         if leads {
-            self.board.lead(shard, to);
+            self.assignment.lead(shard, to);
         }
         for node in [from, to] {
             if node != NONE {
@@ -158,10 +160,10 @@ impl<'a> Run<'a> {
         });
     }
 
-    /// Hands the leadership of a shard to one of its replicas.
+    /// Transfers the leadership of a shard to one of its replicas.
     pub(super) fn lead(&mut self, shard: usize, to: u32, reason: Reason) {
-        let from = self.board.leader(shard);
-        self.board.lead(shard, to);
+        let from = self.assignment.leader(shard);
+        self.assignment.lead(shard, to);
         self.moves.push(Move {
             shard: shard as u32,
             change: Change::Leader {
@@ -172,42 +174,44 @@ impl<'a> Run<'a> {
         });
     }
 
-    /// The reason of a move between two nodes for the sake of balance.
+    /// The reason for a rebalancing move between two nodes.
     pub(super) fn compare(&self, from: u32, to: u32) -> Reason {
-        Reason::Replicas(Uneven {
-            from: self.board.load(from as usize),
+        Reason::Replicas(Imbalance {
+            from: self.assignment.load(from as usize),
             from_share: self.targets[from as usize].high,
-            to: self.board.load(to as usize),
+            to: self.assignment.load(to as usize),
             to_share: self.targets[to as usize].high,
         })
     }
 
-    /// The emptiest node that may take a replica and has room. Equals are told apart by the shard, so that
-    /// the shards of one node have their other replicas on many.
-    pub(super) fn best(&self, seeker: Seeker) -> Option<u32> {
-        let shard = seeker.shard;
-        let group = self.board.group(shard);
-        let nodes = 0..self.board.problem.nodes.len() as u32;
+    /// The least loaded node that can take a replica. Ties are broken by a hash of the shard, so that one node's shards
+    /// have their other replicas on many nodes.
+    pub(super) fn best(&self, query: TargetQuery) -> Option<u32> {
+        let shard = query.shard;
+        let group = self.assignment.group(shard);
+        let nodes = 0..self.assignment.problem.nodes.len() as u32;
         nodes
-            .filter(|node| self.board.obstacle(seeker, *node).is_none())
+            .filter(|node| self.assignment.reject_reason(query, *node).is_none())
             .min_by_key(|node| {
                 let at = *node as usize;
-                let crowd = match seeker.any_rack {
-                    true => self.board.in_rack(shard, self.board.node(*node).rack),
+                let crowd = match query.any_rack {
+                    true => self
+                        .assignment
+                        .in_rack(shard, self.assignment.node(*node).rack),
                     false => 0,
                 };
                 (
                     crowd,
-                    self.targets[at].fill(self.board.load(at) + 1),
-                    self.board.spread.get(group, at),
+                    self.targets[at].fill(self.assignment.load(at) + 1),
+                    self.assignment.spread.get(group, at),
                     mix(shard as u64, u64::from(*node)),
                 )
             })
     }
 
-    /// Whether a replica may be moved for the sake of another shard's repair, or of balance.
+    /// Whether a replica may be moved for rebalancing (`balance`) or to help repair another shard.
     pub(super) fn is_free(&self, slot: usize, balance: bool) -> bool {
-        match self.board.hold(self.board.owner(slot)) {
+        match self.assignment.hold(self.assignment.owner(slot)) {
             Hold::Free => true,
             Hold::Cooling => !balance,
             Hold::Busy => false,
@@ -215,7 +219,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// A number that looks random and is the same everywhere, from two others.
+/// A deterministic pseudo-random hash of two numbers.
 pub(super) fn mix(one: u64, other: u64) -> u64 {
     let word = one
         .wrapping_mul(0x9e37_79b9_7f4a_7c15)

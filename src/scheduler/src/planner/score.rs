@@ -1,32 +1,32 @@
-//! How well a problem stands, in numbers that an operator can judge, and how much any plan has to move.
+//! Scores an assignment for administrators, and computes the lower bound on replica copies.
 
-use super::board::{Board, NONE};
+use super::assignment::{Assignment, NONE};
 use super::run::Run;
 use super::targets::Target;
 
-/// How things stand. All zero is the goal, evenness apart.
+/// The quality of an assignment. All counts should be zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Score {
-    /// Shards without a leader that serves.
+    /// Shards without a live leader.
     pub leaderless: u64,
-    /// Replicas too few, those on lost nodes included.
+    /// Missing replicas, including those on lost nodes.
     pub missing: u64,
-    /// Replicas that share a rack with more of their shard than necessary.
+    /// Replicas above the per-rack limit.
     pub crowded: u64,
-    /// Replicas on serving nodes that are to be emptied.
+    /// Replicas on live draining nodes.
     pub leaving: u64,
-    /// How even the replicas are.
+    /// The balance of replicas.
     pub replicas: Evenness,
-    /// How even the leaders are.
+    /// The balance of leaders.
     pub leaders: Evenness,
 }
 
-/// How even a load is over the nodes that share it.
+/// How evenly a load is distributed over the nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Evenness {
-    /// What nodes hold beyond their shares, all together. A share that is a fraction counts rounded up.
+    /// Total load above the nodes' shares, with shares rounded up.
     pub over: u64,
-    /// What nodes lack of their shares, all together. A share that is a fraction counts rounded down.
+    /// Total load missing from the nodes' shares, with shares rounded down.
     pub under: u64,
     /// The emptiest node, in thousandths of its share.
     pub emptiest: u64,
@@ -34,23 +34,23 @@ pub struct Evenness {
     pub fullest: u64,
 }
 
-/// Judges a plan in the making as it stands.
+/// Scores the current assignment of a run.
 pub(super) fn score(run: &Run<'_>) -> Score {
-    let board = &run.board;
+    let assignment = &run.assignment;
     let mut score = Score::default();
-    for shard in run.troubled.iter().copied() {
-        let leader = board.leader(shard);
-        score.leaderless += u64::from(leader == NONE || !board.node(leader).live);
-        let need = Need::of(board, shard);
+    for shard in run.to_repair.iter().copied() {
+        let leader = assignment.leader(shard);
+        score.leaderless += u64::from(leader == NONE || !assignment.node(leader).live);
+        let need = Need::of(assignment, shard);
         score.missing += need.missing;
         score.crowded += need.crowded;
         score.leaving += need.leaving;
     }
-    let nodes = &board.problem.nodes;
+    let nodes = &assignment.problem.nodes;
     let staying = (0..nodes.len()).filter(|at| nodes[*at].balances());
-    score.replicas = evenness(staying.map(|at| (&run.targets[at], board.load(at))));
+    score.replicas = evenness(staying.map(|at| (&run.targets[at], assignment.load(at))));
     let leading = (0..nodes.len()).filter(|at| nodes[*at].may_lead());
-    score.leaders = evenness(leading.map(|at| (&run.leader_targets[at], board.leads[at])));
+    score.leaders = evenness(leading.map(|at| (&run.leader_targets[at], assignment.leads[at])));
     score
 }
 
@@ -74,7 +74,7 @@ fn evenness<'t>(loads: impl Iterator<Item = (&'t Target, u32)>) -> Evenness {
     evenness
 }
 
-/// Replicas of one shard that need a new place.
+/// The replicas of one shard that must be added, moved or removed.
 struct Need {
     missing: u64,
     crowded: u64,
@@ -83,45 +83,44 @@ struct Need {
 }
 
 impl Need {
-    fn of(board: &Board<'_>, shard: usize) -> Need {
-        let wanted = u64::from(board.wanted(shard));
+    fn of(assignment: &Assignment<'_>, shard: usize) -> Need {
+        let wanted = u64::from(assignment.wanted(shard));
         let (mut held, mut lost, mut leaving) = (0, 0, 0);
-        for holder in board.holders(shard) {
-            let node = board.node(holder);
+        for holder in assignment.holders(shard) {
+            let node = assignment.node(holder);
             held += 1;
             lost += u64::from(node.leaves && !node.live);
             leaving += u64::from(node.leaves && node.live);
         }
         Need {
-            // Of replicas beyond those wanted, the lost ones go first.
+            // Surplus replicas offset lost ones.
             missing: wanted.saturating_sub(held - lost),
-            crowded: u64::from(board.crowded(shard)),
+            crowded: u64::from(assignment.crowded(shard)),
             leaving: leaving.min(wanted),
             extra: held.saturating_sub(wanted),
         }
     }
 }
 
-/// How many replicas any plan has to copy before everything is in place: each node too empty needs one per
-/// replica that it lacks, each replica that is missing, misplaced or beyond a share has to be made somewhere.
-/// Limits can make more necessary.
+/// The minimum number of replica copies that any plan needs: every underloaded node must receive what it lacks, and
+/// every missing, misplaced or above-share replica must be created somewhere. Caps can make more necessary.
 pub(super) fn lower_bound(run: &Run<'_>) -> u64 {
-    let board = &run.board;
+    let assignment = &run.assignment;
     let (mut needed, mut absent, mut extra) = (0, 0, 0);
-    for shard in run.troubled.iter().copied() {
-        let need = Need::of(board, shard);
+    for shard in run.to_repair.iter().copied() {
+        let need = Need::of(assignment, shard);
         let misplaced = need.missing + need.crowded + need.leaving;
         needed += misplaced.saturating_sub(need.extra);
-        absent +=
-            u64::from(board.wanted(shard)).saturating_sub(board.holders(shard).count() as u64);
+        absent += u64::from(assignment.wanted(shard))
+            .saturating_sub(assignment.holders(shard).count() as u64);
         extra += need.extra;
     }
-    if !run.uneven {
+    if !run.unbalanced {
         return needed;
     }
     let (mut over, mut under) = (0, 0);
     for (at, target) in run.targets.iter().enumerate() {
-        let (more, less) = target.distance(board.load(at));
+        let (more, less) = target.distance(assignment.load(at));
         over += u64::from(more);
         under += u64::from(less);
     }

@@ -1,12 +1,12 @@
-//! Which relieved leaders are waited for, kept as shards change.
+//! Index of pending handovers: the shards whose new leader waits for a deposed leader to step down.
 
 use super::State;
 use crate::command::Session;
 use crate::entity::*;
 use std::collections::BTreeSet;
 
-/// See [`State::hands_over_many`].
-const AT_ONCE_MAX: usize = 64;
+/// See [`State::is_at_handover_limit`].
+const PENDING_MAX: usize = 64;
 
 const FIRST: ShardId = ShardId {
     group: GroupId(0),
@@ -17,13 +17,13 @@ const LAST: ShardId = ShardId {
     number: u32::MAX,
 };
 
-/// By who was relieved, and when.
+/// Pending handovers, sorted by deposed leader, then by revision.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub(crate) struct Handovers(BTreeSet<(NodeKey, NodeEpoch, u64, ShardId)>);
 
 impl Handovers {
-    /// Takes note of how a shard is now.
-    pub(super) fn examine(
+    /// Updates the index for a created, changed or deleted shard.
+    pub(super) fn update(
         &mut self,
         cluster: ClusterId,
         id: ShardId,
@@ -47,8 +47,8 @@ impl Handovers {
 }
 
 impl State {
-    /// Relieved leaders that are waited for, each with the first revision that took something from it.
-    pub fn awaited(&self) -> impl Iterator<Item = (Session, u64)> + '_ {
+    /// The deposed leaders that shards are waiting for, each with the revision of its oldest pending handover.
+    pub fn deposed_leaders(&self) -> impl Iterator<Item = (Session, u64)> + '_ {
         let mut last = None;
         let entries = self.handovers.0.iter();
         entries.filter_map(move |(node, epoch, revision, _)| {
@@ -58,13 +58,13 @@ impl State {
         })
     }
 
-    /// Whether a shard waits for a relieved leader. As long as one does, it has to be known.
-    pub(crate) fn is_awaited(&self, leader: Session) -> bool {
-        self.waiting_for(leader, u64::MAX).next().is_some()
+    /// Whether any shard waits for this deposed leader. Its broker record must be kept until none does.
+    pub(crate) fn has_pending_handover(&self, leader: Session) -> bool {
+        self.handovers_from(leader, u64::MAX).next().is_some()
     }
 
-    /// Whether as many shards of a cluster wait for their next leader as may at a time for the sake of balance alone.
-    pub(crate) fn hands_over_many(&self, cluster: ClusterId) -> bool {
+    /// Whether the cluster has reached the limit of pending handovers at which rebalancing pauses its transfers.
+    pub(crate) fn is_at_handover_limit(&self, cluster: ClusterId) -> bool {
         let node = |node| NodeKey {
             cluster,
             node: NodeId(node),
@@ -74,12 +74,12 @@ impl State {
         self.handovers
             .0
             .range(first..=last)
-            .nth(AT_ONCE_MAX - 1)
+            .nth(PENDING_MAX - 1)
             .is_some()
     }
 
-    /// Shards that wait for a relieved leader to hear of what was taken from it up to a revision.
-    pub(crate) fn waiting_for(
+    /// The shards with a pending handover from `leader` at or before `revision`.
+    pub(crate) fn handovers_from(
         &self,
         leader: Session,
         revision: u64,

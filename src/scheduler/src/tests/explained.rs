@@ -1,11 +1,11 @@
-//! Explanations say why, in words that are true of the state.
+//! The texts of shard explanations.
 
 use super::fixture::*;
 use crate::entity::*;
 use crate::*;
 
-/// Shards with copies on nodes 1, 2 and 3, the first of which leads.
-fn together(cluster: &mut Fixture, shards: u32, strictness: Strictness) -> GroupId {
+/// Creates shards with replicas on brokers 1, 2 and 3, led by broker 1.
+fn create_group(cluster: &mut Fixture, shards: u32, strictness: Strictness) -> GroupId {
     let nodes = vec![NodeId(1), NodeId(2), NodeId(3)];
     let policy = Policy {
         strictness,
@@ -31,46 +31,46 @@ fn words(cluster: &Fixture, group: GroupId, number: u32) -> Vec<String> {
 }
 
 #[test]
-fn everybody_has_a_reason_before_a_node_is_drained_and_meanwhile() {
+fn every_broker_is_explained_before_and_during_a_drain() {
     let mut cluster = Fixture::new(4);
-    let group = together(&mut cluster, 1, Strictness::Preferred);
+    let group = create_group(&mut cluster, 1, Strictness::Preferred);
     let expected = [
-        "leads, as is preferred; the only copy in rack a",
-        "could take over the lead; the only copy in rack b",
-        "could take over the lead; the only copy in rack c",
-        "could get a copy, best instead of one in rack a, where there are enough",
+        "leads as the preferred replica; the only replica in rack a",
+        "could take over the lead; the only replica in rack b",
+        "could take over the lead; the only replica in rack c",
+        "eligible target, preferably replacing a replica in rack a",
     ];
     assert_eq!(words(&cluster, group, 0), expected);
     let (node, on) = (key(1), true);
     cluster.done(Command::Drain { node, on });
     let waits = &words(&cluster, group, 0)[3];
-    assert_eq!(waits, "could get a copy", "in place of the one that goes");
+    assert_eq!(waits, "eligible target", "in place of the one that goes");
     cluster.settle(8);
     let expected = [
-        "cannot take over the lead: is being drained; its copy goes by operator 1: node 1 is being drained",
-        "leads in place of node 1, which is being drained; the only copy in rack b",
-        "could take over the lead; the only copy in rack c",
-        "its copy is being made by operator 1: node 1 is being drained",
+        "cannot take over the lead: is being drained; its replica is being removed by operator 1: broker 1 is being drained",
+        "leads in place of broker 1, which is being drained; the only replica in rack b",
+        "could take over the lead; the only replica in rack c",
+        "its replica is being added by operator 1: broker 1 is being drained",
     ];
     assert_eq!(words(&cluster, group, 0), expected);
 }
 
 #[test]
-fn a_copy_that_has_to_go_is_in_nobody_s_way() {
+fn leaving_replica_does_not_count_toward_its_rack() {
     let mut cluster = Fixture::new(6);
-    let group = together(&mut cluster, 1, Strictness::Strict);
-    let enough = "cannot get a copy: its rack, zone or host has enough copies";
+    let group = create_group(&mut cluster, 1, Strictness::Strict);
+    let enough = "ineligible target: its rack, zone or host has enough replicas";
     assert_eq!(words(&cluster, group, 0)[3..], [enough; 3]);
     let (node, on) = (key(1), true);
     cluster.done(Command::Drain { node, on });
-    let expected = ["could get a copy", enough, enough];
+    let expected = ["eligible target", enough, enough];
     assert_eq!(words(&cluster, group, 0)[3..], expected);
 }
 
 #[test]
-fn the_limit_that_a_move_waits_for_is_named() {
+fn explanation_names_the_blocking_limit() {
     let mut cluster = Fixture::new(4);
-    let group = together(&mut cluster, 2, Strictness::Preferred);
+    let group = create_group(&mut cluster, 2, Strictness::Preferred);
     let limits = Limits {
         node_in: 1,
         ..Limits::default()
@@ -90,6 +90,6 @@ fn the_limit_that_a_move_waits_for_is_named() {
     let waits = waits.expect("one goes after the other");
     assert_eq!(
         words(&cluster, group, waits)[3],
-        "could get a copy once there are fewer than 1 moves to node 4"
+        "eligible target once there are fewer than 1 moves to broker 4"
     );
 }

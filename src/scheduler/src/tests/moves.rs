@@ -1,64 +1,64 @@
-//! Which copies are replaced, when, and where they go.
+//! When replicas are replaced, and where they go.
 
 use super::fixture::*;
 use crate::entity::*;
 use crate::*;
 
-/// A node falls silent for good; what that means for its shards is settled, and its copies are given up on.
+/// Fails a broker permanently: runs its failover, then lets `replace_after` pass.
 fn lose(cluster: &mut Fixture, node: u32) {
     cluster.done(Command::FenceNode(cluster.session(node)));
     cluster.settle(8);
     cluster.now += Limits::default().replace_after;
 }
 
-/// The moves that the center would begin now.
+/// The moves that the checkers propose now.
 fn wanted(cluster: &Fixture, soft: &Soft) -> Vec<MoveRequest> {
     let commands = checkers(&cluster.state, soft, cluster.now).into_iter();
     let moves = commands.filter_map(|command| match command {
-        Command::StartMove(wish) => Some(wish),
+        Command::StartMove(request) => Some(request),
         _ => None,
     });
     moves.collect()
 }
 
 #[test]
-fn a_copy_waits_for_room_where_it_stands_apart() {
+fn repair_waits_for_the_target_with_the_best_spread() {
     let mut cluster = Fixture::new(6);
     cluster.group("orders", 40, Policy::default());
     lose(&mut cluster, 3);
-    let homes = wanted(&cluster, &Soft::default());
-    let homes: Vec<_> = homes.iter().map(|wish| wish.to).collect();
-    // The other node in its rack, as often as one node may get copies at once.
-    assert_eq!(homes, [Some(NodeId(6)); 4]);
+    let targets = wanted(&cluster, &Soft::default());
+    let targets: Vec<_> = targets.iter().map(|request| request.to).collect();
+    // The other broker in the same rack, up to its limit of concurrent moves.
+    assert_eq!(targets, [Some(NodeId(6)); 4]);
 }
 
 #[test]
-fn copies_without_a_place_to_go_to_hold_up_no_others() {
+fn unplaceable_replicas_do_not_starve_other_repairs() {
     let mut cluster = Fixture::new(4);
     let strict = Policy {
         strictness: Strictness::Strict,
         priority: 9,
         ..Policy::default()
     };
-    // A copy in each rack, and only one node in the last.
+    // One replica per rack, and the last rack has only one broker.
     cluster.group("orders", 600, strict);
     let audit = cluster.group("audit", 1, Policy::default());
     lose(&mut cluster, 3);
-    let mut looks = 0..10;
-    let begun = looks.find_map(|_| {
+    let mut passes = 0..10;
+    let started = passes.find_map(|_| {
         cluster.now += 100;
         wanted(&cluster, &Soft::default()).pop()
     });
-    let shard = begun.map(|wish| wish.shard.group);
+    let shard = started.map(|request| request.shard.group);
     assert_eq!(shard, Some(audit));
 }
 
 #[test]
-fn a_lost_copy_is_replaced_in_time_although_the_log_is_ahead_of_the_clock() {
+fn repair_starts_on_time_when_log_time_is_ahead() {
     let mut cluster = Fixture::new(4);
     cluster.group("orders", 1, Policy::default());
-    let home = |id: &u32| cluster.state.tally(key(*id)).replicas == 1;
-    let node = (1..=4).find(home).expect("a shard has copies");
+    let target = |id: &u32| cluster.state.tally(key(*id)).replicas == 1;
+    let node = (1..=4).find(target).expect("a shard has replicas");
     lose(&mut cluster, node);
     cluster.now -= Limits::default().replace_after + 500_000;
     let away = |time: Millis| Soft {

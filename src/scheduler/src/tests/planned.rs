@@ -1,4 +1,4 @@
-//! From the state to the planner and back: what is planned can be carried out.
+//! Plans computed from the state can be executed on it.
 
 use super::fixture::{CLUSTER, Fixture, key};
 use crate::entity::*;
@@ -16,7 +16,7 @@ fn replicas(fixture: &Fixture) -> Vec<u32> {
         .collect()
 }
 
-/// The leader of a shard reports that all copies have all it has.
+/// The shard's leader reports that all replicas have caught up.
 pub fn catch_up(fixture: &mut Fixture, id: ShardId) {
     let shard = fixture.shard(id).clone();
     let leader = shard.leader.unwrap();
@@ -29,8 +29,8 @@ pub fn catch_up(fixture: &mut Fixture, id: ShardId) {
             replica_epoch: fixture.session(replica.0).epoch,
         }));
     }
-    let copies: Vec<u32> = shard.slots().iter().map(|slot| slot.node.0).collect();
-    fixture.report(id, &copies);
+    let replicas: Vec<u32> = shard.slots().iter().map(|slot| slot.node.0).collect();
+    fixture.report(id, &replicas);
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn a_new_node_gets_its_share_by_an_approved_plan() {
 }
 
 #[test]
-fn leaders_move_a_few_at_a_time_and_return_when_the_plan_is_taken_back() {
+fn leader_moves_are_throttled_and_revertible() {
     let mut fixture = Fixture::new(3);
     let group = fixture.group("orders", 100, Policy::default());
     let (cluster, balance) = (CLUSTER, Balance::Manual);
@@ -98,7 +98,7 @@ fn leaders_move_a_few_at_a_time_and_return_when_the_plan_is_taken_back() {
         shard: ShardId { group, number },
         to: NodeId(leader.0 % 3 + 1),
     });
-    let carry_out = |fixture: &mut Fixture, plan: NewPlan| {
+    let run_to_completion = |fixture: &mut Fixture, plan: NewPlan| {
         let Reply::Plan(plan) = fixture.done(Command::StorePlan(plan)) else {
             panic!("a plan is stored");
         };
@@ -116,7 +116,7 @@ fn leaders_move_a_few_at_a_time_and_return_when_the_plan_is_taken_back() {
         moves: moves.collect(),
         lower_bound: 0,
     };
-    let (plan, under_way) = carry_out(&mut fixture, plan);
+    let (plan, under_way) = run_to_completion(&mut fixture, plan);
     assert_eq!(under_way, 64);
     assert!(
         leaders(&fixture)
@@ -125,12 +125,12 @@ fn leaders_move_a_few_at_a_time_and_return_when_the_plan_is_taken_back() {
             .all(|(now, then)| now != then)
     );
     let back = fixture.state.revert(plan).unwrap();
-    carry_out(&mut fixture, back);
+    run_to_completion(&mut fixture, back);
     assert_eq!(leaders(&fixture), before);
 }
 
 #[test]
-fn what_is_in_motion_or_spread_otherwise_is_only_load() {
+fn group_with_another_spread_counts_only_as_load() {
     let mut fixture = Fixture::new(6);
     fixture.group("orders", 4, Policy::default());
     let spread = Domain::Zone;
@@ -146,36 +146,36 @@ fn what_is_in_motion_or_spread_otherwise_is_only_load() {
     let holds = outline.problem.shards.iter().map(|shard| shard.hold);
     let free = [Hold::Free; 4].into_iter();
     assert!(holds.eq(free.chain([Hold::Busy; 2])));
-    let nobody = Outline::new(&fixture.state, ClusterId(9), Domain::Rack, 0);
-    assert!(nobody.is_none());
+    let missing = Outline::new(&fixture.state, ClusterId(9), Domain::Rack, 0);
+    assert!(missing.is_none());
 }
 
 #[test]
-fn what_would_happen_is_told_without_happening() {
+fn simulate_predicts_events_and_rejects_invalid_ones() {
     let mut fixture = Fixture::new(6);
     fixture.group("orders", 60, Policy::default());
-    let ask = |events: &[WhatIf]| {
-        let answer = fixture
+    let simulate = |events: &[WhatIf]| {
+        let result = fixture
             .state
             .simulate(CLUSTER, Domain::Rack, fixture.now, events);
-        answer.map(|(_, forecast)| forecast)
+        result.map(|(_, forecast)| forecast)
     };
-    let lost = ask(&[WhatIf::LoseNode(NodeId(2))]).unwrap();
+    let lost = simulate(&[WhatIf::LoseNode(NodeId(2))]).unwrap();
     assert_eq!((lost.plan.copies(), lost.loads[1].replicas), (30, 0));
-    let rack = ask(&[WhatIf::LoseDomain("b".to_owned())]).unwrap();
+    let rack = simulate(&[WhatIf::LoseDomain("b".to_owned())]).unwrap();
     assert_eq!((rack.loads[1].replicas, rack.loads[4].replicas), (0, 0));
     let added = |label: &str, weight| {
         let label = label.to_owned();
         WhatIf::AddNode { label, weight }
     };
-    let grown = ask(&[added("a", 100), added("b", 100), added("c", 100)]).unwrap();
+    let grown = simulate(&[added("a", 100), added("b", 100), added("c", 100)]).unwrap();
     assert_eq!((grown.plan.copies(), grown.loads[8].replicas), (60, 20));
-    for nonsense in [
+    for invalid in [
         WhatIf::LoseNode(NodeId(9)),
         WhatIf::LoseDomain("z".to_owned()),
         WhatIf::LoseDomain(String::new()),
         added("a", 0),
     ] {
-        assert!(ask(&[nonsense]).is_err());
+        assert!(simulate(&[invalid]).is_err());
     }
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct Lapse {
     /// The broker.
     pub session: Session,
-    /// `fence_percent` keeps it from being fenced.
+    /// Whether `fence_percent` is holding back its fence.
     pub frozen: bool,
 }
 
@@ -18,20 +18,20 @@ impl Sessions {
     /// The expired leases of a cluster.
     pub fn lapses(&self, cluster: ClusterId, now: u64) -> Vec<Lapse> {
         let expired = self.brokers.iter().filter(|(key, broker)| {
-            let is_over = broker.condemned || now + self.patience.drift_ms >= broker.leased_until;
-            key.cluster == cluster && broker.facts.liveness == Liveness::Serving && is_over
+            let is_over = broker.pending_fence || now + self.config.drift_ms >= broker.leased_until;
+            key.cluster == cluster && broker.info.liveness == Liveness::Serving && is_over
         });
         let lapses = expired.map(|(key, broker)| Lapse {
             session: Session {
                 node: *key,
-                epoch: broker.facts.epoch,
+                epoch: broker.info.epoch,
             },
-            frozen: broker.frozen && !broker.condemned,
+            frozen: broker.frozen && !broker.pending_fence,
         });
         lapses.collect()
     }
 
-    /// A new process of this broker wants to register. The old one is fenced as soon as its lease ends.
+    /// Notes that a new process of this broker tried to register. The old one is fenced as soon as its lease expires.
     pub fn restarted(&mut self, key: NodeKey) {
         if let Some(broker) = self.brokers.get_mut(&key) {
             broker.restarted = true;

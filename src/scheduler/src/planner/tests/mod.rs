@@ -1,7 +1,7 @@
-//! Tests of whole plans: on random clusters, with nonsense for input, and what a plan says about itself.
+//! Tests of whole plans: random clusters, invalid input, new groups and explanations.
 
 mod explained;
 mod fixture;
-mod nonsense;
+mod invalid;
 mod placing;
 mod random;

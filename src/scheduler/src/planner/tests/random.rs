@@ -1,11 +1,11 @@
-//! Random clusters in random states, and what has to hold for each of them.
+//! Property tests on random clusters in random states.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::fixture::settled;
-use crate::planner::board::Board;
-use crate::planner::obstacle::Seeker;
+use crate::planner::assignment::Assignment;
+use crate::planner::eligibility::TargetQuery;
 use crate::planner::racks::RackLimits;
 use crate::planner::run::Run;
 use crate::planner::score::score;
@@ -26,7 +26,7 @@ fn nodes() -> impl Strategy<Value = Vec<Node>> {
     })
 }
 
-/// Any cluster, with replicas anywhere.
+/// An arbitrary cluster with arbitrary replica placement.
 fn problem() -> impl Strategy<Value = Problem> {
     let group = (1_u32..5, any::<bool>()).prop_map(|(replicas, strict)| Group {
         replicas,
@@ -83,18 +83,18 @@ fn repairs(score: &Score) -> [u64; 4] {
     ]
 }
 
-/// What falls with each move, the weightier first.
+/// A potential function that every move decreases, most significant component first.
 fn potential(problem: &Problem) -> [u64; 5] {
     let mut run = Run::new(problem);
-    run.aim(false);
+    run.compute_targets(false);
     let score = score(&run);
-    let uneven = score.replicas.over + score.replicas.under;
+    let unbalanced = score.replicas.over + score.replicas.under;
     [
         score.leaderless,
         score.missing,
         score.leaving,
         score.crowded,
-        uneven,
+        unbalanced,
     ]
 }
 
@@ -106,7 +106,7 @@ fn one(problem: &Problem, step: Move) -> Problem {
     plan.apply(problem).unwrap()
 }
 
-/// A hard rule is never broken by a move.
+/// Asserts that a move violates no hard constraint.
 fn check_allowed(problem: &Problem, step: &Move) {
     let Change::Replica {
         from, to: Some(to), ..
@@ -114,34 +114,40 @@ fn check_allowed(problem: &Problem, step: &Move) {
     else {
         return;
     };
-    let board = Board::new(problem);
+    let assignment = Assignment::new(problem);
     let shard = step.shard as usize;
-    let seeker = |any_rack| Seeker {
+    let query = |any_rack| TargetQuery {
         shard,
         from,
         any_rack,
     };
-    let any_rack = !board.strict(shard);
-    assert_eq!(board.obstacle(seeker(any_rack), to), None, "{step:?}");
+    let any_rack = !assignment.strict(shard);
+    assert_eq!(
+        assignment.reject_reason(query(any_rack), to),
+        None,
+        "{step:?}"
+    );
 }
 
-/// What is left undone cannot be done by any one move.
+/// Asserts that no single move could repair what the plan left.
 fn check_unavoidable(problem: &Problem) {
-    let board = Board::new(problem);
-    for shard in 0..board.shards() {
-        let held = board.holders(shard).filter(|it| !board.node(*it).leaves);
-        let lacks = (held.count() as u32) < board.wanted(shard);
-        if board.hold(shard) == Hold::Busy || (!lacks && board.crowded(shard) == 0) {
+    let assignment = Assignment::new(problem);
+    for shard in 0..assignment.shards() {
+        let held = assignment
+            .holders(shard)
+            .filter(|it| !assignment.node(*it).leaves);
+        let lacks = (held.count() as u32) < assignment.wanted(shard);
+        if assignment.hold(shard) == Hold::Busy || (!lacks && assignment.crowded(shard) == 0) {
             continue;
         }
-        let any_rack = lacks && !board.strict(shard);
-        let seeker = Seeker {
+        let any_rack = lacks && !assignment.strict(shard);
+        let query = TargetQuery {
             shard,
             from: None,
             any_rack,
         };
-        let place =
-            (0..problem.nodes.len() as u32).find(|it| board.obstacle(seeker, *it).is_none());
+        let place = (0..problem.nodes.len() as u32)
+            .find(|it| assignment.reject_reason(query, *it).is_none());
         assert_eq!(place, None, "shard {shard} could be better");
     }
 }
@@ -150,12 +156,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1000, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_plan_is_allowed_useful_and_complete(problem in problem()) {
+    fn plan_is_valid_monotonic_and_complete(problem in problem()) {
         let (plan, after) = settled(&problem);
         check_unavoidable(&after);
         let found = crate::planner::plan(&after).unwrap().before;
         prop_assert_eq!(repairs(&found), repairs(&plan.after));
-        // The share of a cordoned node is what it has, so there the shares themselves change on the way.
+        // A cordoned node's share is its current load, so the shares themselves change during the plan.
         let cordoned = problem.nodes.iter().any(|node| !node.accepts);
         let mut state = problem;
         let mut best = potential(&state);
@@ -164,7 +170,7 @@ proptest! {
             state = one(&state, *step);
             let now = potential(&state);
             let counts = match step.reason {
-                // Pays off with the next move.
+                // The improvement comes with the next move.
                 Reason::Room => continue,
                 Reason::Replicas(_) => !cordoned,
                 Reason::Lost | Reason::Missing | Reason::Drain | Reason::Crowded { .. } => true,
@@ -177,7 +183,7 @@ proptest! {
     }
 
     #[test]
-    fn a_new_group_keeps_to_all_limits(
+    fn new_group_respects_all_limits(
         nodes in nodes(),
         loads in vec(0_u32..20, 14),
         (shards, replicas, strict, seed) in (0_u32..40, 1_u32..6, any::<bool>(), any::<u64>())
@@ -212,7 +218,7 @@ proptest! {
     }
 
     #[test]
-    fn growing_costs_no_more_than_it_must(
+    fn adding_nodes_needs_minimal_copies(
         (racks, per_rack, shards, added) in (3_u32..6, 1_u32..5, 1_u32..200, 1_u32..4)
     ) {
         let mut problem = super::fixture::cluster(racks, per_rack, shards, 3);

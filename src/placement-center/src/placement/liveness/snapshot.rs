@@ -1,11 +1,11 @@
-//! What the model says of brokers, put down for the time in which nobody looks at it.
+//! Snapshots of the placement state's broker records, so that heartbeats are handled without locking that state.
 
 use scheduler::entity::{ConfigScope, Liveness, Millis, Node, NodeEpoch, NodeKey, NodeState};
 use scheduler::{Session, State};
 
-/// What the model says of a broker, so that a heartbeat needs not wait for whoever changes the model.
+/// The replicated data about one broker that heartbeat handling needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Facts {
+pub(super) struct BrokerInfo {
     pub(super) epoch: NodeEpoch,
     pub(super) liveness: Liveness,
     pub(super) state: NodeState,
@@ -15,40 +15,40 @@ pub(super) struct Facts {
     pub(super) config_version: u64,
 }
 
-/// What the model says of every broker. Taken before the sessions are locked, so that no heartbeat waits for it.
+/// The [`BrokerInfo`] of every broker at one revision. Taken before the sessions are locked, so heartbeats do not wait.
 #[derive(Clone, Debug)]
 pub struct Census {
     pub(super) revision: u64,
-    /// In the order of the keys.
-    pub(super) facts: Vec<(NodeKey, Facts)>,
-    /// See [`State::awaited`].
-    pub(super) relieved: Vec<(Session, u64)>,
+    /// Sorted by key.
+    pub(super) brokers: Vec<(NodeKey, BrokerInfo)>,
+    /// See [`State::deposed_leaders`].
+    pub(super) deposed: Vec<(Session, u64)>,
 }
 
 impl Census {
-    /// Looks at all of them.
+    /// Takes a snapshot of all brokers.
     pub fn take(state: &State) -> Census {
-        let mut facts = Vec::new();
+        let mut brokers = Vec::new();
         for cluster in state.clusters() {
             for node in state.nodes(cluster.id) {
                 let key = NodeKey {
                     cluster: cluster.id,
                     node: node.id,
                 };
-                facts.push((key, Facts::of(state, key, node)));
+                brokers.push((key, BrokerInfo::of(state, key, node)));
             }
         }
         Census {
             revision: state.revision(),
-            facts,
-            relieved: state.awaited().collect(),
+            brokers,
+            deposed: state.deposed_leaders().collect(),
         }
     }
 }
 
-impl Facts {
-    pub(super) fn of(state: &State, key: NodeKey, node: &Node) -> Facts {
-        Facts {
+impl BrokerInfo {
+    pub(super) fn of(state: &State, key: NodeKey, node: &Node) -> BrokerInfo {
+        BrokerInfo {
             epoch: node.epoch,
             liveness: node.liveness,
             state: node.state(),
@@ -63,13 +63,13 @@ impl Facts {
         matches!(self.liveness, Liveness::Serving | Liveness::Registered)
     }
 
-    /// Would fencing it leave shards without their leader?
-    pub(super) fn counts(&self) -> bool {
+    /// Whether the broker counts toward `fence_percent`, because fencing it would take leaders from shards.
+    pub(super) fn counts_toward_limit(&self) -> bool {
         self.liveness == Liveness::Serving && !self.stopping
     }
 }
 
-/// Newest version that a broker is told: of its own values, or of the cluster's.
+/// Newest configuration version of a broker: the greater of its own and its cluster's.
 pub fn config_version(state: &State, key: NodeKey) -> u64 {
     let version = |node| {
         let scope = ConfigScope {

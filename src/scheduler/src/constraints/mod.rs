@@ -1,0 +1,84 @@
+//! Placement constraints: which brokers may host or lead a replica, failure domain spread, and limits on moves.
+
+mod eligibility;
+mod place;
+mod spread;
+mod usage;
+
+pub(crate) use eligibility::TargetCheck;
+pub use place::place;
+pub use spread::Spread;
+pub(crate) use usage::Usage;
+
+use crate::entity::*;
+use crate::state::State;
+use std::collections::BTreeMap;
+
+/// How many replicas of one shard each failure domain may hold.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DomainLimit {
+    /// Number of racks, zones or hosts with a broker that is not removed, draining or hidden.
+    pub(crate) domains: u32,
+    /// Maximum replicas per domain.
+    pub(crate) max_replicas: u32,
+}
+
+impl DomainLimit {
+    /// Spreads the policy's replicas evenly over the cluster's domains.
+    pub(crate) fn of(state: &State, cluster: ClusterId, policy: &Policy) -> DomainLimit {
+        let staying =
+            |node: &&Node| node.liveness != Liveness::Removed && !node.draining && !node.run.hidden;
+        let nodes = state.nodes(cluster).filter(staying);
+        let mut domains: Vec<FailureDomain<'_>> = nodes
+            .map(|node| FailureDomain::of(node, policy.spread))
+            .collect();
+        domains.sort_unstable();
+        domains.dedup();
+        let domains = u32::try_from(domains.len()).unwrap_or(u32::MAX).max(1);
+        DomainLimit {
+            domains,
+            max_replicas: u32::from(policy.replicas).div_ceil(domains),
+        }
+    }
+}
+
+/// The failure domain of a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum FailureDomain<'a> {
+    /// All brokers with this label.
+    Named(&'a str),
+    /// A broker without the label, which is a domain of its own.
+    Alone(NodeId),
+}
+
+impl FailureDomain<'_> {
+    pub(crate) fn of(node: &Node, domain: Domain) -> FailureDomain<'_> {
+        node.domain(domain)
+            .map_or(FailureDomain::Alone(node.id), FailureDomain::Named)
+    }
+}
+
+/// Counts a shard's replicas per domain, excluding `from` and any that is being removed.
+pub(crate) fn spread<'a>(
+    state: &'a State,
+    group: &Group,
+    shard: &Shard,
+    from: Option<NodeId>,
+) -> BTreeMap<FailureDomain<'a>, u32> {
+    let mut counts = BTreeMap::new();
+    let staying = shard
+        .slots()
+        .iter()
+        .filter(|slot| slot.role != Role::Removing && Some(slot.node) != from);
+    for slot in staying {
+        if let Some(node) = state.node(NodeKey {
+            cluster: group.cluster,
+            node: slot.node,
+        }) {
+            *counts
+                .entry(FailureDomain::of(node, group.policy.spread))
+                .or_insert(0) += 1;
+        }
+    }
+    counts
+}

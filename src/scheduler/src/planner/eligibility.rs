@@ -1,0 +1,101 @@
+//! The rules for which node may take a replica, shared by planning and explaining.
+
+use std::fmt;
+
+use super::assignment::Assignment;
+
+/// Why a node cannot take a replica of a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RejectReason {
+    /// It already has a replica of the shard.
+    Holds,
+    /// It is down.
+    Down,
+    /// It is being drained.
+    Leaves,
+    /// It is cordoned.
+    Cordoned,
+    /// Its rack is at the per-rack limit for the shard.
+    Rack {
+        /// The rack.
+        rack: u32,
+        /// The limit.
+        most: u32,
+    },
+    /// It is at its replica cap.
+    Full {
+        /// The cap.
+        max: u32,
+    },
+}
+
+impl fmt::Display for RejectReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RejectReason::Holds => write!(f, "already has a replica"),
+            RejectReason::Down => write!(f, "is down"),
+            RejectReason::Leaves => write!(f, "is being drained"),
+            RejectReason::Cordoned => write!(f, "is cordoned"),
+            RejectReason::Rack { most, .. } => {
+                write!(f, "its rack is at the limit of {most} replicas per shard")
+            }
+            RejectReason::Full { max } => write!(f, "is at its cap of {max} replicas"),
+        }
+    }
+}
+
+/// A replica that needs a target node.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TargetQuery {
+    /// Its shard.
+    pub(super) shard: usize,
+    /// Its current node, if it may stay there. Moves within that node's rack are exempt from the rack limit.
+    pub(super) from: Option<u32>,
+    /// Whether to ignore the rack limit.
+    pub(super) any_rack: bool,
+}
+
+impl Assignment<'_> {
+    /// Why a node cannot take the replica, ignoring its cap, which other moves may free up.
+    pub(super) fn hard_reject_reason(&self, query: TargetQuery, to: u32) -> Option<RejectReason> {
+        let node = self.node(to);
+        if !node.live {
+            return Some(RejectReason::Down);
+        }
+        if node.leaves {
+            return Some(RejectReason::Leaves);
+        }
+        if !node.accepts {
+            return Some(RejectReason::Cordoned);
+        }
+        if self.holders(query.shard).any(|holder| holder == to) {
+            return Some(RejectReason::Holds);
+        }
+        let stays = query.from.map(|from| self.node(from));
+        let same_rack = stays.is_some_and(|from| from.rack == node.rack && !from.leaves);
+        if query.any_rack || same_rack {
+            return None;
+        }
+        let most = self.limits.most(self.wanted(query.shard));
+        let rack = node.rack;
+        (self.in_rack(query.shard, rack) >= most).then_some(RejectReason::Rack { rack, most })
+    }
+
+    /// Whether a node is at its cap.
+    pub(super) fn is_full(&self, node: u32) -> bool {
+        self.load(node as usize) >= self.node(node).replicas_max
+    }
+
+    /// Whether a node is above its (lowered) cap, so that moving one replica away makes no room.
+    pub(super) fn is_over(&self, node: u32) -> bool {
+        self.load(node as usize) > self.node(node).replicas_max
+    }
+
+    /// Why a node cannot take the replica now, including its cap.
+    pub(super) fn reject_reason(&self, query: TargetQuery, to: u32) -> Option<RejectReason> {
+        self.hard_reject_reason(query, to).or_else(|| {
+            let max = self.node(to).replicas_max;
+            self.is_full(to).then_some(RejectReason::Full { max })
+        })
+    }
+}

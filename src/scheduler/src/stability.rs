@@ -1,0 +1,95 @@
+//! Decides when a cluster may be rebalanced automatically: only while no replica is moving, no broker is expected back,
+//! and the brokers have been stable for a while. Brokers added in quick succession are thus planned for together, and a
+//! restarting broker keeps its replicas.
+
+use crate::checkers::{Soft, moves};
+use crate::command::NewPlan;
+use crate::entity::*;
+use crate::planner::{self, Reason};
+use crate::proposal::Outline;
+use crate::state::{NodeEntry, State, Tally};
+use std::collections::BTreeSet;
+
+/// How long the brokers must be stable before a rebalance.
+const STABLE_PERIOD: Millis = 10_000;
+/// Percentage of a broker's replicas that must be in sync before it counts as recovered.
+const RECOVERED_PERCENT: u64 = 99;
+
+/// The layout and loads of a cluster. While they are unchanged, planning again gives the same result.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Standing {
+    layout: u64,
+    loads: Vec<Tally>,
+}
+
+impl State {
+    /// Returns the cluster's fingerprint if it may be rebalanced now. `None` if moves are running or pending, a broker
+    /// is not stable, or balancing is manual.
+    pub fn calm(&self, id: ClusterId, now: Millis) -> Option<Standing> {
+        let cluster = self.cluster(id)?;
+        let here = |operator: &Operator| {
+            let group = self.group(operator.shard.group);
+            group.is_some_and(|group| group.cluster == id)
+        };
+        let is_idle = self.balance(id) == Balance::Automatic
+            && self.active_plan(id).is_none()
+            && !self.running().any(here)
+            && self.node_entries(id).all(|at| at.is_stable(cluster, now));
+        if !is_idle {
+            return None;
+        }
+        let mut moves = Vec::new();
+        moves::propose(self, cluster, &Soft::default(), now, &mut moves);
+        moves.is_empty().then(|| Standing {
+            layout: cluster.layout,
+            loads: self.node_entries(id).map(|at| at.tally).collect(),
+        })
+    }
+
+    /// The planner's inputs for a cluster, one for each kind of failure domain that its groups are spread over.
+    pub fn outlines(&self, id: ClusterId, now: Millis) -> Vec<Outline> {
+        let groups = self.groups().filter(|group| group.cluster == id);
+        let spreads: BTreeSet<Domain> = groups.map(|group| group.policy.spread).collect();
+        let outlines = spreads.into_iter();
+        outlines
+            .filter_map(|domain| Outline::new(self, id, domain, now))
+            .collect()
+    }
+}
+
+impl Outline {
+    /// Computes an automatic rebalance; `None` if the cluster is balanced enough. Takes seconds for a million shards.
+    pub fn rebalance(&self) -> Option<NewPlan> {
+        let plan = planner::plan(&self.problem).ok()?;
+        // Every leader change disturbs clients, so spreading leaders within groups does not justify a plan by itself.
+        let is_cosmetic = |reason| matches!(reason, Reason::GroupLeaders { .. });
+        if plan
+            .moves
+            .iter()
+            .all(|plan_move| is_cosmetic(plan_move.reason))
+        {
+            return None;
+        }
+        self.proposal(&plan)
+    }
+}
+
+impl NodeEntry {
+    /// Whether the broker is serving steadily, or has been down so long that it is no longer expected back.
+    fn is_stable(&self, cluster: &Cluster, now: Millis) -> bool {
+        let NodeEntry { node, tally } = self;
+        let age = now.saturating_sub(node.since);
+        let waited = age >= cluster.limits.replace_after;
+        match node.liveness {
+            Liveness::Serving => {
+                let (in_sync, replicas) = (u64::from(tally.in_sync), u64::from(tally.replicas));
+                let is_back = waited || in_sync * 100 >= replicas * RECOVERED_PERCENT;
+                age >= STABLE_PERIOD && is_back && !node.stopping && node.maintenance.is_none()
+            }
+            Liveness::Registered | Liveness::Fenced => {
+                tally.replicas == 0 || waited && node.maintenance.is_none()
+            }
+            Liveness::Removed => true,
+        }
+    }
+}
