@@ -7,7 +7,8 @@ use std::time::Instant;
 
 use clap::Parser;
 use scheduler::planner::{
-    Event, Group, Hold, NewGroup, Node, Problem, Racks, Replica, Seat, Shard, place, plan, strain,
+    Candidate, Event, Group, Hold, NewGroup, Node, Problem, Racks, Replica, Shard, failover_load,
+    place, plan,
 };
 
 /// What to measure.
@@ -74,12 +75,12 @@ impl Fleet {
     fn problem(&self) -> Problem {
         let node = |at| Node::new((self.weight)(at), at / self.per_rack);
         let nodes: Vec<Node> = (0..self.racks * self.per_rack).map(node).collect();
-        let seat = |node: &Node| Seat {
+        let seat = |node: &Node| Candidate {
             node: *node,
             replicas: 0,
             leaders: 0,
         };
-        let mut seats: Vec<Seat> = nodes.iter().map(seat).collect();
+        let mut seats: Vec<Candidate> = nodes.iter().map(seat).collect();
         let mut problem = Problem {
             nodes,
             ..Problem::default()
@@ -144,7 +145,7 @@ fn line(name: &str, event: &str, problem: &Problem, rounds: usize) {
         planned.lower_bound,
         planned.transfers(),
         planned.after.crowded + planned.after.missing,
-        strain(&after).thousandths as f64 / 1000.0,
+        failover_load(&after).thousandths as f64 / 1000.0,
         again.moves.len(),
         times[times.len() / 2].as_secs_f64() * 1000.0,
     );

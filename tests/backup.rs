@@ -51,7 +51,7 @@ async fn new_server_restores_backup_of_running_server() -> Result<()> {
     let again = ctl(&server, &["snapshot", "save", text(&file)?])?;
     ensure!(again.status.code() == Some(1), "a backup was replaced");
 
-    let etcdctl = Etcdctl::if_installed(&server.endpoint())?;
+    let etcdctl = Etcdctl::new(&server.endpoint())?;
     let theirs = dir.path().join("theirs.snap");
     ensure_success(&etcdctl.run(&["snapshot", "save", text(&theirs)?], "")?)?;
     ensure!(fs::metadata(&theirs)?.permissions().mode() & 0o777 == 0o600);
@@ -95,7 +95,7 @@ async fn new_server_restores_backup_of_running_server() -> Result<()> {
     let damaged = ctl(&server, &["snapshot", "status", text(&file)?])?;
     let stderr = String::from_utf8_lossy(&damaged.stderr).into_owned();
     ensure!(
-        damaged.status.code() == Some(1) && stderr.contains("damaged"),
+        damaged.status.code() == Some(1) && stderr.contains("corrupt"),
         "{stderr}"
     );
     Ok(())

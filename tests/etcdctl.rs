@@ -247,8 +247,8 @@ user get ann
 fn auth_commands_match_etcd() -> Result<()> {
     let etcd = Server::etcd()?;
     let subject = Server::subject()?;
-    let reference = Etcdctl::if_installed(&etcd.endpoint())?;
-    let ours = Etcdctl::if_installed(&subject.endpoint())?;
+    let reference = Etcdctl::new(&etcd.endpoint())?;
+    let ours = Etcdctl::new(&subject.endpoint())?;
     let mut compared = 0;
     for line in USERS.lines().filter(|line| !line.is_empty()) {
         let expected = normalize(&reference.run_line(line)?, &etcd.endpoint(), line)?;
@@ -294,7 +294,7 @@ struct LeaseSession {
 impl LeaseSession {
     fn new(endpoint: &str) -> Result<LeaseSession> {
         Ok(LeaseSession {
-            etcdctl: Etcdctl::if_installed(endpoint)?,
+            etcdctl: Etcdctl::new(endpoint)?,
             endpoint: endpoint.to_owned(),
             lease: "1".to_owned(),
         })
@@ -347,8 +347,8 @@ fn without_remaining(text: &str) -> String {
 fn kv_commands_match_etcd() -> Result<()> {
     let etcd = Server::etcd()?;
     let subject = Server::subject()?;
-    let reference = Etcdctl::if_installed(&etcd.endpoint())?;
-    let ours = Etcdctl::if_installed(&subject.endpoint())?;
+    let reference = Etcdctl::new(&etcd.endpoint())?;
+    let ours = Etcdctl::new(&subject.endpoint())?;
 
     let mut compared = 0;
     for line in SCRIPT.lines().filter(|line| !line.is_empty()) {
@@ -394,7 +394,7 @@ struct MemberSession {
 impl MemberSession {
     fn new(server: &Server) -> Result<MemberSession> {
         let endpoint = server.endpoint();
-        let etcdctl = Etcdctl::if_installed(&endpoint)?;
+        let etcdctl = Etcdctl::new(&endpoint)?;
         let mut managed = MemberSession {
             etcdctl,
             endpoint,

@@ -240,7 +240,7 @@ async fn short_leases_are_renewed_while_alive_in_etcd() -> Result<()> {
     let etcd = Server::etcd()?;
     let center = Server::center()?;
     // With authentication enabled, the import's renewals must carry credentials.
-    let password = center.folder().join("password");
+    let password = center.dir().join("password");
     std::fs::write(&password, "root\n")?;
     let password = password.display().to_string();
     let ctl = |words: &[&str]| -> Result<Output> {
@@ -314,7 +314,7 @@ async fn import_does_not_overwrite_existing_keys() -> Result<()> {
     let refused = import(&etcd, &center, true)?.output()?;
     let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
     ensure!(
-        refused.status.code() == Some(1) && stderr.contains("1 keys there already"),
+        refused.status.code() == Some(1) && stderr.contains("already has 1 keys"),
         "{stderr}"
     );
     let itself = import(&center, &center, true)?

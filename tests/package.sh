@@ -37,7 +37,7 @@ layer() {
     mkdir "$work/root/package"
     cp "$package" "$work/root/package/placement-center.deb"
     cp "$0" "$work/root/package/test"
-    cp "$(dirname "$0")/../docs/operations.md" "$work/root/package/"
+    cp "$(dirname "$0")/../docs/backup.md" "$work/root/package/"
     ip link set lo up
     chroot "$work/root" /package/test --inside
     umount --recursive "$work"
@@ -77,7 +77,7 @@ stop() {
 # Runs the documented quorum-loss recovery command as root.
 rescue() {
     local command
-    command=$(grep -o 'runuser .* --force-new-cluster' /package/operations.md || true)
+    command=$(grep -o 'runuser .* --force-new-cluster' /package/backup.md || true)
     [[ -n $command ]] || fail "the manual has no command for the loss of a majority"
     # shellcheck disable=SC2086 # deliberate word splitting
     run / $command
@@ -91,7 +91,7 @@ inside() {
     local output
     dpkg --purge placement-center >/dev/null 2>&1 || true
     output=$(dpkg --install /package/placement-center.deb)
-    [[ $output == *"does not run yet"* ]] || fail "the installation does not say what to do next: $output"
+    [[ $output == *"installed but not started"* ]] || fail "the installation does not say what to do next: $output"
     getent passwd placement-center >/dev/null || fail "there is no user placement-center"
     [[ ! -e $data ]] || fail "the installation bootstrapped a cluster"
     output=$(systemd-analyze verify "$unit" 2>&1) || fail "systemd-analyze verify: $output"

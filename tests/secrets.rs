@@ -75,7 +75,7 @@ async fn secrets_are_not_persisted_or_logged() -> Result<()> {
     let mut texts = PASSWORDS.map(str::to_owned).to_vec();
     texts.extend([token, rest_token]);
     let mut found_marker = false;
-    visit(server.folder(), &mut |path, bytes| {
+    visit(server.dir(), &mut |path, bytes| {
         let holds = |text: &str| {
             bytes
                 .windows(text.len())

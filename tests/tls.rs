@@ -143,7 +143,7 @@ fn invalid_certificates_are_rejected_on_both_ports() -> Result<()> {
     let taken = || {
         server
             .everything_logged()
-            .contains("new files are in force")
+            .contains("certificates: reloaded")
     };
     wait::until("the new list", DEADLINE, || taken().then_some(()))?;
     let is_served = |client: &str| -> Result<[bool; 2]> {
@@ -248,7 +248,7 @@ fn etcdctl_connects_with_client_certificate() -> Result<()> {
     let certificates = Certificates::new()?;
     let server = start(certificates.client_ports())?;
     let endpoint = format!("https://{}", server.endpoint());
-    let etcdctl = Etcdctl::if_installed(&endpoint)?;
+    let etcdctl = Etcdctl::new(&endpoint)?;
     let cacert = format!("--cacert={}", certificates.text("client-ca.crt"));
     let cert = format!("--cert={}", certificates.text("client-alice.crt"));
     let key = format!("--key={}", certificates.text("client-alice.key"));
@@ -347,7 +347,7 @@ fn swap(one: &Path, other: &Path) -> Result<()> {
 fn renewals(server: &Server) -> usize {
     server
         .everything_logged()
-        .matches("new files are in force")
+        .matches("certificates: reloaded")
         .count()
 }
 
@@ -441,14 +441,17 @@ async fn peer_tls_supports_elections_replication_and_joins() -> Result<()> {
     let mut kv = client::kv(&cluster.url(first)?).await?;
     let value = vec![b'x'; 64 * 1024];
     let mut written = 0;
-    while cluster.standing(first)?.first < 100 {
+    while cluster.raft_status(first)?.first < 100 {
         ensure!(written < 20_000, "the log is never cut");
         kv.put(client::put(format!("key/{written}"), value.clone()))
             .await?;
         written += 1;
     }
     cluster.join(4, cluster.others(first)[0])?;
-    ensure!(cluster.standing(4)?.first > 1, "it came without a snapshot");
+    ensure!(
+        cluster.raft_status(4)?.first > 1,
+        "it came without a snapshot"
+    );
     cluster.kill(first)?;
     let second = cluster.leader_among(&cluster.others(first), DEADLINE)?;
     let mut kv = client::kv(&cluster.url(second)?).await?;

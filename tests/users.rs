@@ -31,7 +31,7 @@ impl Fixture {
             .args(["--endpoint", &self.server.endpoint()])
             .args(["--http-endpoint", &self.server.http_endpoint()])
             .args(line.split_whitespace())
-            .current_dir(self.server.folder())
+            .current_dir(self.server.dir())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
@@ -64,7 +64,7 @@ fn documented_auth_setup_works() -> Result<()> {
         server: Server::center()?,
     };
     let file = |name: &str, text: &str| {
-        let path: &Path = fixture.server.folder();
+        let path: &Path = fixture.server.dir();
         std::fs::write(path.join(name), text).context("write a password")
     };
     file("root.txt", "the root's\n")?;

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use placement_client::Error;
 use placement_client::broker::Broker as Registered;
-use placement_client::registry::{Entry, EntryKind, Event, Filter, Registry, Told, entry, receipt};
+use placement_client::registry::{
+    Entry, EntryKind, Event, Filter, Registry, Update, entry, receipt,
+};
 use tokio::time::sleep;
 
 /// Backoff after a rejection: the broker may not be serving yet, or its role may still be granted.
@@ -35,8 +37,8 @@ async fn acknowledge_all(registry: &Registry, registered: &Registered) -> Result
     let mut handled = 0;
     loop {
         let entries: Vec<Entry> = match watcher.next().await? {
-            Told::Everything { entries, .. } => entries,
-            Told::Changed {
+            Update::Everything { entries, .. } => entries,
+            Update::Changed {
                 event: Event::Set(entry),
                 ..
             } => vec![entry],

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use harness::server::Kind;
 use harness::{Options as ServerOptions, Server, binary, wait};
 use placement_client::cluster::{Layout, NodeState};
-use placement_client::{Client, Code, Options, Tls, Told, Watch, Watcher};
+use placement_client::{Client, Code, Options, Tls, Watch, WatchEvent, Watcher};
 use protocol::etcdserverpb::auth_client::AuthClient;
 use protocol::etcdserverpb::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserGrantRoleRequest,
@@ -62,7 +62,9 @@ async fn wait_for_revision(watcher: &mut Watcher, written: i64) -> Result<()> {
     let telling = async {
         loop {
             match watcher.next().await? {
-                Told::Changes { revision, .. } if revision >= written => return anyhow::Ok(()),
+                WatchEvent::Changes { revision, .. } if revision >= written => {
+                    return anyhow::Ok(());
+                }
                 _ => {}
             }
         }

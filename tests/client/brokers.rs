@@ -159,7 +159,7 @@ async fn hidden_broker_observes_but_owns_nothing() -> Result<()> {
     let refused = refused.err().context("it owns nothing")?;
     println!("{refused}");
     ensure!(refused.code() == Some(Code::FailedPrecondition));
-    ensure!(refused.to_string().contains("node 2 is hidden"));
+    ensure!(refused.to_string().contains("broker 2 is hidden"));
     let everything = client.follow(name());
     let mut everything = everything;
     let placed = everything.wait_for(|layout| layout.shards.len() == 4);

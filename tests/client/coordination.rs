@@ -7,7 +7,9 @@ use anyhow::{Context, Result, ensure};
 use harness::Cluster;
 use placement_client::balance::Policy;
 use placement_client::cluster::{ClusterName, cluster};
-use placement_client::registry::{Event, Filter, Kind, Owner, Registration, Registry, Told, entry};
+use placement_client::registry::{
+    Event, Filter, Kind, Owner, Registration, Registry, Update, entry,
+};
 use placement_client::{Client, Code, Lease};
 use tokio::time::timeout;
 
@@ -139,7 +141,7 @@ async fn registry_watch_delivers_changes_once_in_order() -> Result<()> {
     let registry = registry(&client).await?;
     let mut watcher = registry.watch(Filter::default());
     let first = timeout(DEADLINE, watcher.next()).await??;
-    ensure!(matches!(first, Told::Everything { .. }), "{first:?}");
+    ensure!(matches!(first, Update::Everything { .. }), "{first:?}");
     let counting = registry.clone();
     let counting = tokio::spawn(async move {
         let mut value = 0;
@@ -157,7 +159,7 @@ async fn registry_watch_delivers_changes_once_in_order() -> Result<()> {
     let mut last = 0;
     while last < COUNT {
         let response = timeout(DEADLINE, watcher.next()).await??;
-        let Told::Changed {
+        let Update::Changed {
             event: Event::Set(entry),
             ..
         } = response

@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use harness::{Cluster, Server};
 use placement_client::{
-    Answer, Client, Code, Condition, Consistency, Error, Item, Operation, Options, Outcome, Read,
-    Txn,
+    Client, Code, Condition, Consistency, Error, Item, Operation, OperationResult, Options,
+    Outcome, Read, Txn,
 };
 
 use crate::{DEADLINE, bounce_leader, client};
@@ -43,12 +43,17 @@ async fn kv_calls_return_expected_results() -> Result<()> {
         .otherwise(Operation::get("a"));
     let response = client.txn(txn.clone()).await?;
     ensure!(response.succeeded && response.revision == second + 1);
-    let [Answer::Put, Answer::Got(items), Answer::Deleted(1)] = response.answers.as_slice() else {
+    let [
+        OperationResult::Put,
+        OperationResult::Got(items),
+        OperationResult::Deleted(1),
+    ] = response.answers.as_slice()
+    else {
         bail!("{response:?}");
     };
     ensure!(keys(items) == ["a", "b"]);
     let response = client.txn(txn).await?;
-    ensure!(!response.succeeded && response.answers == [Answer::Got(Vec::new())]);
+    ensure!(!response.succeeded && response.answers == [OperationResult::Got(Vec::new())]);
 
     ensure!(client.delete("b").await? && !client.delete("b").await?);
     Ok(())

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use harness::{Cluster, Server, client as wire};
-use placement_client::{Change, Client, Code, Told, Watch, Watcher};
+use placement_client::{Change, Client, Code, Watch, WatchEvent, Watcher};
 use protocol::etcdserverpb::CompactionRequest;
 use tokio::time::timeout;
 
@@ -13,7 +13,7 @@ async fn next(watcher: &mut Watcher) -> Result<(i64, Vec<String>)> {
     let response = timeout(DEADLINE, watcher.next())
         .await
         .context("no watch event")??;
-    let Told::Changes { revision, changes } = response else {
+    let WatchEvent::Changes { revision, changes } = response else {
         anyhow::bail!("{response:?}");
     };
     let key = |change: &Change| String::from_utf8_lossy(change.key()).into_owned();
@@ -32,7 +32,7 @@ async fn watch_honors_its_options() -> Result<()> {
     let second = client.put("a/1", "new").await?;
     client.delete_prefix("").await?;
 
-    let Told::Changes { revision, changes } = all.next().await? else {
+    let WatchEvent::Changes { revision, changes } = all.next().await? else {
         anyhow::bail!("no changes");
     };
     let [Change::Put { item, previous }] = changes.as_slice() else {
@@ -66,7 +66,7 @@ async fn watch_reports_compaction_and_continues() -> Result<()> {
     wire::kv(&server.url()).await?.compact(compact).await?;
     let mut watcher = client.watch(Watch::key("a").from(first)).await?;
     let response = timeout(DEADLINE, watcher.next()).await??;
-    let Told::Compacted { from, until: start } = response else {
+    let WatchEvent::Compacted { from, until: start } = response else {
         anyhow::bail!("{response:?}");
     };
     ensure!(from == first && start >= until, "from {from} until {start}");

@@ -6,11 +6,11 @@ use protocol::etcdserverpb::{
     Compare, DeleteRangeRequest, RangeRequest, RequestOp, ResponseOp, TxnRequest, request_op,
     response_op,
 };
-use simulator::linear::{Answer, Call};
+use simulator::linear::{Call, Response};
 use tonic::Status;
 
 /// Executes `call` on a member.
-pub async fn execute(kv: &mut Kv, call: &Call, serializable: bool) -> Result<Answer, Status> {
+pub async fn execute(kv: &mut Kv, call: &Call, serializable: bool) -> Result<Response, Status> {
     match call {
         Call::Read { key } => {
             let request = RangeRequest {
@@ -18,18 +18,18 @@ pub async fn execute(kv: &mut Kv, call: &Call, serializable: bool) -> Result<Ans
                 ..client::get(key.clone())
             };
             let response = kv.range(request).await?.into_inner();
-            Ok(Answer::Value(first_value(&response.kvs)))
+            Ok(Response::Value(first_value(&response.kvs)))
         }
         Call::Write {
             key,
             value: Some(value),
         } => {
             kv.put(client::put(key.clone(), value.clone())).await?;
-            Ok(Answer::Done)
+            Ok(Response::Done)
         }
         Call::Write { key, value: None } => {
             kv.delete_range(delete(key)).await?;
-            Ok(Answer::Done)
+            Ok(Response::Done)
         }
         Call::Swap {
             key,
@@ -41,7 +41,7 @@ pub async fn execute(kv: &mut Kv, call: &Call, serializable: bool) -> Result<Ans
                 success: vec![write(key, value.as_deref())],
                 failure: Vec::new(),
             };
-            Ok(Answer::Swapped(
+            Ok(Response::Swapped(
                 kv.txn(request).await?.into_inner().succeeded,
             ))
         }
@@ -61,7 +61,7 @@ pub async fn execute(kv: &mut Kv, call: &Call, serializable: bool) -> Result<Ans
             };
             let response = kv.txn(request).await?.into_inner();
             let values = response.responses.iter().take(reads.len()).map(range_value);
-            Ok(Answer::Values(values.collect()))
+            Ok(Response::Values(values.collect()))
         }
     }
 }

@@ -29,7 +29,7 @@ async fn wall_clock_jumps_have_no_effect() -> Result<()> {
         ..Plan::default()
     })?;
     let leader = cluster.leader(DEADLINE)?;
-    let term = cluster.standing(leader)?.term;
+    let term = cluster.raft_status(leader)?.term;
     let mut leases = LeaseClient::new(client::connect(&cluster.url(leader)?).await?);
     let lease = LeaseGrantRequest { ttl: TTL, id: 0 };
     let lease = leases.lease_grant(lease).await?.into_inner().id;
@@ -81,7 +81,7 @@ async fn wall_clock_jumps_have_no_effect() -> Result<()> {
         (1..=TTL).contains(&left.ttl) && left.keys.len() == 1,
         "{left:?}"
     );
-    let status = cluster.standing(leader)?;
+    let status = cluster.raft_status(leader)?;
     ensure!(
         status.leads && status.term == term,
         "an election: {status:?}, before in term {term}"
@@ -92,7 +92,7 @@ async fn wall_clock_jumps_have_no_effect() -> Result<()> {
 
 /// Whether a member sees the new time, judging by the reported age of its oldest log entry.
 fn is_set(cluster: &Cluster, id: u64, seconds: i64) -> bool {
-    let status = cluster.ask(id, "/v1/status").unwrap_or_default();
+    let status = cluster.get_json(id, "/v1/status").unwrap_or_default();
     let day_ms = DAY as u64 * 1000;
     let age_ms = status["oldest_entry_age_ms"].as_u64();
     age_ms.is_some_and(|age_ms| match seconds.signum() {

@@ -105,7 +105,7 @@ async fn oversized_snapshot_leaves_old_state_intact() -> Result<()> {
     let mut kv = client::kv(&cluster.url(leader)?).await?;
     kv.put(client::put("key", "old")).await?;
     cluster.converged(&cluster.ids(), DEADLINE)?;
-    let applied = cluster.standing(absent)?.applied;
+    let applied = cluster.raft_status(absent)?.applied;
     cluster.kill(absent)?;
     kv.put(client::put("key", "new")).await?;
     let mut random = Random::new(1);
@@ -116,17 +116,18 @@ async fn oversized_snapshot_leaves_old_state_intact() -> Result<()> {
         kv.put(client::put(format!("large/{number}"), value))
             .await?;
     }
-    let cut = || Some(cluster.standing(leader).ok()?.first > applied + 1).filter(|cut| *cut);
+    let cut = || Some(cluster.raft_status(leader).ok()?.first > applied + 1).filter(|cut| *cut);
     wait::until("log truncation", DEADLINE, cut)?;
     cluster.disk(absent)?.fill(ROOM_BYTES)?;
     cluster.respawn(absent)?;
     wait::until("the refusal of the snapshot", DEADLINE, || {
         let printed = cluster.member_mut(absent).ok()?.process().printed();
-        let refused =
-            |line: &str| line.contains("was not taken") && line.contains("No space left on device");
+        let refused = |line: &str| {
+            line.contains("rejected a snapshot") && line.contains("No space left on device")
+        };
         printed.lines().any(refused).then_some(())
     })?;
-    let status = cluster.standing(absent)?;
+    let status = cluster.raft_status(absent)?;
     ensure!(status.applied == applied, "{status:?}, not {applied}");
     let local = RangeRequest {
         serializable: true,

@@ -62,11 +62,15 @@ async fn leader_transfers_leadership_before_stopping() -> Result<()> {
         let leader = cluster.leader(DEADLINE)?;
         let base = revision(&cluster, leader).await?;
         let load = load(&cluster, &prefix, WRITES).await?;
-        let term = cluster.standing(leader)?.term;
+        let term = cluster.raft_status(leader)?.term;
         let stopped_at = Instant::now();
         let status = cluster.stop(leader)?;
         // Without a transfer, a new term would start only an election timeout after the exit.
-        let has_new_term = |id| cluster.standing(id).is_ok_and(|status| status.term > term);
+        let has_new_term = |id| {
+            cluster
+                .raft_status(id)
+                .is_ok_and(|status| status.term > term)
+        };
         transfers += u64::from(cluster.others(leader).into_iter().any(has_new_term));
         let before = load.acknowledged();
         load.reached(before + WRITES, DEADLINE).await?;

@@ -69,7 +69,7 @@ async fn large_cluster_migrates_to_new_members_under_load() -> Result<()> {
     load.reached(1000 + keys / 20, STEP_DEADLINE).await?;
 
     // A member that joined before the first truncation would catch up from the log.
-    let cut = || Some(cluster.standing(first).ok()?.first > 1).filter(|cut| *cut);
+    let cut = || Some(cluster.raft_status(first).ok()?.first > 1).filter(|cut| *cut);
     wait::until("log truncation for the first time", STEP_DEADLINE, cut)?;
 
     let start = Instant::now();
@@ -80,20 +80,20 @@ async fn large_cluster_migrates_to_new_members_under_load() -> Result<()> {
     cluster.ready(4)?;
     cluster.join(5, 4)?;
     wait::until("five voters", STEP_DEADLINE, || {
-        let status = cluster.ask(5, "/v1/status").ok()?;
+        let status = cluster.get_json(5, "/v1/status").ok()?;
         (status["voters"].as_array()?.len() == 5).then_some(())
     })?;
     println!("five vote after {:?}", start.elapsed());
 
-    let applied = cluster.standing(third)?.applied;
+    let applied = cluster.raft_status(third)?.applied;
     cluster.kill(third)?;
     let before = load.acknowledged();
     load.reached(before + keys / 10, STEP_DEADLINE).await?;
-    let cut = || Some(cluster.standing(first).ok()?.first > applied + 200).filter(|cut| *cut);
+    let cut = || Some(cluster.raft_status(first).ok()?.first > applied + 200).filter(|cut| *cut);
     wait::until("log truncation", STEP_DEADLINE, cut)?;
     let took = cluster.restart(third)?;
     ensure!(
-        cluster.standing(third)?.first > applied,
+        cluster.raft_status(third)?.first > applied,
         "it caught up from the log"
     );
     println!("back by a snapshot after {took:?}");
@@ -126,7 +126,7 @@ async fn large_cluster_migrates_to_new_members_under_load() -> Result<()> {
 
 /// Bytes sent and estimated total of the snapshot in transit to member `to`, as reported by member `via`.
 fn snapshot_under_way(cluster: &Cluster, via: u64, to: u64) -> Option<(u64, u64)> {
-    let view = cluster.ask(via, "/v1/members").ok()?;
+    let view = cluster.get_json(via, "/v1/members").ok()?;
     let mut members = view["members"].as_array()?.iter();
     let member = members.find(|member| member["id"] == to)?;
     let snapshot = &member["progress"]["snapshot"];

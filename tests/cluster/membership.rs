@@ -29,7 +29,7 @@ async fn members_join_via_follower_and_initial_members_leave() -> Result<()> {
         load.reached(before + WRITES, DEADLINE).await?;
     }
     let record = load.finish(DEADLINE).await?;
-    let members = cluster.ask(5, "/v1/members")?;
+    let members = cluster.get_json(5, "/v1/members")?;
     let count = members["members"].as_array().map(Vec::len);
     ensure!(count == Some(3), "{members}");
     verify_members(&cluster, "grow", base, &record).await
@@ -77,10 +77,10 @@ async fn lagging_member_catches_up_by_snapshot_under_load() -> Result<()> {
     let absent = cluster.others(leader)[0];
     let base = revision(&cluster, leader).await?;
     let load = load(&cluster, "snapshot", WRITES).await?;
-    let applied = cluster.standing(absent)?.applied;
+    let applied = cluster.raft_status(absent)?.applied;
     cluster.kill(absent)?;
     // Allow for entries that it had stored but not yet applied.
-    let cut = || Some(cluster.standing(leader).ok()?.first > applied + 200).filter(|cut| *cut);
+    let cut = || Some(cluster.raft_status(leader).ok()?.first > applied + 200).filter(|cut| *cut);
     wait::until("log truncation", DEADLINE, cut)?;
     let took = cluster.restart(absent)?;
     let before = load.acknowledged();
@@ -88,7 +88,7 @@ async fn lagging_member_catches_up_by_snapshot_under_load() -> Result<()> {
     let record = load.finish(DEADLINE).await?;
     println!("back by a snapshot after {took:?}");
     ensure!(
-        cluster.standing(absent)?.first > applied,
+        cluster.raft_status(absent)?.first > applied,
         "it caught up from the log"
     );
     verify_members(&cluster, "snapshot", base, &record).await

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::{Cluster, client};
 use protocol::etcdserverpb::RangeRequest;
-use simulator::linear::Verdict;
+use simulator::linear::CheckResult;
 use tonic::Request;
 
 use crate::helpers::DEADLINE;
@@ -103,6 +103,9 @@ async fn checker_detects_stale_serializable_reads() -> Result<()> {
     clients.wait_for_responses(500, DEADLINE).await?;
     let history = clients.finish(DEADLINE).await?;
     let verdict = history.verdict();
-    ensure!(matches!(verdict, Verdict::Violation { .. }), "{verdict:?}");
+    ensure!(
+        matches!(verdict, CheckResult::Violation { .. }),
+        "{verdict:?}"
+    );
     Ok(())
 }

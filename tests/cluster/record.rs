@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use harness::client::{self, Kv};
 use harness::random::Random;
 use harness::{binary, wait};
-use simulator::linear::{Answer, Call, Operation, Verdict, check};
+use simulator::linear::{Call, CheckResult, Operation, Response, check};
 use tokio::task::JoinSet;
 
 use crate::calls::execute;
@@ -126,21 +126,21 @@ impl Clients {
 
 impl History {
     /// Runs the linearizability checker.
-    pub fn verdict(&self) -> Verdict {
+    pub fn verdict(&self) -> CheckResult {
         check(&self.0, STEPS_MAX)
     }
 
     /// Fails unless the history is linearizable. A failing history is saved to a file.
     pub fn ensure_linearizable(&self) -> Result<()> {
         let operations = &self.0;
-        let count = |answer: fn(&Option<Answer>) -> bool| {
+        let count = |answer: fn(&Option<Response>) -> bool| {
             let operations = operations.iter();
             operations
                 .filter(|operation| answer(&operation.answer))
                 .count()
         };
         let unknown = count(Option::is_none);
-        let refused = count(|answer| *answer == Some(Answer::NotApplied));
+        let refused = count(|answer| *answer == Some(Response::NotApplied));
         let start = Instant::now();
         let verdict = self.verdict();
         println!(
@@ -148,12 +148,12 @@ impl History {
             operations.len(),
             start.elapsed()
         );
-        if verdict != Verdict::Linearizable {
+        if verdict != CheckResult::Linearizable {
             let file = binary::scratch()?.join(format!("history-{}.json", std::process::id()));
             std::fs::write(&file, serde_json::to_vec(operations)?)?;
             println!("the history is in {}", file.display());
         }
-        ensure!(verdict == Verdict::Linearizable, "{verdict:?}");
+        ensure!(verdict == CheckResult::Linearizable, "{verdict:?}");
         Ok(())
     }
 }
@@ -186,7 +186,7 @@ impl Client {
             let failed = outcome.is_err();
             let answer = match outcome {
                 Ok(answer) => Some(answer),
-                Err(status) if client::was_not_applied(&status) => Some(Answer::NotApplied),
+                Err(status) if client::was_not_applied(&status) => Some(Response::NotApplied),
                 Err(_) => None,
             };
             if !failed {
@@ -246,16 +246,16 @@ impl Client {
         format!("{}-{}", self.number, self.writes)
     }
 
-    fn remember(&mut self, call: &Call, answer: Option<&Answer>) {
+    fn remember(&mut self, call: &Call, answer: Option<&Response>) {
         let mut put = |name: &str, value: &Option<String>| {
             if let Some(slot) = (0..self.seen.len()).find(|slot| key(*slot) == name) {
                 self.seen[slot].clone_from(value);
             }
         };
         match (call, answer) {
-            (Call::Read { key }, Some(Answer::Value(value))) => put(key, value),
+            (Call::Read { key }, Some(Response::Value(value))) => put(key, value),
             (Call::Write { key, value }, _) => put(key, value),
-            (Call::Swap { key, value, .. }, Some(Answer::Swapped(true))) => put(key, value),
+            (Call::Swap { key, value, .. }, Some(Response::Swapped(true))) => put(key, value),
             (Call::Batch { writes, .. }, _) => {
                 writes.iter().for_each(|(key, value)| put(key, value));
             }

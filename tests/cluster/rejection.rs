@@ -79,7 +79,7 @@ async fn wrong_token_is_rejected_and_logged_once() -> Result<()> {
         "{printed:?} does not name the token"
     );
     ensure!(!printed.contains("panicked"), "{printed}");
-    let members = cluster.ask(leader, "/v1/members")?;
+    let members = cluster.get_json(leader, "/v1/members")?;
     let count = members["members"].as_array().map(Vec::len);
     ensure!(count == Some(3), "{members}");
     let lines = count_log_lines(&mut cluster, leader, "token")?;
@@ -101,7 +101,7 @@ async fn api_reports_why_member_is_unreachable() -> Result<()> {
     cluster.respawn(misconfigured)?;
     let unreachable = |cluster: &Cluster| {
         let member = cluster
-            .ask(leader, &format!("/v1/members/{misconfigured}"))
+            .get_json(leader, &format!("/v1/members/{misconfigured}"))
             .ok()?;
         Some(member["unreachable"].clone())
     };
@@ -109,7 +109,7 @@ async fn api_reports_why_member_is_unreachable() -> Result<()> {
         let reason = unreachable(&cluster)?;
         reason.as_str()?.contains("token").then_some(())
     })?;
-    let status = cluster.ask(leader, "/v1/status")?;
+    let status = cluster.get_json(leader, "/v1/status")?;
     let links = status["links"].as_array().context("it has links")?;
     let mut reasons = links.iter().filter_map(|link| link["reason"].as_str());
     ensure!(reasons.any(|reason| reason.contains("token")), "{status}");
@@ -124,11 +124,11 @@ async fn api_reports_why_member_is_unreachable() -> Result<()> {
     })?;
     for id in cluster.others(misconfigured) {
         // One for each direction.
-        let lines = count_log_lines(&mut cluster, id, "the cluster token is another one")?;
+        let lines = count_log_lines(&mut cluster, id, "cluster token mismatch")?;
         ensure!(lines <= LINES_MAX, "member {id} logged it {lines} times");
     }
     let logged = cluster.member(leader)?.everything_logged();
-    ensure!(logged.contains("is let in after"), "{logged}");
+    ensure!(logged.contains("was accepted after"), "{logged}");
     Ok(())
 }
 

@@ -79,7 +79,7 @@ async fn history_is_linearizable_during_rolling_restart() -> Result<()> {
 fn may_restart(cluster: &Cluster, id: u64) -> Option<()> {
     let other = cluster.others(id)[0];
     let check = cluster
-        .ask(other, &format!("/v1/members/{id}/check"))
+        .get_json(other, &format!("/v1/members/{id}/check"))
         .ok()?;
     (check["may_restart"] == true).then_some(())
 }

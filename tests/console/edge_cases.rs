@@ -49,7 +49,7 @@ fn enabling_auth_warns_if_root_has_no_password() -> Result<()> {
     with_one_member(|browser, fixture| {
         make_root(fixture, "")?;
         browser.go("users")?;
-        browser.click("Restrict access")?;
+        browser.click("Enable authentication")?;
         browser.sees(&["No user with the role root has a password"])
     })
 }
@@ -60,10 +60,10 @@ fn revoking_lease_lists_consequences() -> Result<()> {
     with_one_member(|browser, fixture| {
         let lease = fixture.lease()?;
         browser.go(&format!("leases?lease={lease}"))?;
-        browser.click("End it")?;
+        browser.click("Revoke")?;
         browser.sees(&[
             "It has no keys",
-            "Locks, names, leads and service instances",
+            "Locks, names, leaderships and service instances",
         ])
     })
 }
@@ -76,10 +76,10 @@ fn editing_preserves_line_endings() -> Result<()> {
         let values = json!({ "motd": "one\r\ntwo", "mixed": "one\r\ntwo\nthree" });
         fixture.patch(&config, &json!({ "values": values }).to_string())?;
         browser.go("settings")?;
-        browser.has("[title^='Its lines end in different ways']:disabled")?;
-        browser.click_near("motd", "Change")?;
+        browser.has("[title^='Mixed line endings']:disabled")?;
+        browser.click_near("motd", "Edit")?;
         browser.fill("value", "one\nthree")?;
-        browser.click("Tell them")?;
+        browser.click("Save")?;
         browser.closed()?;
         let response = fixture.get(&config)?;
         ensure!(response["values"]["motd"] == "one\r\nthree", "{response}");
@@ -88,7 +88,7 @@ fn editing_preserves_line_endings() -> Result<()> {
         browser.go("keys?key=lines")?;
         browser.click("Edit")?;
         browser.fill("value", "one\nthree\n")?;
-        browser.click("Write")?;
+        browser.click("Save")?;
         browser.closed()?;
         let written = fixture.get("/v1/kv/lines")?;
         ensure!(written["value"] == "one\r\nthree\r\n", "{written}");
@@ -106,7 +106,7 @@ fn delete_applies_to_displayed_key() -> Result<()> {
         browser.sees(&["the one that is shown"])?;
         browser.intercept("GET /v1/kv?", "broken", &Value::Null)?;
         browser.click("next")?;
-        browser.sees(&["does not answer"])?;
+        browser.sees(&["is not responding"])?;
         browser.click_near("the one that is shown", "Delete")?;
         browser.click("Delete")?;
         browser.closed()?;
@@ -128,12 +128,12 @@ fn force_release_applies_only_to_displayed_holder() -> Result<()> {
         let (first, second) = (fixture.lease()?, fixture.lease()?);
         take(&first)?;
         browser.go("locks")?;
-        browser.click_near("jobs", "Take away")?;
-        browser.sees(&["Take jobs away?"])?;
+        browser.click_near("jobs", "Release")?;
+        browser.sees(&["Force release of jobs?"])?;
         fixture.delete(&lock)?;
         take(&second)?;
-        browser.click("Take it away")?;
-        browser.sees(&["it has changed since"])?;
+        browser.click("Force release")?;
+        browser.sees(&["the resource has changed"])?;
         let held = fixture.get(&lock)?;
         ensure!(held["holder"]["owner"]["lease"] == second, "{held}");
         Ok(())
@@ -204,7 +204,7 @@ fn stale_rejection_does_not_reopen_sign_in() -> Result<()> {
 #[ignore = "needs Chromium: make console-test"]
 fn dialog_stays_open_until_outcome_is_known() -> Result<()> {
     with_one_member(|browser, _| {
-        let dialog_text = "the user comes in by certificate alone";
+        let dialog_text = "the user can authenticate only by certificate";
         browser.go("users")?;
         browser.intercept("POST /v1/users", "held", &Value::Null)?;
         browser.click("Add a user")?;
@@ -222,7 +222,7 @@ fn dialog_stays_open_until_outcome_is_known() -> Result<()> {
         browser.click("Add a user")?;
         browser.fill("name", "bob")?;
         browser.click("Add")?;
-        browser.sees(&[dialog_text, "It may have been done"])
+        browser.sees(&[dialog_text, "It may have been applied"])
     })
 }
 
@@ -256,7 +256,7 @@ fn learners_do_not_count_toward_quorum() -> Result<()> {
             members.push(learner);
         }
         browser.intercept("GET /v1/status?all", "200", &response)?;
-        browser.sees(&["new-3 does not answer", "node-1 leads"])
+        browser.sees(&["new-3 is not responding", "node-1 leads"])
     })
 }
 
@@ -268,7 +268,7 @@ fn open_ended_permission_is_labeled() -> Result<()> {
         let keys = "access=read&key=m&range_end=%00";
         fixture.put(&format!("/v1/roles/late/permissions?{keys}"), "")?;
         browser.go("users")?;
-        browser.sees(&["read m and all keys behind it"])
+        browser.sees(&["read m and all later keys"])
     })
 }
 

@@ -26,7 +26,7 @@ fn console_works_behind_reverse_proxy_path() -> Result<()> {
         browser.click("New key")?;
         browser.fill("key", &format!("/{path}//one"))?;
         browser.fill("value", "through nginx")?;
-        browser.click("Make it")?;
+        browser.click("Create")?;
         browser.closed()?;
         browser.sees(&["through nginx"])?;
         let stored = fixture.get(&format!("/v1/kv/%2F{path}%2F%2Fone"))?;

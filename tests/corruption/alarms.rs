@@ -15,7 +15,7 @@ use crate::helpers::*;
 async fn alarms_match_etcd_and_survive_restart() -> Result<()> {
     for kind in [Kind::Etcd, Kind::Center] {
         let mut server = Server::start(kind, Options::default())?;
-        let etcdctl = Etcdctl::if_installed(&server.endpoint())?;
+        let etcdctl = Etcdctl::new(&server.endpoint())?;
         put(&server, 0..1).await?;
         for _ in 0..2 {
             assert_eq!(

@@ -61,7 +61,7 @@ async fn rolled_back_follower_stops_permanently() -> Result<()> {
     assert_eq!(expect_corruption_exit(cluster.member_mut(lossy)?)?, Some(3));
     wait::until("the restart check to refuse", DEADLINE, || {
         let check = cluster
-            .ask(leader, &format!("/v1/members/{healthy}/check"))
+            .get_json(leader, &format!("/v1/members/{healthy}/check"))
             .ok()?;
         (check["may_restart"] == false).then_some(())
     })?;

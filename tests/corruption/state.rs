@@ -119,7 +119,7 @@ async fn diverged_member_raises_corrupt_alarm_until_replaced() -> Result<()> {
     assert!(is_corrupt(&values(cluster.member(diverged)?).await));
     put(cluster.member(healthy)?, 20..21).await?;
     assert_keys(cluster.member(healthy)?, 21).await?;
-    let check = cluster.ask(leader, &format!("/v1/members/{healthy}/check"))?;
+    let check = cluster.get_json(leader, &format!("/v1/members/{healthy}/check"))?;
     assert_eq!(check["may_restart"], false, "{check}");
 
     cluster.remove(diverged, leader, DEADLINE)?;
@@ -131,7 +131,7 @@ async fn state_hashes_agree_under_writes_and_compactions() -> Result<()> {
     let cluster = checked_cluster()?;
     let leader = cluster.leader(DEADLINE)?;
     let hashes = || {
-        let all = cluster.ask(leader, "/v1/status?all=true").ok()?;
+        let all = cluster.get_json(leader, "/v1/status?all=true").ok()?;
         let members = all["members"].as_array()?.iter();
         let hashes: Vec<_> = members
             .map(|member| member["status"]["integrity"]["state_hash"].clone())

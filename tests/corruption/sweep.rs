@@ -100,7 +100,7 @@ impl Counts {
 }
 
 fn saved(server: &Server) -> PathBuf {
-    server.folder().join("saved")
+    server.dir().join("saved")
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use harness::cluster::Plan;
 use harness::{Cluster, Kind, Options, Server, binary, client, wait};
-use placement_client::{Change, Told, Watch};
+use placement_client::{Change, Watch, WatchEvent};
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{RequestOp, TxnRequest};
 use tempfile::TempDir;
@@ -62,7 +62,7 @@ async fn large_values_are_forwarded_replicated_watched_and_snapshotted() -> Resu
     let [follower, absent] = cluster.others(leader)[..] else {
         bail!("three members have two followers");
     };
-    let left_at = cluster.standing(absent)?.applied;
+    let left_at = cluster.raft_status(absent)?.applied;
     cluster.kill(absent)?;
 
     let center = library(cluster.url(follower)?)?;
@@ -70,7 +70,7 @@ async fn large_values_are_forwarded_replicated_watched_and_snapshotted() -> Resu
     center.put("a", value(1)).await?;
     center.pipeline().put("a", value(2)).await?.await?;
     for (now, before) in [(value(1), None), (value(2), Some(value(1)))] {
-        let Told::Changes { changes, .. } = timeout(DEADLINE, watcher.next()).await?? else {
+        let WatchEvent::Changes { changes, .. } = timeout(DEADLINE, watcher.next()).await?? else {
             bail!("nothing was compacted");
         };
         let [Change::Put { item, previous }] = &changes[..] else {
@@ -103,7 +103,11 @@ async fn large_values_are_forwarded_replicated_watched_and_snapshotted() -> Resu
         center.put("c", value(fill)).await?;
     }
     wait::until("log truncation", DEADLINE, || {
-        let is_cut = |id| cluster.standing(id).is_ok_and(|it| it.first > left_at + 3);
+        let is_cut = |id| {
+            cluster
+                .raft_status(id)
+                .is_ok_and(|it| it.first > left_at + 3)
+        };
         (is_cut(leader) && is_cut(follower)).then_some(())
     })?;
     cluster.restart(absent)?;

@@ -60,7 +60,7 @@ fn server_runs_with_root_owned_volumes_and_secrets() -> Result<()> {
     succeed(host.server().arg("--check-config"))?;
     put_and_stop(&host)?;
     let found = printed(&host.ctl("doctor --here --conf node.toml").output()?);
-    ensure!(found.contains("node.toml is right"), "{found}");
+    ensure!(found.contains("node.toml is valid"), "{found}");
     get_and_stop(&host).map(drop)
 }
 

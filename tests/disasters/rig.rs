@@ -83,7 +83,7 @@ impl Rig {
     /// A path below the cluster.
     pub fn get(&self, rest: &str) -> Result<Value> {
         self.center
-            .ask(1, &format!("/v1/clusters/example:test{rest}"))
+            .get_json(1, &format!("/v1/clusters/example:test{rest}"))
     }
 
     /// Waits until the health is as `holds` wants it.

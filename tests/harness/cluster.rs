@@ -290,8 +290,8 @@ impl Cluster {
     }
 
     /// Queries a running member's status.
-    pub fn standing(&self, id: u64) -> Result<RaftStatus> {
-        let status = self.ask(id, "/v1/status")?;
+    pub fn raft_status(&self, id: u64) -> Result<RaftStatus> {
+        let status = self.get_json(id, "/v1/status")?;
         let text = |name: &str| status[name].as_str().unwrap_or_default().to_owned();
         Ok(RaftStatus {
             leads: text("role") == "leader",
@@ -303,7 +303,7 @@ impl Cluster {
     }
 
     /// Fetches JSON from a member's HTTP API.
-    pub fn ask(&self, id: u64, path: &str) -> Result<Value> {
+    pub fn get_json(&self, id: u64, path: &str) -> Result<Value> {
         let url = format!("{}{path}", self.member(id)?.http_url());
         let mut response = self.agent.get(&url).call().with_context(|| url.clone())?;
         let text = response.body_mut().read_to_string()?;
@@ -361,7 +361,7 @@ impl Cluster {
         let majority = self.members.len() / 2 + 1;
         let mut seen = Vec::new();
         let found = wait::until("a leader", deadline, || {
-            let responses = queried.iter().map(|id| (*id, self.standing(*id)));
+            let responses = queried.iter().map(|id| (*id, self.raft_status(*id)));
             seen = responses.collect();
             let known = seen
                 .iter()
@@ -397,7 +397,7 @@ impl Cluster {
     /// The applied index and state hash of each member, queried through the first.
     fn applied(&self, ids: &[u64]) -> Result<Vec<(u64, String)>> {
         let queried = ids.first().context("no member to query")?;
-        let all = self.ask(*queried, "/v1/status?all=true")?;
+        let all = self.get_json(*queried, "/v1/status?all=true")?;
         let members = all["members"].as_array().context("a list of members")?;
         let one = |id: &u64| {
             let its = |entry: &&Value| entry["status"]["node_id"].as_u64() == Some(*id);

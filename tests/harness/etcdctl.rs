@@ -16,7 +16,7 @@ pub struct Etcdctl {
 
 impl Etcdctl {
     /// Fails if `etcdctl` is not installed.
-    pub fn if_installed(endpoint: &str) -> Result<Self> {
+    pub fn new(endpoint: &str) -> Result<Self> {
         let program = binary::require("etcdctl")?;
         Ok(Self {
             program,

@@ -241,7 +241,7 @@ impl Server {
     }
 
     /// The directory that holds `data`, `log` and the configuration.
-    pub fn folder(&self) -> &Path {
+    pub fn dir(&self) -> &Path {
         &self.dir
     }
 

@@ -94,7 +94,8 @@ impl TlsClient<'_> {
     fn ensure_rejected(&self, server: &Server, cause: &str) -> Result<()> {
         for command in COMMANDS {
             let (succeeded, printed) = outcome(&mut self.ctl(server, command)?)?;
-            let is_clear = printed.contains(cause) && !printed.contains("may have been applied");
+            let is_clear =
+                printed.contains(cause) && !printed.contains("may still have been applied");
             ensure!(
                 !succeeded && is_clear,
                 "{} {command:?}: {printed}",
@@ -241,7 +242,7 @@ fn rejected_client_certificate_is_explained_on_both_sides() -> Result<()> {
     for (name, at_client, at_server) in cases {
         tls_client(&pki, name).ensure_rejected(&server, at_client)?;
         logs(&server, at_server)?;
-        let log = std::fs::read_to_string(server.folder().join("log/server.log"))?;
+        let log = std::fs::read_to_string(server.dir().join("log/server.log"))?;
         let lines: Vec<&str> = log
             .lines()
             .filter(|line| line.contains(at_server))

@@ -17,7 +17,7 @@ use crate::requests::{DEFAULT_BUMP, ctl, http, put, read_at, revision, watch_fro
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 
 fn save(server: &Server) -> Result<String> {
-    let file = server.folder().join("backup.snap").display().to_string();
+    let file = server.dir().join("backup.snap").display().to_string();
     run(ctl(server)?.args(["snapshot", "save", &file]))?;
     Ok(file)
 }
@@ -83,9 +83,9 @@ fn a_running_watcher_is_told_of_a_restore() -> Result<()> {
     let mut server = Server::center()?;
     ensure!(put(&server, "k", "saved")? == 2);
     let file = save(&server)?;
-    let mut command = Command::new(binary::installed("etcdctl").context("run `make setup`")?);
+    let mut command = Command::new(binary::require("etcdctl")?);
     command.args(["--endpoints", &server.endpoint(), "watch", "k", "--rev=2"]);
-    let mut watcher = Process::spawn("etcdctl", command, &server.folder().join("watched"))?;
+    let mut watcher = Process::spawn("etcdctl", command, &server.dir().join("watched"))?;
     for number in 3..=7 {
         put(&server, "k", &format!("lost-{number}"))?;
     }
@@ -227,7 +227,7 @@ fn force(server: &mut Server, flags: &str) -> Result<()> {
     let mut command = center_command(&server.config_file())?;
     command.arg("--force-new-cluster");
     command.args(flags.split_whitespace());
-    let forced = Process::spawn("forced", command, &server.folder().join("forced"))?;
+    let forced = Process::spawn("forced", command, &server.dir().join("forced"))?;
     let served = wait::until("the survivor to serve", DEADLINE, || revision(server).ok());
     served.with_context(|| forced.printed())?;
     // After kill -9 the bump is replayed from the log, and must still happen exactly once.
@@ -243,13 +243,13 @@ fn a_forced_recovery_skips_what_the_lost_members_gave_out() -> Result<()> {
     cluster.stop(1)?;
     let leader = cluster.leader_among(&[2, 3], DEADLINE)?;
     let before = draw_counters(cluster.member(leader)?, "lost")?;
-    let term = cluster.standing(leader)?.term;
+    let term = cluster.raft_status(leader)?.term;
     cluster.kill(2)?;
     cluster.kill(3)?;
 
     force(cluster.member_mut(1)?, "")?;
     ensure!(
-        cluster.standing(1)?.term > term + 10,
+        cluster.raft_status(1)?.term > term + 10,
         "the term did not skip"
     );
     all_grew(&before, &draw_counters(cluster.member(1)?, "new")?)?;
@@ -258,10 +258,14 @@ fn a_forced_recovery_skips_what_the_lost_members_gave_out() -> Result<()> {
     let mut clusters = BTreeSet::new();
     for id in [1, 4] {
         check_skipped(cluster.member(id)?, 2, 2 + DEFAULT_BUMP)?;
-        let status = cluster.ask(id, "/v1/status")?;
+        let status = cluster.get_json(id, "/v1/status")?;
         let voters = status["voters"].as_array().context("voters")?;
         ensure!(voters.iter().all(|it| it == 1 || it == 4), "{status}");
-        clusters.insert(cluster.ask(id, "/v1/clusters/t:new/locks")?.to_string());
+        clusters.insert(
+            cluster
+                .get_json(id, "/v1/clusters/t:new/locks")?
+                .to_string(),
+        );
     }
     ensure!(clusters.len() == 1, "{clusters:?}");
     cluster.converged(&[1, 4], DEADLINE).map(drop)

@@ -119,10 +119,10 @@ fn the_import_logs_in_and_renews_its_token() -> Result<()> {
     fails_with(wrong, &["authentication failed"])?;
 
     restrict_access(&target)?;
-    std::fs::write(target.folder().join("password"), "secret\n")?;
+    std::fs::write(target.dir().join("password"), "secret\n")?;
     let flags = "--user root:secret --etcd-user root --etcd-password-file password";
     let command = import(&source, &target, flags)?;
-    let following = Process::spawn("import", command, &target.folder().join("import"))?;
+    let following = Process::spawn("import", command, &target.dir().join("import"))?;
     let arrives = |value: &str| {
         let arrived = || as_root(&target, "kv get k").ok()?.find(value);
         wait::until(value, DEADLINE, arrived).with_context(|| following.printed())

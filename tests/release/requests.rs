@@ -18,7 +18,7 @@ pub const DEFAULT_BUMP: i64 = 1_000_000_000_000;
 pub fn ctl(server: &Server) -> Result<Command> {
     let mut command = Command::new(binary::placement_ctl()?);
     command.env("PLACEMENT_CTL_ENDPOINT", server.endpoint());
-    command.current_dir(server.folder());
+    command.current_dir(server.dir());
     Ok(command)
 }
 

@@ -114,7 +114,7 @@ fn replay(answers: &str) -> Result<()> {
 fn send(request: &str) -> Result<Value> {
     let words: Vec<&str> = request.split(' ').collect();
     let (status, body) = if words[0] == "etcdctl" {
-        let etcdctl = Etcdctl::if_installed(GRPC).context("no etcdctl: run `make setup`")?;
+        let etcdctl = Etcdctl::new(GRPC)?;
         let output = etcdctl.run(&[&["--write-out=json"], &words[1..]].concat(), "")?;
         (output.status.code(), output.stdout)
     } else {

@@ -42,14 +42,14 @@ fn make_leader(cluster: &Cluster, id: u64) -> Result<()> {
     wait::until(&format!("member {id} to lead"), DEADLINE, || {
         let request = serde_json::json!({ "to": id });
         agent().post(&url).send_json(request).ok()?;
-        cluster.standing(id).ok()?.leads.then_some(())
+        cluster.raft_status(id).ok()?.leads.then_some(())
     })
 }
 
 fn wait_until_restart_is_safe(cluster: &Cluster, id: u64) -> Result<()> {
     let path = format!("/v1/members/{id}/check");
     wait::until(&format!("approval to stop {id}"), DEADLINE, || {
-        (cluster.ask(id, &path).ok()?["may_restart"] == true).then_some(())
+        (cluster.get_json(id, &path).ok()?["may_restart"] == true).then_some(())
     })
 }
 
@@ -113,11 +113,11 @@ fn broker_identities_are_recorded_only_after_the_last_member_is_upgraded() -> Re
     brokers.create_group("orders", 6)?;
     let load = brokers.load("orders", 4)?;
     let is_healthy = |cluster: &Cluster| {
-        let health = cluster.ask(1, &format!("{CLUSTER}/health")).ok()?;
+        let health = cluster.get_json(1, &format!("{CLUSTER}/health")).ok()?;
         (health["healthy"] == true).then_some(())
     };
     for id in cluster.ids() {
-        ensure!(cluster.ask(1, CLUSTER)?["uuid"].is_null());
+        ensure!(cluster.get_json(1, CLUSTER)?["uuid"].is_null());
         wait_until_restart_is_safe(&cluster, id)?;
         cluster.stop(id)?;
         cluster.member_mut(id)?.set_program(None);
@@ -131,8 +131,8 @@ fn broker_identities_are_recorded_only_after_the_last_member_is_upgraded() -> Re
         }
     }
     wait::until("a UUID and three data directories", DEADLINE, || {
-        cluster.ask(1, CLUSTER).ok()?["uuid"].as_str()?;
-        let list = cluster.ask(1, &format!("{CLUSTER}/nodes")).ok()?;
+        cluster.get_json(1, CLUSTER).ok()?["uuid"].as_str()?;
+        let list = cluster.get_json(1, &format!("{CLUSTER}/nodes")).ok()?;
         let nodes = list["nodes"].as_array()?.iter();
         (nodes.filter(|it| it["durable"] == true).count() == 3).then_some(())
     })?;

@@ -78,7 +78,7 @@ fn dependencies_run_one_way() {
 #[test]
 fn state_machines_are_pure() {
     // Its HashMap is only looked up by key, never iterated.
-    let exempt = ["src/placement-center/src/kv/warm.rs"];
+    let exempt = ["src/placement-center/src/kv/cache.rs"];
     none_except(&exempt, each_source(purity::impure));
 }
 

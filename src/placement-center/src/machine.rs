@@ -12,7 +12,7 @@ pub use bump::{SKIP_FEATURE, encode_bump, encode_skip};
 pub use priority::{is_trusted_unsigned, priority};
 pub use reply::{NotUnderstood, decode_reply, encode_reply};
 
-use crate::watch::{Recent, Tuning};
+use crate::watch::{RevisionBuffer, Tuning};
 use crate::{auth, coordination, kv, lease, members, placement};
 use bytes::{BufMut, Bytes, BytesMut};
 use consensus::{ApplyContext, MachineError, Membership, StateMachine};
@@ -64,21 +64,21 @@ const fn families() -> [Family; FAMILIES_COUNT] {
 #[derive(Clone, Debug)]
 pub struct Published {
     /// Key-value store statistics.
-    pub kv: Arc<kv::Published>,
+    pub kv: Arc<kv::KvReader>,
     /// The leases.
-    pub leases: Arc<lease::Published>,
+    pub leases: Arc<lease::LeaseReader>,
     /// The members of the center.
     pub members: Arc<members::Published>,
     /// Placement state.
-    pub placement: Arc<placement::Published>,
+    pub placement: Arc<placement::PlacementReader>,
     /// Registry state: names, locks, services and so on.
     pub coordination: Arc<coordination::Published>,
     /// Users and roles.
-    pub auth: Arc<auth::Published>,
+    pub auth: Arc<auth::AuthReader>,
     /// Alarms and the results of corruption checks.
     pub integrity: Arc<crate::integrity::Published>,
     /// Recent key changes, for watchers.
-    pub recent: Arc<Recent>,
+    pub recent: Arc<RevisionBuffer>,
 }
 
 /// The replicated state machine of the placement center.
@@ -127,7 +127,7 @@ impl Machine {
             coordination: coordination.published(),
             auth: Arc::new(auth.published()),
             integrity: integrity.published(),
-            recent: Arc::new(Recent::new(tuning)),
+            recent: Arc::new(RevisionBuffer::new(tuning)),
         };
         let machine = Machine {
             kv,
@@ -286,21 +286,21 @@ impl StateMachine for Machine {
 #[derive(Clone, Debug)]
 pub enum Reply {
     /// Reply to a put.
-    Put(Result<PutResponse, kv::Refusal>),
+    Put(Result<PutResponse, kv::Rejection>),
     /// Reply to a delete.
-    DeleteRange(Result<DeleteRangeResponse, kv::Refusal>),
+    DeleteRange(Result<DeleteRangeResponse, kv::Rejection>),
     /// Reply to a transaction.
-    Txn(Result<TxnResponse, kv::Refusal>),
+    Txn(Result<TxnResponse, kv::Rejection>),
     /// Reply to a compaction.
-    Compact(Result<CompactionResponse, kv::Refusal>),
+    Compact(Result<CompactionResponse, kv::Rejection>),
     /// Reply to a member's startup announcement.
     Announce(members::Announced),
     /// Reply to a member address update.
     UpdateMember(members::Updated),
     /// Reply to a lease grant.
-    LeaseGrant(Result<LeaseGrantResponse, kv::Refusal>),
+    LeaseGrant(Result<LeaseGrantResponse, kv::Rejection>),
     /// Reply to a lease revocation.
-    LeaseRevoke(Result<LeaseRevokeResponse, kv::Refusal>),
+    LeaseRevoke(Result<LeaseRevokeResponse, kv::Rejection>),
     /// Whether the leader's lease expiry or checkpoint took effect, which requires that it was committed in the term in
     /// which it was decided.
     Decided(bool),
@@ -309,7 +309,7 @@ pub enum Reply {
     /// Reply to a coordination command.
     Answered(coordination::Answered),
     /// Reply to a change of users, roles or alarms, or to any command that was denied.
-    Auth(Result<(), auth::Refusal>),
+    Auth(Result<(), auth::Rejection>),
 }
 
 /// Encodes a put for the log.
@@ -333,7 +333,7 @@ pub fn encode_compact(request: CompactionRequest) -> Bytes {
 }
 
 /// Encodes an auto-compaction for the log.
-pub fn encode_forget(revision: i64) -> Bytes {
+pub fn encode_auto_compact(revision: i64) -> Bytes {
     encode(command::Command::Forget(CompactionRequest {
         revision,
         physical: false,
@@ -396,9 +396,9 @@ pub fn fence(command: &Bytes, fence: Fence) -> Bytes {
 /// The reply to a write from a fenced broker. Other commands cannot be fenced.
 fn fenced(command: &command::Command) -> Option<Reply> {
     match command {
-        command::Command::Put(_) => Some(Reply::Put(Err(kv::Refusal::Fenced))),
-        command::Command::DeleteRange(_) => Some(Reply::DeleteRange(Err(kv::Refusal::Fenced))),
-        command::Command::Txn(_) => Some(Reply::Txn(Err(kv::Refusal::Fenced))),
+        command::Command::Put(_) => Some(Reply::Put(Err(kv::Rejection::Fenced))),
+        command::Command::DeleteRange(_) => Some(Reply::DeleteRange(Err(kv::Rejection::Fenced))),
+        command::Command::Txn(_) => Some(Reply::Txn(Err(kv::Rejection::Fenced))),
         _ => None,
     }
 }

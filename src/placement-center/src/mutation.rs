@@ -49,6 +49,6 @@ pub fn plant(mutation: Option<Mutation>) {
     PLANTED.set(mutation);
 }
 
-pub(crate) fn is_planted(mutation: Mutation) -> bool {
+pub(crate) fn is_mutant_active(mutation: Mutation) -> bool {
     PLANTED.get() == Some(mutation)
 }

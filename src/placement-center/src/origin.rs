@@ -29,13 +29,13 @@ pub(crate) enum Cors {
     NotNeeded,
     /// A request from an allowed origin.
     Allowed(HeaderValue),
-    /// A preflight from an allowed origin. [`Cors::sign`] turns any response into a valid reply.
+    /// A preflight from an allowed origin. [`Cors::add_cors_headers`] turns any response into a valid reply.
     Preflight(HeaderValue),
 }
 
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Foreign {
+pub(crate) enum OriginError {
     /// A cross-site write.
     #[error("cross-site write request rejected")]
     Page,
@@ -44,15 +44,15 @@ pub(crate) enum Foreign {
     Name(String),
 }
 
-impl Foreign {
+impl OriginError {
     /// How a legitimate user can fix it.
     pub(crate) fn hint(&self) -> &'static str {
         match self {
-            Foreign::Page => {
+            OriginError::Page => {
                 "use this server's console, or add the page's origin to allowed_origins; a proxy in front of \
                  the server must forward the Host header"
             }
-            Foreign::Name(_) => {
+            OriginError::Name(_) => {
                 "use localhost or the IP address, or add the origin to allowed_origins"
             }
         }
@@ -70,18 +70,18 @@ impl Origins {
     }
 
     /// Checks a request's method and headers.
-    pub(crate) fn judge(
+    pub(crate) fn check_request(
         &self,
         method: &Method,
         uri: &Uri,
         headers: &HeaderMap,
-    ) -> Result<Cors, Foreign> {
+    ) -> Result<Cors, OriginError> {
         let host = headers
             .get(header::HOST)
             .and_then(|host| host.to_str().ok());
         let host = host.or_else(|| uri.authority().map(Authority::as_str));
         if let Some(host) = host.filter(|host| !self.is_trusted_host(host)) {
-            return Err(Foreign::Name(host.to_owned()));
+            return Err(OriginError::Name(host.to_owned()));
         }
         let origin = headers.get(header::ORIGIN);
         if let Some(origin) = origin
@@ -101,7 +101,7 @@ impl Origins {
         let only_reads = [Method::GET, Method::HEAD, Method::OPTIONS].contains(method);
         match only_reads || is_same_origin(headers, host) {
             true => Ok(Cors::NotNeeded),
-            false => Err(Foreign::Page),
+            false => Err(OriginError::Page),
         }
     }
 
@@ -149,13 +149,13 @@ fn is_same_origin(headers: &HeaderMap, host: Option<&str>) -> bool {
 }
 
 impl Cors {
-    /// Whether this is a preflight, whose response needs only the headers from [`Cors::sign`].
-    pub(crate) fn is_question(&self) -> bool {
+    /// Whether this is a preflight, whose response needs only the headers from [`Cors::add_cors_headers`].
+    pub(crate) fn is_preflight(&self) -> bool {
         matches!(self, Cors::Preflight(_))
     }
 
     /// Adds the CORS response headers.
-    pub(crate) fn sign<B>(&self, response: &mut Response<B>) {
+    pub(crate) fn add_cors_headers<B>(&self, response: &mut Response<B>) {
         let headers = response.headers_mut();
         let (Cors::Allowed(origin) | Cors::Preflight(origin)) = self else {
             return;
@@ -164,7 +164,7 @@ impl Cors {
         headers.append(header::VARY, HeaderValue::from_static("origin"));
         let everything = HeaderValue::from_static("*");
         headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, everything);
-        if self.is_question() {
+        if self.is_preflight() {
             let methods = HeaderValue::from_static("GET, POST, PUT, PATCH, DELETE");
             headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
             // The wildcard does not cover `authorization`.

@@ -55,12 +55,12 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use scheduler::entity::late;
+    use scheduler::entity::trailing_optional;
 
     #[derive(Debug, PartialEq, serde::Deserialize)]
     struct Extended {
         old: u8,
-        #[serde(default, deserialize_with = "late")]
+        #[serde(default, deserialize_with = "trailing_optional")]
         new: Option<String>,
     }
 

@@ -2,15 +2,15 @@
 
 use crate::entity::*;
 use crate::state::State;
-use scheduler::entity::{is_default, late};
+use scheduler::entity::{is_default, trailing_optional};
 use serde::{Deserialize, Serialize};
 
-/// A requested change. A rejected one (see [`Refusal`](crate::Refusal)) changes nothing, nor does one whose effect
+/// A requested change. A rejected one (see [`Rejection`](crate::Rejection)) changes nothing, nor does one whose effect
 /// is already in place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Acquires a claim, joins its queue, or leaves the queue.
-    Acquire(Bid),
+    Acquire(ClaimRequest),
     /// Releases a claim, or leaves its queue.
     Release {
         /// The cluster.
@@ -49,7 +49,7 @@ pub enum Command {
         protect: u8,
     },
     /// Records the health of an instance as found by its checks.
-    Examined(Finding),
+    ReportHealth(HealthReport),
     /// Adds to a counter.
     Add {
         /// The cluster.
@@ -70,7 +70,7 @@ pub enum Command {
         /// The message's body.
         payload: String,
         /// Time allowed for acknowledgements.
-        patience: Millis,
+        timeout: Millis,
     },
     /// A broker acknowledges a broadcast.
     Acknowledge {
@@ -83,7 +83,7 @@ pub enum Command {
         /// The broadcast id.
         broadcast: u64,
         /// The broker's result.
-        word: Word,
+        ack: Ack,
     },
     /// Starts a rolling restart.
     StartRestart {
@@ -92,7 +92,7 @@ pub enum Command {
         /// The brokers in restart order; empty means all serving brokers.
         nodes: Vec<NodeId>,
         /// Time allowed per broker.
-        patience: Millis,
+        timeout: Millis,
     },
     /// Advances a rolling restart, once the current broker is serving again and the cluster is healthy.
     Proceed {
@@ -118,7 +118,7 @@ pub enum Command {
 
 /// A request to acquire a claim.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Bid {
+pub struct ClaimRequest {
     /// The cluster.
     pub cluster: ClusterId,
     /// The kind of claim.
@@ -155,13 +155,17 @@ pub struct Registration {
     /// Barrier size: the number of instances at which the service counts as gathered; 0 sets no barrier.
     pub gather: u32,
     /// See [`Instance::incarnation`].
-    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "trailing_optional",
+        skip_serializing_if = "is_default"
+    )]
     pub incarnation: Incarnation,
 }
 
 /// A change of an instance's health, as found by its checks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Finding {
+pub struct HealthReport {
     /// The cluster.
     pub cluster: ClusterId,
     /// The service name.
@@ -182,7 +186,7 @@ impl Command {
         match self {
             Command::Acquire(bid) => bid.cluster,
             Command::Register(registration) => registration.cluster,
-            Command::Examined(finding) => finding.cluster,
+            Command::ReportHealth(finding) => finding.cluster,
             Command::Release { cluster, .. }
             | Command::Unregister { cluster, .. }
             | Command::SetService { cluster, .. }
@@ -218,7 +222,7 @@ impl Command {
             } => {
                 let key = Key::Instance(service.clone(), id.clone());
                 let cluster = *cluster;
-                match state.get(&Place { cluster, key }).map(|entry| &**entry) {
+                match state.get(&EntryKey { cluster, key }).map(|entry| &**entry) {
                     Some(Entry::Instance(instance)) => instance.owner,
                     _ => None,
                 }

@@ -37,7 +37,7 @@ pub enum Rule {
 #[derive(Clone, Debug, Default)]
 pub struct Previous {
     state: State,
-    tokens: BTreeMap<Place, u64>,
+    tokens: BTreeMap<EntryKey, u64>,
 }
 
 /// Collects violations.
@@ -71,11 +71,11 @@ impl Previous {
                 })
             }
         };
-        for (place, entry) in state.entries() {
+        for (entry_key, entry) in state.entries() {
             let owners = entry.owners();
-            let all_live = owners.iter().all(|owner| lives(place.cluster, owner));
+            let all_live = owners.iter().all(|owner| lives(entry_key.cluster, owner));
             violations.require(Rule::OwnersLive, all_live, || {
-                format!("{place:?}: {entry:?}")
+                format!("{entry_key:?}: {entry:?}")
             });
         }
         for event in events {
@@ -86,7 +86,7 @@ impl Previous {
         self.restarts(state, events, &mut violations);
         let entries = state
             .entries()
-            .map(|(place, entry)| (place.clone(), Arc::clone(entry)));
+            .map(|(entry_key, entry)| (entry_key.clone(), Arc::clone(entry)));
         let restored = State::restore_shared(state.counters(), entries);
         violations.require(Rule::Restorable, restored.as_ref() == Ok(state), || {
             "another state".to_owned()
@@ -113,7 +113,7 @@ impl Previous {
             _ => return,
         };
         let is_instance = matches!(event.before.as_deref(), Some(Entry::Instance(_)));
-        let greatest = self.tokens.entry(event.place.clone()).or_default();
+        let greatest = self.tokens.entry(event.entry_key.clone()).or_default();
         let holds = token > *greatest || token == *greatest && (same_holder || is_instance);
         violations.require(Rule::TokensRise, holds, || {
             format!("{greatest}, then {event:?}")
@@ -137,9 +137,9 @@ impl Previous {
             let current = restart.turn().map(|(node, _)| Key::Node(node));
             let mut dead = events
                 .iter()
-                .filter(|event| event.place.cluster == cluster && fell(event));
+                .filter(|event| event.entry_key.cluster == cluster && fell(event));
             let was_running = self.state.running(cluster).is_some();
-            let alone = dead.all(|event| Some(&event.place.key) == current.as_ref());
+            let alone = dead.all(|event| Some(&event.entry_key.key) == current.as_ref());
             violations.require(Rule::OneByOne, alone || !was_running, || {
                 format!("{restart:?} after {events:?}")
             });
@@ -163,7 +163,7 @@ impl Previous {
         let mut revision = self.state.revision();
         let is_counted = events.first().is_none_or(|event| event.revision > revision);
         for event in events {
-            let before = self.state.replace(&event.place, event.after.clone());
+            let before = self.state.replace(&event.entry_key, event.after.clone());
             if before != event.before || before == event.after || event.revision < revision {
                 return false;
             }
@@ -181,7 +181,7 @@ fn changes(event: &Event, lives: &impl Fn(ClusterId, &Owner) -> bool, violations
             if !before.holder.is(&after.holder) =>
         {
             let mut waiting = before.waiting.iter().map(|waiter| &waiter.holder);
-            let next = waiting.find(|holder| lives(event.place.cluster, &holder.owner));
+            let next = waiting.find(|holder| lives(event.entry_key.cluster, &holder.owner));
             let in_order = next == Some(&after.holder);
             violations.require(Rule::FirstComeFirstServed, in_order, || {
                 format!("{event:?}")
@@ -201,18 +201,18 @@ fn changes(event: &Event, lives: &impl Fn(ClusterId, &Owner) -> bool, violations
 /// Recounts the instances of every service.
 fn counted(state: &State, violations: &mut Violations) {
     let mut counts: BTreeMap<(ClusterId, &str), [u32; 3]> = BTreeMap::new();
-    for (place, entry) in state.entries() {
-        if let (Key::Instance(service, _), Entry::Instance(instance)) = (&place.key, &**entry) {
-            let [all, healthy, unhealthy] = counts.entry((place.cluster, service)).or_default();
+    for (entry_key, entry) in state.entries() {
+        if let (Key::Instance(service, _), Entry::Instance(instance)) = (&entry_key.key, &**entry) {
+            let [all, healthy, unhealthy] = counts.entry((entry_key.cluster, service)).or_default();
             *all += 1;
             *healthy += u32::from(instance.health == Health::Healthy);
             *unhealthy += u32::from(instance.health == Health::Unhealthy);
         }
     }
-    for (place, entry) in state.entries() {
-        if let (Key::Service(name), Entry::Service(service)) = (&place.key, &**entry) {
+    for (entry_key, entry) in state.entries() {
+        if let (Key::Service(name), Entry::Service(service)) = (&entry_key.key, &**entry) {
             let count = counts
-                .remove(&(place.cluster, name.as_str()))
+                .remove(&(entry_key.cluster, name.as_str()))
                 .unwrap_or_default();
             let stored = [service.instances, service.healthy, service.unhealthy];
             violations.require(Rule::Counted, stored == count, || {

@@ -16,9 +16,9 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub use apply::Turn;
+pub use apply::CommandContext;
 pub use command::*;
 #[cfg(any(test, feature = "mutants"))]
 pub use mutation::{Mutation, plant};
-pub use reply::{Event, Outcome, Refusal, Reply};
+pub use reply::{Event, Outcome, Rejection, Reply};
 pub use state::{Counters, RestoreError, State};

@@ -19,7 +19,7 @@ pub struct Event {
     /// Revision of the change; changes of one command may share it.
     pub revision: u64,
     /// The entry's key.
-    pub place: Place,
+    pub entry_key: EntryKey,
     /// The previous value; `None` if the entry was created.
     pub before: Option<Arc<Entry>>,
     /// The new value; `None` if the entry was removed.
@@ -29,7 +29,7 @@ pub struct Event {
 impl Event {
     /// Whether the event is relevant to a broker. Other brokers' acknowledgements of a broadcast are not.
     pub fn concerns(&self, node: NodeId) -> bool {
-        if self.place.key == Key::Node(node) {
+        if self.entry_key.key == Key::Node(node) {
             return true;
         }
         match (self.before.as_deref(), self.after.as_deref()) {
@@ -52,7 +52,7 @@ impl Event {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
     /// The command was rejected and changed nothing.
-    Refused(Refusal),
+    Refused(Rejection),
     /// The command succeeded.
     Done,
     /// The result of `Acquire`.
@@ -69,12 +69,12 @@ pub enum Reply {
     /// The new value of the counter.
     Counter(i64),
     /// The id of the new broadcast or restart.
-    Made(u64),
+    Created(u64),
 }
 
 /// Why a command was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refusal {
+pub enum Rejection {
     /// An argument is invalid.
     #[error("invalid: {0}")]
     Invalid(String),

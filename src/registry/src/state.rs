@@ -10,13 +10,13 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct State {
     pub(crate) counters: Counters,
-    entries: BTreeMap<Place, Arc<Entry>>,
+    entries: BTreeMap<EntryKey, Arc<Entry>>,
     /// Index of entries by owner, including the owners of waiters.
-    owned: BTreeSet<(Owner, Place)>,
+    owned: BTreeSet<(Owner, EntryKey)>,
     /// Index of entries by deadline.
-    due: BTreeSet<(Millis, Place)>,
+    due: BTreeSet<(Millis, EntryKey)>,
     /// Index of the services that have settings.
-    configured: BTreeSet<Place>,
+    configured: BTreeSet<EntryKey>,
     /// Total entry size per cluster.
     sizes: BTreeMap<ClusterId, usize>,
 }
@@ -35,7 +35,7 @@ pub struct Counters {
 pub enum RestoreError {
     /// Two records have the same key.
     #[error("{0:?} is duplicated")]
-    Duplicate(Place),
+    Duplicate(EntryKey),
 }
 
 impl State {
@@ -50,12 +50,12 @@ impl State {
     }
 
     /// Looks up an entry.
-    pub fn get(&self, place: &Place) -> Option<&Arc<Entry>> {
-        self.entries.get(place)
+    pub fn get(&self, entry_key: &EntryKey) -> Option<&Arc<Entry>> {
+        self.entries.get(entry_key)
     }
 
     /// All entries, in key order.
-    pub fn entries(&self) -> impl ExactSizeIterator<Item = (&Place, &Arc<Entry>)> {
+    pub fn entries(&self) -> impl ExactSizeIterator<Item = (&EntryKey, &Arc<Entry>)> {
         self.entries.iter()
     }
 
@@ -64,20 +64,20 @@ impl State {
         &self,
         cluster: ClusterId,
         start: Bound<Key>,
-    ) -> impl Iterator<Item = (&Place, &Arc<Entry>)> {
+    ) -> impl Iterator<Item = (&EntryKey, &Arc<Entry>)> {
         let start = match start {
             Bound::Unbounded => Bound::Included(Key::Node(NodeId(0))),
             start => start,
         };
-        let start = start.map(|key| Place { cluster, key });
+        let start = start.map(|key| EntryKey { cluster, key });
         let entries = self.entries.range((start, Bound::Unbounded));
-        entries.take_while(move |(place, _)| place.cluster == cluster)
+        entries.take_while(move |(entry_key, _)| entry_key.cluster == cluster)
     }
 
     /// Whether a broker is alive.
     pub fn presence(&self, cluster: ClusterId, node: NodeId) -> Option<Presence> {
         let key = Key::Node(node);
-        match **self.get(&Place { cluster, key })? {
+        match **self.get(&EntryKey { cluster, key })? {
             Entry::Presence(presence) => Some(presence),
             _ => None,
         }
@@ -86,18 +86,18 @@ impl State {
     /// The brokers of a cluster.
     pub fn presences(&self, cluster: ClusterId) -> impl Iterator<Item = (NodeId, Presence)> {
         let entries = self.entries_from(cluster, Bound::Included(Key::Node(NodeId(0))));
-        entries.map_while(|(place, entry)| match (&place.key, &**entry) {
+        entries.map_while(|(entry_key, entry)| match (&entry_key.key, &**entry) {
             (Key::Node(node), Entry::Presence(presence)) => Some((*node, *presence)),
             _ => None,
         })
     }
 
     /// The services that have a health check or a protection threshold, in key order.
-    pub fn told_services(&self) -> impl Iterator<Item = (&Place, &Service)> {
+    pub fn configured_services(&self) -> impl Iterator<Item = (&EntryKey, &Service)> {
         self.configured
             .iter()
-            .filter_map(|place| match &**self.get(place)? {
-                Entry::Service(service) => Some((place, service)),
+            .filter_map(|entry_key| match &**self.get(entry_key)? {
+                Entry::Service(service) => Some((entry_key, service)),
                 _ => None,
             })
     }
@@ -107,12 +107,12 @@ impl State {
         &self,
         cluster: ClusterId,
         service: &str,
-    ) -> impl Iterator<Item = (&Place, &Instance)> {
+    ) -> impl Iterator<Item = (&EntryKey, &Instance)> {
         let first = Key::Instance(service.to_owned(), String::new());
         let entries = self.entries_from(cluster, Bound::Included(first));
-        entries.map_while(move |(place, entry)| match (&place.key, &**entry) {
+        entries.map_while(move |(entry_key, entry)| match (&entry_key.key, &**entry) {
             (Key::Instance(of, _), Entry::Instance(instance)) if of == service => {
-                Some((place, instance))
+                Some((entry_key, instance))
             }
             _ => None,
         })
@@ -133,7 +133,7 @@ impl State {
 
     fn running_in(&self, cluster: ClusterId) -> impl Iterator<Item = (u64, &Restart)> {
         let restarts = self.entries_from(cluster, Bound::Included(Key::Restart(0)));
-        restarts.filter_map(|(place, entry)| match (&place.key, &**entry) {
+        restarts.filter_map(|(entry_key, entry)| match (&entry_key.key, &**entry) {
             (Key::Restart(id), Entry::Restart(restart)) if restart.turn().is_some() => {
                 Some((*id, restart))
             }
@@ -147,23 +147,25 @@ impl State {
     }
 
     /// The keys of at most `count` entries that are due by `time`.
-    pub(crate) fn due_by(&self, time: Millis, count: usize) -> Vec<Place> {
+    pub(crate) fn due_by(&self, time: Millis, count: usize) -> Vec<EntryKey> {
         let due = self.due.iter().take_while(|(due, _)| *due <= time);
-        due.take(count).map(|(_, place)| place.clone()).collect()
+        due.take(count)
+            .map(|(_, entry_key)| entry_key.clone())
+            .collect()
     }
 
     /// The keys of the entries that an owner holds or waits for. Pass `cluster` for a broker, whose id is per cluster.
-    pub(crate) fn owned_by(&self, cluster: Option<ClusterId>, owner: Owner) -> Vec<Place> {
-        let first = Place {
+    pub(crate) fn owned_by(&self, cluster: Option<ClusterId>, owner: Owner) -> Vec<EntryKey> {
+        let first = EntryKey {
             cluster: cluster.unwrap_or(ClusterId(0)),
             key: Key::Node(NodeId(0)),
         };
         let owned = self.owned.range((owner, first)..);
         owned
-            .take_while(|(owning, place)| {
-                *owning == owner && cluster.is_none_or(|cluster| cluster == place.cluster)
+            .take_while(|(owning, entry_key)| {
+                *owning == owner && cluster.is_none_or(|cluster| cluster == entry_key.cluster)
             })
-            .map(|(_, place)| place.clone())
+            .map(|(_, entry_key)| entry_key.clone())
             .collect()
     }
 
@@ -180,36 +182,38 @@ impl State {
     /// Stores or removes an entry and updates the indexes. Returns the previous entry.
     pub(crate) fn replace(
         &mut self,
-        place: &Place,
+        entry_key: &EntryKey,
         entry: Option<Arc<Entry>>,
     ) -> Option<Arc<Entry>> {
         let old = match &entry {
-            Some(entry) => self.entries.insert(place.clone(), Arc::clone(entry)),
-            None => self.entries.remove(place),
+            Some(entry) => self.entries.insert(entry_key.clone(), Arc::clone(entry)),
+            None => self.entries.remove(entry_key),
         };
         let (was, is) = (Indexed::of(old.as_deref()), Indexed::of(entry.as_deref()));
         // Update only the difference: a claim may have thousands of waiters, and usually just one changes.
         for owner in was.owners.difference(&is.owners) {
-            self.owned.remove(&(*owner, place.clone()));
+            self.owned.remove(&(*owner, entry_key.clone()));
         }
         let new = is.owners.difference(&was.owners);
-        self.owned.extend(new.map(|owner| (*owner, place.clone())));
+        self.owned
+            .extend(new.map(|owner| (*owner, entry_key.clone())));
         if was.due != is.due {
             if let Some(due) = was.due {
-                self.due.remove(&(due, place.clone()));
+                self.due.remove(&(due, entry_key.clone()));
             }
-            self.due.extend(is.due.map(|due| (due, place.clone())));
+            self.due.extend(is.due.map(|due| (due, entry_key.clone())));
         }
         if was.is_configured != is.is_configured {
             match is.is_configured {
-                true => self.configured.insert(place.clone()),
-                false => self.configured.remove(place),
+                true => self.configured.insert(entry_key.clone()),
+                false => self.configured.remove(entry_key),
             };
         }
-        let total = self.size(place.cluster) + is.charged_size(place) - was.charged_size(place);
+        let total =
+            self.size(entry_key.cluster) + is.charged_size(entry_key) - was.charged_size(entry_key);
         match total {
-            0 => self.sizes.remove(&place.cluster),
-            total => self.sizes.insert(place.cluster, total),
+            0 => self.sizes.remove(&entry_key.cluster),
+            total => self.sizes.insert(entry_key.cluster, total),
         };
         old
     }
@@ -220,27 +224,27 @@ impl State {
     /// When two records have the same key.
     pub fn restore(
         counters: Counters,
-        entries: impl IntoIterator<Item = (Place, Entry)>,
+        entries: impl IntoIterator<Item = (EntryKey, Entry)>,
     ) -> Result<State, RestoreError> {
         let entries = entries.into_iter();
         State::restore_shared(
             counters,
-            entries.map(|(place, entry)| (place, Arc::new(entry))),
+            entries.map(|(entry_key, entry)| (entry_key, Arc::new(entry))),
         )
     }
 
     /// Like `restore`, for shared entries.
     pub(crate) fn restore_shared(
         counters: Counters,
-        entries: impl IntoIterator<Item = (Place, Arc<Entry>)>,
+        entries: impl IntoIterator<Item = (EntryKey, Arc<Entry>)>,
     ) -> Result<State, RestoreError> {
         let mut state = State {
             counters,
             ..State::default()
         };
-        for (place, entry) in entries {
-            if state.replace(&place, Some(entry)).is_some() {
-                return Err(RestoreError::Duplicate(place));
+        for (entry_key, entry) in entries {
+            if state.replace(&entry_key, Some(entry)).is_some() {
+                return Err(RestoreError::Duplicate(entry_key));
             }
         }
         Ok(state)
@@ -268,8 +272,8 @@ impl Indexed {
     }
 
     /// Size charged to the quota. The owner index repeats the key once per owner.
-    fn charged_size(&self, place: &Place) -> usize {
+    fn charged_size(&self, entry_key: &EntryKey) -> usize {
         let named = 1 + self.owners.len();
-        self.size.map_or(0, |size| size + named * place.size())
+        self.size.map_or(0, |size| size + named * entry_key.size())
     }
 }

@@ -4,7 +4,7 @@
 use crate::entity::*;
 use serde::{Deserialize, Serialize};
 
-/// A requested change. A rejected one (see [`Refusal`](crate::Refusal)) changes nothing, nor does one whose effect
+/// A requested change. A rejected one (see [`Rejection`](crate::Rejection)) changes nothing, nor does one whose effect
 /// is already in place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
@@ -266,7 +266,11 @@ pub struct GroupChange {
     /// As in [`Command::UpdateGroup`].
     pub shards: Option<u32>,
     /// Required current shard count; `None` matches any.
-    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "trailing_optional",
+        skip_serializing_if = "is_default"
+    )]
     pub expected_shards: Option<u32>,
 }
 
@@ -361,7 +365,11 @@ pub struct Registration {
     /// The epoch that last shut down cleanly, as the broker recorded it on disk.
     pub clean_shutdown_of: Option<NodeEpoch>,
     /// Further details of the process.
-    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "trailing_optional",
+        skip_serializing_if = "is_default"
+    )]
     pub run: Run,
 }
 

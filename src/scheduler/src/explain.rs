@@ -3,7 +3,7 @@
 
 use crate::constraints::{TargetCheck, Usage};
 use crate::entity::*;
-use crate::reply::{Constraint, Refusal};
+use crate::reply::{Constraint, Rejection};
 use crate::state::{NodeEntry, State};
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +15,7 @@ pub struct Explanation {
     /// One entry per broker of the cluster, by id.
     pub nodes: Vec<Reason>,
     /// The running operator, and what its next step waits for (`None` if it can proceed).
-    pub operator: Option<(OperatorId, Option<Refusal>)>,
+    pub operator: Option<(OperatorId, Option<Rejection>)>,
     /// The cluster limit that prevents a move of this shard from starting.
     pub limit: Option<String>,
 }
@@ -26,13 +26,13 @@ pub struct Reason {
     /// The broker.
     pub node: NodeId,
     /// Its replica, if it has one.
-    pub copy: Option<Slot>,
+    pub replica: Option<Slot>,
     /// Why it cannot become leader. Set only for brokers with a replica.
     pub cannot_lead: Option<Constraint>,
     /// Why it cannot receive a replica. Set only for brokers without one.
     pub cannot_hold: Option<Constraint>,
     /// The explanation as text.
-    pub words: String,
+    pub text: String,
     /// Number of shards that it leads.
     pub leaders: u32,
     /// Number of replicas that it hosts.
@@ -90,14 +90,14 @@ struct Explainer<'a> {
 
 impl Explainer<'_> {
     fn reason(&self, entry: &NodeEntry) -> Reason {
-        let NodeEntry { node, tally } = entry;
-        let copy = self.shard.slot(node.id).copied();
-        let cannot_lead = copy.and_then(|_| self.leader_constraint(node.id));
-        let cannot_hold = match copy {
+        let NodeEntry { node, node_load } = entry;
+        let replica = self.shard.slot(node.id).copied();
+        let cannot_lead = replica.and_then(|_| self.leader_constraint(node.id));
+        let cannot_hold = match replica {
             Some(_) => None,
             None => self.targets.constraint(node.id),
         };
-        let words = match (copy, cannot_hold) {
+        let text = match (replica, cannot_hold) {
             (Some(slot), _) if slot.role == Role::Learner => self.explain_replica(slot, node),
             (Some(slot), _) => {
                 let lead = match cannot_lead {
@@ -112,12 +112,12 @@ impl Explainer<'_> {
         };
         Reason {
             node: node.id,
-            copy,
+            replica,
             cannot_lead,
             cannot_hold,
-            words,
-            leaders: tally.leaders,
-            replicas: tally.replicas,
+            text,
+            leaders: node_load.leaders,
+            replicas: node_load.replicas,
         }
     }
 
@@ -198,15 +198,15 @@ impl Explainer<'_> {
     fn explain_target(&self, node: &Node) -> String {
         let (cluster, to) = (self.group.cluster, Some(node.id));
         let exceeded = |usage: &Usage| usage.exceeded(self.state, cluster, self.leaving, to);
-        let mut words = "eligible target".to_owned();
+        let mut text = "eligible target".to_owned();
         if let Some(limit) = self.usage.as_ref().and_then(exceeded) {
-            words.push_str(&format!(" once there are fewer than {limit}"));
+            text.push_str(&format!(" once there are fewer than {limit}"));
         }
         let place = self.place(node);
         if let Some(place) = place.filter(|_| self.targets.near(node) >= self.targets.allowed()) {
-            words.push_str(&format!(", preferably replacing a replica {place}"));
+            text.push_str(&format!(", preferably replacing a replica {place}"));
         }
-        words
+        text
     }
 }
 

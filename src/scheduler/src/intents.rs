@@ -146,19 +146,19 @@ impl State {
 
 impl IntentContext<'_> {
     /// The drain of a broker, or the repair of one that is down.
-    fn evacuation(&self, NodeEntry { node, tally }: &NodeEntry) -> Option<Intent> {
+    fn evacuation(&self, NodeEntry { node, node_load }: &NodeEntry) -> Option<Intent> {
         let id = node.id;
         let is_gone = node.liveness == Liveness::Removed;
         let is_down = node.liveness != Liveness::Serving && node.maintenance.is_none();
         let (kind, title) = match node.draining {
             true => (IntentKind::Drain, format!("drain broker {id}")),
-            false if tally.replicas == 0 || !(is_down || is_gone) => return None,
+            false if node_load.replicas == 0 || !(is_down || is_gone) => return None,
             false => (
                 IntentKind::Repair,
                 format!("replace the replicas of broker {id}"),
             ),
         };
-        let mut intent = Intent::new(kind, id.0.into(), title, tally.replicas as usize);
+        let mut intent = Intent::new(kind, id.0.into(), title, node_load.replicas as usize);
         intent.node = Some(id);
         let running = self.operators().filter(|it| it.from == Some(id));
         let shards = self.shards().filter(|(_, shard)| shard.slot(id).is_some());
@@ -168,14 +168,15 @@ impl IntentContext<'_> {
         Some(intent.blocked_by(blocker))
     }
 
-    fn maintenance(&self, NodeEntry { node, tally }: &NodeEntry) -> Option<Intent> {
+    fn maintenance(&self, NodeEntry { node, node_load }: &NodeEntry) -> Option<Intent> {
         node.maintenance?;
         let (id, cluster) = (node.id, self.cluster.id);
         let session = Session {
             node: NodeKey { cluster, node: id },
             epoch: node.epoch,
         };
-        let left = tally.leaders as usize + self.state.handovers_from(session, u64::MAX).count();
+        let left =
+            node_load.leaders as usize + self.state.handovers_from(session, u64::MAX).count();
         let title = format!("prepare broker {id} for maintenance");
         let mut intent = Intent::new(IntentKind::Maintenance, id.0.into(), title, left);
         intent.node = Some(id);

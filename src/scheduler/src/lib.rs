@@ -27,16 +27,16 @@ mod state;
 mod tests;
 
 pub use availability::{Availability, DownNodes, ShardCounts};
-pub use checkers::{Soft, checkers};
+pub use checkers::{Observations, checkers};
 pub use command::*;
 pub use constraints::{Spread, place};
 pub use explain::{Explanation, Reason};
 pub use intents::{Intent, IntentKind, IntentState};
 #[cfg(any(test, feature = "mutants"))]
 pub use mutation::{Mutation, plant};
-pub use proposal::{Outline, left_out};
+pub use proposal::{PlannerInput, omitted_moves};
 pub use record::{Counters, Key, Record};
-pub use reply::{Constraint, Missing, Outcome, Refusal, Reply};
+pub use reply::{Constraint, Missing, Outcome, Rejection, Reply};
 pub use simulate::WhatIf;
-pub use stability::Standing;
-pub use state::{RestoreError, State, StrayVerdict, Tally};
+pub use stability::LoadFingerprint;
+pub use state::{NodeLoad, RestoreError, State, StrayAction};

@@ -11,7 +11,7 @@ use crate::state::State;
 
 /// A cluster as planner input, with the mapping from indexes back to ids.
 #[derive(Clone, Debug)]
-pub struct Outline {
+pub struct PlannerInput {
     /// The problem to plan.
     pub problem: Problem,
     /// Broker ids by node index.
@@ -24,10 +24,10 @@ pub struct Outline {
     base: u64,
 }
 
-impl Outline {
+impl PlannerInput {
     /// Builds the input for a cluster at time `now`. Only groups spread over `domain` are planned; the others count as
     /// load. `None` if the cluster does not exist.
-    pub fn new(state: &State, id: ClusterId, domain: Domain, now: Millis) -> Option<Outline> {
+    pub fn new(state: &State, id: ClusterId, domain: Domain, now: Millis) -> Option<PlannerInput> {
         let cluster = state.cluster(id)?;
         let nodes: Vec<&Node> = state.nodes(id).collect();
         let racks = racks(&nodes, domain);
@@ -37,7 +37,7 @@ impl Outline {
         let domains = labels.collect();
         let rows = nodes.iter().zip(racks);
         let rows = rows.map(|(node, rack)| planner_node(node, rack, now, wait));
-        let mut outline = Outline {
+        let mut input = PlannerInput {
             problem: Problem {
                 nodes: rows.collect(),
                 ..Problem::default()
@@ -49,9 +49,9 @@ impl Outline {
             base: cluster.layout,
         };
         for group in state.groups().filter(|group| group.cluster == id) {
-            outline.add(state, group, domain);
+            input.add(state, group, domain);
         }
-        Some(outline)
+        Some(input)
     }
 
     fn add(&mut self, state: &State, group: &Group, domain: Domain) {
@@ -117,7 +117,7 @@ impl Outline {
 }
 
 /// Number of moves that a [proposal](Outline::proposal) omits because of its size limit.
-pub fn left_out(plan: &planner::Plan) -> usize {
+pub fn omitted_moves(plan: &planner::Plan) -> usize {
     let is_proposed = |step: &&planner::Move| match step.change {
         Change::Replica { from, to, .. } => from.is_some() && to.is_some(),
         Change::Leader { from, .. } => from.is_some(),

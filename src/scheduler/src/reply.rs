@@ -21,7 +21,7 @@ pub struct Outcome {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
     /// The command was rejected and changed nothing.
-    Refused(Refusal),
+    Refused(Rejection),
     /// The command succeeded.
     Done,
     /// The cluster was created.
@@ -66,7 +66,7 @@ pub enum Reply {
 
 /// Why a command was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refusal {
+pub enum Rejection {
     /// An argument is invalid.
     #[error("invalid: {0}")]
     Invalid(String),

@@ -3,7 +3,7 @@
 use crate::command::{MOVES_MAX, NewPlan};
 use crate::entity::*;
 use crate::proposal::copies;
-use crate::reply::{Missing, Refusal};
+use crate::reply::{Missing, Rejection};
 use crate::state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,16 +13,16 @@ impl State {
     ///
     /// # Errors
     /// When the plan is unknown, unfinished or has nothing to undo, or when automatic rebalancing is on.
-    pub fn revert(&self, id: PlanId) -> Result<NewPlan, Refusal> {
-        let plan = self.plan(id).ok_or(Refusal::Unknown(Missing::Plan(id)))?;
+    pub fn revert(&self, id: PlanId) -> Result<NewPlan, Rejection> {
+        let plan = self.plan(id).ok_or(Rejection::Unknown(Missing::Plan(id)))?;
         if plan.is_active() || plan.state == PlanState::Proposed {
             let wanted = "the plan has not ended: cancel it first";
-            return Err(Refusal::Waiting(wanted.to_owned()));
+            return Err(Rejection::Waiting(wanted.to_owned()));
         }
         if self.balance(plan.cluster) == Balance::Automatic {
-            return Err(Refusal::Automatic);
+            return Err(Rejection::Automatic);
         }
-        let unknown = Refusal::Unknown(Missing::Cluster(plan.cluster));
+        let unknown = Rejection::Unknown(Missing::Cluster(plan.cluster));
         let base = self.cluster(plan.cluster).ok_or(unknown)?.layout;
         let mut holders: BTreeMap<ShardId, BTreeSet<NodeId>> = BTreeMap::new();
         let mut moves = Vec::new();
@@ -51,7 +51,7 @@ impl State {
         moves.truncate(MOVES_MAX);
         if moves.is_empty() {
             let nothing = "the plan has no moves that can be reverted";
-            return Err(Refusal::Invalid(nothing.to_owned()));
+            return Err(Rejection::Invalid(nothing.to_owned()));
         }
         Ok(NewPlan {
             cluster: plan.cluster,

@@ -2,8 +2,8 @@
 
 use crate::entity::*;
 use crate::planner::{Event, Forecast, Node, forecast};
-use crate::proposal::Outline;
-use crate::reply::{Missing, Refusal};
+use crate::proposal::PlannerInput;
+use crate::reply::{Missing, Rejection};
 use crate::state::State;
 
 /// A hypothetical event.
@@ -24,7 +24,7 @@ pub enum WhatIf {
 
 impl State {
     /// Predicts the scheduler's response to `events` and the resulting loads. Takes seconds for a million shards;
-    /// [`Outline::simulate`] does the slow part without the state.
+    /// [`PlannerInput::simulate`] does the slow part without the state.
     ///
     /// # Errors
     /// When the cluster, or a broker or label in an event, does not exist.
@@ -34,20 +34,20 @@ impl State {
         domain: Domain,
         now: Millis,
         events: &[WhatIf],
-    ) -> Result<(Outline, Forecast), Refusal> {
-        let outline = Outline::new(self, cluster, domain, now);
-        let outline = outline.ok_or(Refusal::Unknown(Missing::Cluster(cluster)))?;
-        let forecast = outline.simulate(events)?;
-        Ok((outline, forecast))
+    ) -> Result<(PlannerInput, Forecast), Rejection> {
+        let input = PlannerInput::new(self, cluster, domain, now);
+        let input = input.ok_or(Rejection::Unknown(Missing::Cluster(cluster)))?;
+        let forecast = input.simulate(events)?;
+        Ok((input, forecast))
     }
 }
 
-impl Outline {
+impl PlannerInput {
     /// Predicts the scheduler's response to `events` and the resulting loads.
     ///
     /// # Errors
     /// When an event names an unknown broker or label, or has an invalid weight.
-    pub fn simulate(&self, events: &[WhatIf]) -> Result<Forecast, Refusal> {
+    pub fn simulate(&self, events: &[WhatIf]) -> Result<Forecast, Rejection> {
         let mut domains = self.domains.clone();
         let numbers = self.problem.nodes.iter().map(|node| node.rack + 1);
         let mut next = numbers.max().unwrap_or(0);
@@ -56,12 +56,12 @@ impl Outline {
             happened.push(match event {
                 WhatIf::LoseNode(id) => {
                     let at = self.nodes.binary_search(id);
-                    let at = at.map_err(|_| Refusal::Unknown(Missing::Node(*id)))?;
+                    let at = at.map_err(|_| Rejection::Unknown(Missing::Node(*id)))?;
                     Event::LoseNode(at as u32)
                 }
                 WhatIf::LoseDomain(label) => {
                     let unknown_label =
-                        || Refusal::Invalid(format!("no broker has the label {label:?}"));
+                        || Rejection::Invalid(format!("no broker has the label {label:?}"));
                     Event::LoseRack(*domains.get(label).ok_or_else(unknown_label)?)
                 }
                 WhatIf::AddNode { label, weight } => {
@@ -75,6 +75,7 @@ impl Outline {
                 }
             });
         }
-        forecast(&self.problem, &happened).map_err(|invalid| Refusal::Invalid(invalid.to_string()))
+        forecast(&self.problem, &happened)
+            .map_err(|invalid| Rejection::Invalid(invalid.to_string()))
     }
 }

@@ -2,12 +2,12 @@
 //! and the brokers have been stable for a while. Brokers added in quick succession are thus planned for together, and a
 //! restarting broker keeps its replicas.
 
-use crate::checkers::{Soft, moves};
+use crate::checkers::{Observations, moves};
 use crate::command::NewPlan;
 use crate::entity::*;
 use crate::planner::{self, Reason};
-use crate::proposal::Outline;
-use crate::state::{NodeEntry, State, Tally};
+use crate::proposal::PlannerInput;
+use crate::state::{NodeEntry, NodeLoad, State};
 use std::collections::BTreeSet;
 
 /// How long the brokers must be stable before a rebalance.
@@ -17,15 +17,15 @@ const RECOVERED_PERCENT: u64 = 99;
 
 /// The layout and loads of a cluster. While they are unchanged, planning again gives the same result.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct LoadFingerprint {
     layout: u64,
-    loads: Vec<Tally>,
+    loads: Vec<NodeLoad>,
 }
 
 impl State {
     /// Returns the cluster's fingerprint if it may be rebalanced now. `None` if moves are running or pending, a broker
     /// is not stable, or balancing is manual.
-    pub fn calm(&self, id: ClusterId, now: Millis) -> Option<Standing> {
+    pub fn stable_fingerprint(&self, id: ClusterId, now: Millis) -> Option<LoadFingerprint> {
         let cluster = self.cluster(id)?;
         let here = |operator: &Operator| {
             let group = self.group(operator.shard.group);
@@ -39,25 +39,25 @@ impl State {
             return None;
         }
         let mut moves = Vec::new();
-        moves::propose(self, cluster, &Soft::default(), now, &mut moves);
-        moves.is_empty().then(|| Standing {
+        moves::propose(self, cluster, &Observations::default(), now, &mut moves);
+        moves.is_empty().then(|| LoadFingerprint {
             layout: cluster.layout,
-            loads: self.node_entries(id).map(|at| at.tally).collect(),
+            loads: self.node_entries(id).map(|at| at.node_load).collect(),
         })
     }
 
     /// The planner's inputs for a cluster, one for each kind of failure domain that its groups are spread over.
-    pub fn outlines(&self, id: ClusterId, now: Millis) -> Vec<Outline> {
+    pub fn planner_inputs(&self, id: ClusterId, now: Millis) -> Vec<PlannerInput> {
         let groups = self.groups().filter(|group| group.cluster == id);
         let spreads: BTreeSet<Domain> = groups.map(|group| group.policy.spread).collect();
-        let outlines = spreads.into_iter();
-        outlines
-            .filter_map(|domain| Outline::new(self, id, domain, now))
+        let inputs = spreads.into_iter();
+        inputs
+            .filter_map(|domain| PlannerInput::new(self, id, domain, now))
             .collect()
     }
 }
 
-impl Outline {
+impl PlannerInput {
     /// Computes an automatic rebalance; `None` if the cluster is balanced enough. Takes seconds for a million shards.
     pub fn rebalance(&self) -> Option<NewPlan> {
         let plan = planner::plan(&self.problem).ok()?;
@@ -77,17 +77,18 @@ impl Outline {
 impl NodeEntry {
     /// Whether the broker is serving steadily, or has been down so long that it is no longer expected back.
     fn is_stable(&self, cluster: &Cluster, now: Millis) -> bool {
-        let NodeEntry { node, tally } = self;
+        let NodeEntry { node, node_load } = self;
         let age = now.saturating_sub(node.since);
         let waited = age >= cluster.limits.replace_after;
         match node.liveness {
             Liveness::Serving => {
-                let (in_sync, replicas) = (u64::from(tally.in_sync), u64::from(tally.replicas));
+                let (in_sync, replicas) =
+                    (u64::from(node_load.in_sync), u64::from(node_load.replicas));
                 let is_back = waited || in_sync * 100 >= replicas * RECOVERED_PERCENT;
                 age >= STABLE_PERIOD && is_back && !node.stopping && node.maintenance.is_none()
             }
             Liveness::Registered | Liveness::Fenced => {
-                tally.replicas == 0 || waited && node.maintenance.is_none()
+                node_load.replicas == 0 || waited && node.maintenance.is_none()
             }
             Liveness::Removed => true,
         }

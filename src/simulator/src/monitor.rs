@@ -5,9 +5,9 @@ use crate::model::{CLUSTER, Coordination};
 use crate::rng::Rng;
 use crate::watches::Broken;
 use crate::world::Run;
-use placement_center::coordination::{Follower, Part, Published, Sieve, Told};
+use placement_center::coordination::{Follower, Part, Payload, Published, RegistryFilter};
 use registry::Event;
-use registry::entity::{Entry, Key, Place};
+use registry::entity::{Entry, EntryKey, Key};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(crate) struct Monitor {
     /// The last complete revision received. It resumes after this one.
     seen: u64,
     /// A partially received snapshot.
-    snapshot: Option<BTreeMap<Place, Arc<Entry>>>,
+    snapshot: Option<BTreeMap<EntryKey, Arc<Entry>>>,
     /// Received changes after `seen`.
     changes: Vec<Event>,
 }
@@ -41,13 +41,13 @@ impl MonitorFilter {
     }
 }
 
-impl Sieve for MonitorFilter {
-    fn lets_through(&self, key: &Key, _: &Entry) -> bool {
+impl RegistryFilter for MonitorFilter {
+    fn matches_entry(&self, key: &Key, _: &Entry) -> bool {
         self.selects(key)
     }
 
-    fn passes(&self, event: &Event) -> bool {
-        self.selects(&event.place.key)
+    fn matches_event(&self, event: &Event) -> bool {
+        self.selects(&event.entry_key.key)
     }
 }
 
@@ -109,9 +109,9 @@ impl Monitor {
             (self.snapshot, self.changes) = (Some(BTreeMap::new()), Vec::new());
         }
         match (part.told, &mut self.snapshot) {
-            (Told::State(entries), Some(snapshot)) => snapshot.extend(entries),
-            (Told::Changes(events), _) => self.changes.extend(events),
-            (Told::State(_), None) => {
+            (Payload::State(entries), Some(snapshot)) => snapshot.extend(entries),
+            (Payload::Changes(events), _) => self.changes.extend(events),
+            (Payload::State(_), None) => {
                 return Err(broken("a snapshot starts with a reset", String::new()));
             }
         }
@@ -137,7 +137,7 @@ impl Monitor {
         let expected = past.changes(self.seen, part.revision);
         let expected = expected
             .iter()
-            .filter(|event| filter.selects(&event.place.key));
+            .filter(|event| filter.selects(&event.entry_key.key));
         if !expected.clone().eq(&received) {
             let expected: Vec<&Event> = expected.collect();
             let how = format!("after {}: {received:?}, not {expected:?}", self.seen);

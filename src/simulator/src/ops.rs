@@ -4,8 +4,8 @@ use crate::queue::Micros;
 use crate::workload::Request;
 use crate::world::Run;
 use consensus::core::Position;
-use placement_center::kv::Refusal;
-use placement_center::lease::Life;
+use placement_center::kv::Rejection;
+use placement_center::lease::TimeToLive;
 use placement_center::machine::Reply;
 use protocol::etcdserverpb::RangeResponse;
 
@@ -24,10 +24,10 @@ pub(crate) enum OpResult {
     /// A read of the state after entry `applied`.
     Read {
         applied: u64,
-        response: Result<RangeResponse, Refusal>,
+        response: Result<RangeResponse, Rejection>,
     },
     /// The lease's lifetime after a renewal, or that it has ended.
-    Renewed(Life),
+    Renewed(TimeToLive),
     /// It had no effect and never will.
     NotApplied,
     /// It may have taken effect, or may still do so.

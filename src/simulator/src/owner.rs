@@ -6,7 +6,7 @@ use crate::ops::OpResult;
 use crate::queue::{MILLI, Micros};
 use crate::rng::Rng;
 use crate::workload::{Request, key};
-use placement_center::lease::Life;
+use placement_center::lease::TimeToLive;
 use placement_center::machine::Reply;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 
@@ -98,7 +98,7 @@ impl Owner {
                 let (id, seconds) = (granted.id, granted.ttl);
                 self.held = Some(HeldLease { id, seconds });
             }
-            (Request::Renew(_), OpResult::Renewed(Life::Live { .. })) => {}
+            (Request::Renew(_), OpResult::Renewed(TimeToLive::Live { .. })) => {}
             (Request::Renew(_), OpResult::Renewed(_)) => self.held = None,
             _ => return None,
         }

@@ -7,7 +7,7 @@ use crate::rng::Rng;
 use crate::workload::Request;
 use placement_center::machine::Reply;
 use registry::entity::*;
-use registry::{Bid, Command, Registration};
+use registry::{ClaimRequest, Command, Registration};
 use scheduler::Session;
 use scheduler::entity::{Caps, Labels, Liveness, NodeKey};
 use std::collections::BTreeMap;
@@ -97,7 +97,7 @@ impl Peer {
                 cluster: CLUSTER,
                 subject: "news".to_owned(),
                 payload: String::new(),
-                patience: self.rng.between(500, 20_000),
+                timeout: self.rng.between(500, 20_000),
             },
             83..=90 => match self.broker {
                 Some((session, _)) => Command::Acknowledge {
@@ -105,7 +105,7 @@ impl Peer {
                     node: session.node.node,
                     epoch: session.epoch,
                     broadcast: self.broadcast,
-                    word: Word::Applied,
+                    ack: Ack::Applied,
                 },
                 None => return self.broker_step(),
             },
@@ -146,7 +146,7 @@ impl Peer {
             };
         }
         let hold = self.rng.between(100, 5_000);
-        Command::Acquire(Bid {
+        Command::Acquire(ClaimRequest {
             cluster: CLUSTER,
             purpose: claim.purpose,
             name: NAME.to_owned(),
@@ -227,7 +227,7 @@ impl Peer {
         match (request, reply) {
             (Request::Write(Change::Registry(Command::Release { .. })), _) => self.claim = None,
             (_, Reply::Answered(answered)) => {
-                if let registry::Reply::Made(id) = answered.reply {
+                if let registry::Reply::Created(id) = answered.reply {
                     self.broadcast = id;
                 }
             }

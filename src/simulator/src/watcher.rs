@@ -5,7 +5,7 @@ use crate::rng::Rng;
 use crate::watches::{Broken, Delivery, StoreHistory, WatchHistory, WatchOptions, changes, check};
 use crate::workload::key;
 use crate::world::Run;
-use placement_center::watch::{Cause, Keys, Notice, Refusal, Spec};
+use placement_center::watch::{Cause, Keys, Notice, Rejection, Spec};
 
 /// Idle polls after which it tries another member.
 const QUIET_MAX: u32 = 8;
@@ -110,7 +110,7 @@ impl Watcher {
     }
 
     /// Opens a connection and returns the watch to request, resuming where it stopped.
-    pub(crate) fn connect(&mut self, to: Run) -> Result<Spec, Refusal> {
+    pub(crate) fn connect(&mut self, to: Run) -> Result<Spec, Rejection> {
         (self.at, self.watch_id, self.header, self.quiet) = (Some(to), None, 0, 0);
         self.session += 1;
         let options = WatchOptions {
@@ -207,7 +207,7 @@ impl Watcher {
                 Ok(NoticeKind::Progress)
             }
             Notice::Canceled { cause, .. } => match cause {
-                Cause::Asked { .. } => Ok(NoticeKind::Canceled),
+                Cause::Requested { .. } => Ok(NoticeKind::Canceled),
                 Cause::Compacted { revision } => {
                     self.record(Delivery::Compacted(*revision));
                     Ok(NoticeKind::Compacted)

@@ -2,7 +2,7 @@
 //! from a store that is either linearizable or broken in a known way.
 
 use simulator::Rng;
-use simulator::linear::{Answer, Call, Operation, Verdict, check};
+use simulator::linear::{Call, CheckResult, Operation, Response, check};
 use std::collections::BTreeMap;
 
 const STEPS_MAX: u64 = 5_000_000;
@@ -11,7 +11,7 @@ fn text(value: &str) -> Option<String> {
     (!value.is_empty()).then(|| value.to_owned())
 }
 
-fn operation(invoked: u64, returned: u64, call: Call, answer: Answer) -> Operation {
+fn operation(invoked: u64, returned: u64, call: Call, answer: Response) -> Operation {
     Operation {
         invoked,
         returned: Some(returned),
@@ -23,7 +23,7 @@ fn operation(invoked: u64, returned: u64, call: Call, answer: Answer) -> Operati
 /// A read of `x`. An empty string means the key is missing.
 fn read(invoked: u64, returned: u64, value: &str) -> Operation {
     let call = Call::Read { key: "x".into() };
-    operation(invoked, returned, call, Answer::Value(text(value)))
+    operation(invoked, returned, call, Response::Value(text(value)))
 }
 
 fn write_to(key: &str, invoked: u64, returned: u64, value: &str) -> Operation {
@@ -31,7 +31,7 @@ fn write_to(key: &str, invoked: u64, returned: u64, value: &str) -> Operation {
         key: key.into(),
         value: text(value),
     };
-    operation(invoked, returned, call, Answer::Done)
+    operation(invoked, returned, call, Response::Done)
 }
 
 fn write(invoked: u64, returned: u64, value: &str) -> Operation {
@@ -44,7 +44,7 @@ fn swap(invoked: u64, returned: u64, (expected, value): (&str, &str), swapped: b
         expected: text(expected),
         value: text(value),
     };
-    operation(invoked, returned, call, Answer::Swapped(swapped))
+    operation(invoked, returned, call, Response::Swapped(swapped))
 }
 
 /// An operation that never returned.
@@ -70,14 +70,14 @@ fn batch(
             .collect(),
     };
     let values = reads.iter().map(|(_, value)| text(value)).collect();
-    operation(invoked, returned, call, Answer::Values(values))
+    operation(invoked, returned, call, Response::Values(values))
 }
 
 fn is_linearizable(history: &[Operation]) -> bool {
     match check(history, STEPS_MAX) {
-        Verdict::Linearizable => true,
-        Verdict::Violation { .. } => false,
-        Verdict::Unknown => panic!("the search exceeded its bound"),
+        CheckResult::Linearizable => true,
+        CheckResult::Violation { .. } => false,
+        CheckResult::Unknown => panic!("the search exceeded its bound"),
     }
 }
 
@@ -187,7 +187,7 @@ fn non_linearizable_histories_fail() {
             "a rejected write took effect",
             vec![
                 Operation {
-                    answer: Some(Answer::NotApplied),
+                    answer: Some(Response::NotApplied),
                     ..write(1, 2, "a")
                 },
                 read(3, 4, "a"),
@@ -255,13 +255,13 @@ fn linearizable_history(seed: u64, clients: u64, operations: u64, keys: u64) -> 
     let mut history: Vec<Operation> = Vec::new();
     for (_, invoked, returned, call, is_lost) in planned {
         let answer = match &call {
-            Call::Read { key } => Answer::Value(store.get(key).cloned()),
+            Call::Read { key } => Response::Value(store.get(key).cloned()),
             Call::Write { key, value } => {
                 match value {
                     Some(value) => drop(store.insert(key.clone(), value.clone())),
                     None => drop(store.remove(key)),
                 }
-                Answer::Done
+                Response::Done
             }
             _ => unreachable!("only reads and writes are planned"),
         };
@@ -313,7 +313,7 @@ fn made_stale(history: &[Operation], at: usize) -> Option<Vec<Operation>> {
     })?;
     assert!(old.returned < Some(begins));
     let mut forged = history.to_vec();
-    forged[at].answer = Some(Answer::Value(Some(value)));
+    forged[at].answer = Some(Response::Value(Some(value)));
     Some(forged)
 }
 
@@ -340,7 +340,7 @@ fn visible_rejected_write_is_detected() {
         let seen: Vec<Option<String>> = history
             .iter()
             .filter_map(|operation| match &operation.answer {
-                Some(Answer::Value(value)) => Some(value.clone()),
+                Some(Response::Value(value)) => Some(value.clone()),
                 _ => None,
             })
             .collect();
@@ -350,7 +350,7 @@ fn visible_rejected_write_is_detected() {
         });
         let Some(at) = swallowed else { continue };
         forged += 1;
-        history[at].answer = Some(Answer::NotApplied);
+        history[at].answer = Some(Response::NotApplied);
         history[at].returned = Some(history[at].invoked);
         assert!(!is_linearizable(&history), "seed {seed}");
     }
@@ -360,7 +360,7 @@ fn visible_rejected_write_is_detected() {
 #[test]
 fn exhausted_search_returns_unknown() {
     let history = linearizable_history(5, 10, 1_000, 1);
-    assert_eq!(check(&history, 100), Verdict::Unknown);
+    assert_eq!(check(&history, 100), CheckResult::Unknown);
 }
 
 #[test]
@@ -368,7 +368,7 @@ fn violation_names_keys_and_operations() {
     let history = vec![write_to("y", 1, 2, "a"), write(3, 4, "b"), read(5, 6, "c")];
     let verdict = check(&history, STEPS_MAX);
     let (keys, unplaced) = (vec!["x".to_owned()], vec![2]);
-    assert_eq!(verdict, Verdict::Violation { keys, unplaced });
+    assert_eq!(verdict, CheckResult::Violation { keys, unplaced });
 }
 
 #[test]

@@ -20,14 +20,14 @@ pub fn check_access(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.fill("name", "app")?;
     browser.click("Add")?;
     browser.closed()?;
-    browser.click("Allow")?;
+    browser.click("Grant")?;
     browser.fill("prefix", "app/")?;
-    browser.click("Allow")?;
+    browser.click("Grant")?;
     browser.closed()?;
     for (user, role) in [("root", "root"), ("ann", "app")] {
-        browser.click_near(user, "Give a role")?;
+        browser.click_near(user, "Grant role")?;
         browser.fill("role", role)?;
-        browser.click("Give")?;
+        browser.click("Grant")?;
         browser.closed()?;
     }
     let users = fixture.get("/v1/users")?;
@@ -36,9 +36,9 @@ pub fn check_access(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.screenshot("users-two")?;
     browser.ensure_no_errors(None)?;
 
-    browser.click("Restrict access")?;
+    browser.click("Enable authentication")?;
     browser.sees(&["From then on", "may be locked out", "Broker "])?;
-    browser.click("Restrict access")?;
+    browser.click("Enable authentication")?;
     browser.sees(&["Sign in", "User", "Password"])?;
     browser.screenshot("sign-in")?;
     ensure!(fixture.get("/v1/users")?["code"] == "user_missing");
@@ -63,7 +63,7 @@ pub fn check_access(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.sees(&["restrict access", "root", "authentication failed"])?;
     browser.screenshot("audit-users")?;
     browser.go("users")?;
-    browser.confirm("", "Let everybody in", "Let everybody in")?;
+    browser.confirm("", "Disable authentication", "Disable authentication")?;
     fixture.until("/v1/access", |access| access["restricted"] == false)?;
     // Some requests were meant to be rejected.
     browser.ensure_no_errors(Some("Failed to load resource"))

@@ -11,7 +11,7 @@ use crate::idle::IdleBrokers;
 pub fn check_brokers(browser: &Browser, fixture: &Fixture) -> Result<()> {
     // Keep automatic rebalancing from interfering.
     browser.go("moves")?;
-    browser.confirm("", "Balance by hand", "By hand")?;
+    browser.confirm("", "Balance manually", "Switch to manual")?;
     fixture.until(FLEET, |cluster| cluster["balance"] == "manual")?;
     broker_actions(browser, fixture)?;
     leaders(browser, fixture)?;
@@ -28,9 +28,9 @@ fn broker_actions(browser: &Browser, fixture: &Fixture) -> Result<()> {
     fixture.until(&node, |node| node["cordoned"] == false)?;
     browser.click("Maintenance")?;
     browser.fill("minutes", "7")?;
-    browser.click("Begin")?;
+    browser.click("Start")?;
     fixture.until(&node, |node| !node["maintenance_until_ms"].is_null())?;
-    browser.confirm("", "End maintenance", "End it")?;
+    browser.confirm("", "End maintenance", "End now")?;
     fixture.until(&node, |node| node["maintenance_until_ms"].is_null())?;
     browser.confirm("", "Drain", "Drain")?;
     fixture.until(&node, |node| node["replicas"] == 0)?;
@@ -52,11 +52,11 @@ fn leaders(browser: &Browser, fixture: &Fixture) -> Result<()> {
     let path = format!("{FLEET}/shards/orders/7");
     let before = fixture.get(&path)?["leader"].clone();
     browser.go("shards?shard=orders%2F7")?;
-    browser.confirm("could take over the lead", "Have it lead", "Hand over")?;
+    browser.confirm("could take over the lead", "Make leader", "Transfer")?;
     fixture.until(&path, |shard| shard["leader"] != before)?;
     let before = fixture.get("/v1/leader")?["leader"].clone();
     browser.go("overview")?;
-    browser.confirm("", "Hand over leadership", "Hand over")?;
+    browser.confirm("", "Transfer leadership", "Transfer")?;
     fixture.until("/v1/leader", |view| {
         view["leader"] != before && view["leader"].is_u64()
     })?;
@@ -69,22 +69,22 @@ fn plans(browser: &Browser, fixture: &Fixture) -> Result<()> {
     let newest = |plans: &Value, state: &str| plans["plans"][0]["state"] == state;
     browser.go("moves")?;
     browser.confirm("", "What if …", "Compute")?;
-    browser.sees(&["What would come of it", "The busiest broker"])?;
+    browser.sees(&["Simulation result", "The busiest broker"])?;
     browser.screenshot("what-if")?;
     browser.click("Close")?;
-    browser.confirm("", "Make a plan", "Compute")?;
-    browser.sees(&["Fullest broker, of its fair share", "Copies"])?;
+    browser.confirm("", "New plan", "Compute")?;
+    browser.sees(&["Highest load (% of fair share)", "Replicas"])?;
     browser.screenshot("plan")?;
-    browser.confirm("", "Cancel", "Cancel it")?;
+    browser.confirm("", "Cancel", "Cancel plan")?;
     fixture.until(&plans, |plans| newest(plans, "cancelled"))?;
-    browser.confirm("", "Make a plan", "Compute")?;
-    browser.confirm("", "Approve", "Approve it")?;
+    browser.confirm("", "New plan", "Compute")?;
+    browser.confirm("", "Approve", "Approve plan")?;
     fixture.until(&plans, |plans| newest(plans, "done"))?;
     // Automatic plans may exist from earlier.
     let done = format!("Plan {}", fixture.get(&plans)?["plans"][0]["id"]);
-    browser.confirm(&done, "Take back", "Plan the way back")?;
+    browser.confirm(&done, "Revert", "Create plan")?;
     fixture.until(&plans, |plans| newest(plans, "proposed"))?;
-    browser.confirm("", "Cancel", "Cancel it")?;
+    browser.confirm("", "Cancel", "Cancel plan")?;
     fixture.until(&plans, |plans| newest(plans, "cancelled"))?;
     browser.ensure_no_errors(None)
 }
@@ -116,7 +116,7 @@ pub fn check_moves(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.screenshot("moving")?;
     browser.click_near("parked/0", "Cancel")?;
     browser.fill("reason", "it never ends")?;
-    browser.click("Cancel it")?;
+    browser.click("Cancel operator")?;
     browser.closed()?;
     fixture.until(&format!("{CLUSTER}/operators/{operator}"), |operator| {
         operator["state"] == "cancelled"

@@ -23,9 +23,9 @@ fn claims(browser: &Browser, fixture: &Fixture) -> Result<()> {
     let waiting = fixture.wait_for("locks", "jobs/nightly", 2)?;
     fixture.until(&lock, |lock| lock["waiting"][0]["owner"]["node"] == 2)?;
     browser.go("locks?name=jobs%2Fnightly")?;
-    browser.sees(&["Fencing token", "Turn", "Broker 2"])?;
+    browser.sees(&["Fencing token", "Position", "Broker 2"])?;
     browser.screenshot("lock")?;
-    browser.confirm("jobs/nightly", "Take away", "Take it away")?;
+    browser.confirm("jobs/nightly", "Release", "Force release")?;
     fixture.until(&lock, |lock| lock["holder"]["owner"]["node"] == 2)?;
     ensure!(
         waiting.join().is_ok_and(|got| got),
@@ -39,7 +39,7 @@ fn claims(browser: &Browser, fixture: &Fixture) -> Result<()> {
         ("elections", "controller"),
     ] {
         browser.go(page)?;
-        browser.confirm(name, "Take away", "Take it away")?;
+        browser.confirm(name, "Release", "Force release")?;
         let path = format!("{FLEET}/{page}/{}", name.replace('/', "%2F"));
         ensure!(fixture.get(&path)?["code"] == "not_found", "{page}");
     }
@@ -49,7 +49,7 @@ fn claims(browser: &Browser, fixture: &Fixture) -> Result<()> {
 fn counters(browser: &Browser, fixture: &Fixture) -> Result<()> {
     let counter = format!("{FLEET}/counters/parcels");
     browser.go("counters")?;
-    browser.sees(&["start-up", "Still there"])?;
+    browser.sees(&["start-up", "Instances"])?;
     browser.click("New counter")?;
     browser.fill("counter", "parcels")?;
     browser.fill("add", "40")?;
@@ -80,7 +80,7 @@ fn services(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.fill("id", "p3")?;
     let url = fixture.url()?;
     browser.fill("address", url.trim_start_matches("http://"))?;
-    browser.click("Add it")?;
+    browser.click("Add")?;
     browser.closed()?;
     let before = find(&fixture.get(&instances)?, "p2").unwrap_or_default();
     for instance in ["p2", "p3"] {
@@ -94,7 +94,7 @@ fn services(browser: &Browser, fixture: &Fixture) -> Result<()> {
         ensure!(is_same, "it is another one now: {weighed}, not {before}");
     }
 
-    browser.click("Checks")?;
+    browser.click("Health check")?;
     for (name, value) in [("kind", "http"), ("what", "/livez"), ("seconds", "2")] {
         browser.fill(name, value)?;
     }
@@ -106,13 +106,9 @@ fn services(browser: &Browser, fixture: &Fixture) -> Result<()> {
         let health = |id| find(response, id).map(|instance| instance["health"].clone());
         (health("p1"), health("p3")) == (Some(json!("unhealthy")), Some(json!("healthy")))
     })?;
-    browser.sees(&[
-        "unhealthy",
-        "Connection refused",
-        "asking for /livez, every 2 s",
-    ])?;
+    browser.sees(&["unhealthy", "Connection refused", "HTTP /livez, every 2 s"])?;
     browser.screenshot("service-checked")?;
-    browser.confirm("p2", "Take out", "Take it out")?;
+    browser.confirm("p2", "Remove", "Remove instance")?;
     ensure!(find(&fixture.get(&instances)?, "p2").is_none());
     Ok(())
 }
@@ -120,10 +116,10 @@ fn services(browser: &Browser, fixture: &Fixture) -> Result<()> {
 /// Sends a broadcast. One broker applies it, one fails, and the others do not respond.
 fn broadcasts(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.go("broadcasts")?;
-    browser.click("Tell all brokers")?;
+    browser.click("New broadcast")?;
     browser.fill("subject", "reload")?;
     browser.fill("payload", "certificates")?;
-    browser.click("Tell them")?;
+    browser.click("Send")?;
     browser.closed()?;
     let response = fixture.get(&format!("{FLEET}/broadcasts"))?;
     let response = &response["broadcasts"][0];
@@ -132,7 +128,7 @@ fn broadcasts(browser: &Browser, fixture: &Fixture) -> Result<()> {
     let id = response["id"].as_u64().unwrap_or_default();
     peers::acknowledge(fixture, id, 1, "")?;
     peers::acknowledge(fixture, id, 2, "no such file")?;
-    browser.sees(&["applied", "no such file", "has not answered"])?;
+    browser.sees(&["applied", "no such file", "no response yet"])?;
     browser.screenshot("broadcast")
 }
 
@@ -143,7 +139,7 @@ fn restarts(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.click("Restart brokers")?;
     browser.fill("nodes", "6, 5")?;
     browser.fill("minutes", "3")?;
-    browser.click("Begin")?;
+    browser.click("Start")?;
     browser.closed()?;
     let started = newest(&fixture.get(&restarts)?);
     ensure!(started["state"] == "running", "{started}");
@@ -152,11 +148,11 @@ fn restarts(browser: &Browser, fixture: &Fixture) -> Result<()> {
         "{started}"
     );
     ensure!(started["node_timeout_ms"] == 180_000, "{started}");
-    browser.sees(&["Whose turn it is", "0 of 2 brokers"])?;
+    browser.sees(&["Current broker", "0 of 2 brokers"])?;
     browser.screenshot("restart")?;
     browser.click("Stop")?;
     browser.fill("reason", "not today")?;
-    browser.click("Stop it")?;
+    browser.click("Stop restart")?;
     browser.closed()?;
     fixture.until(&restarts, |response| {
         let newest = newest(response);

@@ -13,17 +13,17 @@ pub fn check_data(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.click("New key")?;
     browser.fill("key", "new/one")?;
     browser.fill("value", "first")?;
-    browser.click("Make it")?;
+    browser.click("Create")?;
     browser.closed()?;
     ensure!(value("new/one")? == "first");
     browser.click("Edit")?;
     browser.fill("value", "second")?;
-    browser.click("Write")?;
+    browser.click("Save")?;
     browser.closed()?;
     ensure!(value("new/one")? == "second");
-    browser.click("Version before")?;
+    browser.click("Previous version")?;
     browser.sees(&["first", "old"])?;
-    browser.click("Newest version")?;
+    browser.click("Latest version")?;
     browser.confirm("", "Delete", "Delete")?;
     ensure!(fixture.get("/v1/kv/new/one")?["code"] == "key_not_found");
 
@@ -33,7 +33,7 @@ pub fn check_data(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.click(&lease)?;
     browser.sees(&["Time to live", "10 min"])?;
     browser.screenshot("lease")?;
-    browser.confirm("", "End it", "End it")?;
+    browser.confirm("", "Revoke", "Revoke lease")?;
     fixture.until("/v1/leases", |leases| leases["count"] == 0)?;
 
     browser.go("overview")?;

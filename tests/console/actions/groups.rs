@@ -16,18 +16,18 @@ pub fn check_groups(browser: &Browser, fixture: &Fixture) -> Result<()> {
     }
     browser.fill("spread", "zone")?;
     browser.screenshot("group-new")?;
-    browser.click("Make it")?;
+    browser.click("Create")?;
     browser.closed()?;
     let made = fixture.get(&parcels)?;
     ensure!(made["shards"] == 4, "{made}");
     ensure!(made["policy"]["min_isr"] == 2, "more than half: {made}");
     ensure!(made["policy"]["spread"] == "zone", "{made}");
 
-    browser.click("Change")?;
+    browser.click("Edit")?;
     for (name, value) in [("shards", "6"), ("priority", "7")] {
         browser.fill(name, value)?;
     }
-    browser.click("Change it")?;
+    browser.click("Save")?;
     browser.closed()?;
     let changed = fixture.get(&parcels)?;
     ensure!(changed["shards"] == 6, "{changed}");
@@ -35,13 +35,13 @@ pub fn check_groups(browser: &Browser, fixture: &Fixture) -> Result<()> {
     ensure!(changed["policy"]["spread"] == "zone", "{changed}");
 
     browser.click("Delete")?;
-    browser.click("Delete it")?;
+    browser.click("Delete group")?;
     ensure!(
         fixture.get(&parcels)?["shards"] == 6,
         "deleted without confirmation"
     );
     browser.fill("repeated", "parcels")?;
-    browser.click("Delete it")?;
+    browser.click("Delete group")?;
     browser.closed()?;
     ensure!(fixture.get(&parcels)?["code"] == json!("not_found"));
     browser.ensure_no_errors(None)

@@ -22,7 +22,7 @@ pub fn check_loss(browser: &Browser, fixture: &mut Fixture) -> Result<()> {
     fixture.brokers.kill(complete)?;
     fixture.until(&path, |shard| shard["leader"].is_null())?;
     browser.go("overview")?;
-    browser.sees(&["2 brokers not serving", "without a leader that serves"])?;
+    browser.sees(&["2 brokers not serving", "without a serving leader"])?;
     browser.screenshot("trouble")?;
     browser.go("brokers")?;
     browser.sees(&["fenced"])?;
@@ -32,19 +32,19 @@ pub fn check_loss(browser: &Browser, fixture: &mut Fixture) -> Result<()> {
     let serves = |node: &Value| node["state"] == "serving";
     fixture.until(&format!("{FLEET}/nodes/{behind}"), serves)?;
     browser.go("shards?shard=fragile%2F0")?;
-    browser.sees(&["Nobody leads"])?;
+    browser.sees(&["No leader: no running broker"])?;
     browser.screenshot("shard-lost")?;
-    browser.click_near(&format!("Broker {behind}"), "Go on with this")?;
-    browser.sees(&["are lost for good"])?;
+    browser.click_near(&format!("Broker {behind}"), "Unclean election")?;
+    browser.sees(&["are lost permanently"])?;
     browser.screenshot("shard-recover")?;
     browser.fill("repeated", "fragile/0")?;
-    browser.click("Lose them and go on")?;
+    browser.click("Accept data loss")?;
     ensure!(
         fixture.get(&path)?["leader"].is_null(),
         "recovered without accepting the loss"
     );
     browser.fill("accepted", "")?;
-    browser.click("Lose them and go on")?;
+    browser.click("Accept data loss")?;
     browser.closed()?;
     let recovered = |shard: &Value| shard["leader"] == behind && shard["recovering"] == false;
     fixture.until(&path, recovered)?;

@@ -154,9 +154,9 @@ mod tests {
         assert_eq!(user("ann:a:b"), Ok(("ann".to_owned(), some("a:b"))));
         assert_eq!(user("ann:"), Ok(("ann".to_owned(), some(""))));
         assert!(user("").is_err() && user(":x").is_err());
-        let planted: User = "ann:planted".parse().expect("a user");
-        let login = Login::complete(&planted, None).expect("complete");
-        assert!(!format!("{planted:?} {login:?}").contains("planted"));
+        let mutant: User = "ann:planted".parse().expect("a user");
+        let login = Login::complete(&mutant, None).expect("complete");
+        assert!(!format!("{mutant:?} {login:?}").contains("planted"));
         assert_eq!(login.header(), "Basic YW5uOnBsYW50ZWQ=");
     }
 

@@ -203,7 +203,7 @@ impl Effective {
                 if node.is_founded() {
                     Ok(())
                 } else {
-                    node.validate_founding()
+                    node.validate_bootstrap()
                 }
             })
             .map_err(|invalid| self.located(invalid))?;

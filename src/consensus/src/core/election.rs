@@ -58,7 +58,7 @@ impl Core {
     /// Overwrites the timeout that raft-rs drew. Runs after every input, so the result is cached.
     pub(super) fn fix_election_timeout(&mut self) {
         #[cfg(feature = "mutants")]
-        if mutation::is_planted(mutation::Mutation::ElectionTimeoutKept) {
+        if mutation::is_mutant_active(mutation::Mutation::ElectionTimeoutKept) {
             return;
         }
         let election_state = ElectionState {

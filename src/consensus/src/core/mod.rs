@@ -401,7 +401,7 @@ impl Core {
 
     fn refuse_unless_leader(&self) -> Result<(), ProposalRefused> {
         #[cfg(feature = "mutants")]
-        if mutation::is_planted(mutation::Mutation::ProposalForwarded) {
+        if mutation::is_mutant_active(mutation::Mutation::ProposalForwarded) {
             return Ok(());
         }
         // raft-rs 0.7 forwards a follower's proposal and reports success, so the caller would wait for an index that

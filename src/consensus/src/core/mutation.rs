@@ -69,13 +69,13 @@ pub fn plant(mutation: Option<Mutation>) {
     PLANTED.set(mutation);
 }
 
-pub(crate) fn is_planted(mutation: Mutation) -> bool {
+pub(crate) fn is_mutant_active(mutation: Mutation) -> bool {
     PLANTED.get() == Some(mutation)
 }
 
 /// Sends `messages` immediately under `PromiseBeforePersist`. Returns the messages that must still wait.
 pub(super) fn released_early(effects: &mut Effects, messages: Vec<Message>) -> Vec<Message> {
-    if is_planted(Mutation::PromiseBeforePersist) {
+    if is_mutant_active(Mutation::PromiseBeforePersist) {
         effects.send.extend(messages);
         return Vec::new();
     }
@@ -84,12 +84,12 @@ pub(super) fn released_early(effects: &mut Effects, messages: Vec<Message>) -> V
 
 /// Whether another change of membership counts as pending.
 pub(super) fn still_pending(pending: bool) -> bool {
-    pending && !is_planted(Mutation::PendingChangeAllowed)
+    pending && !is_mutant_active(Mutation::PendingChangeAllowed)
 }
 
 /// Start index of a read of `low..high`.
 pub(crate) fn read_from(low: u64, high: u64) -> u64 {
-    if is_planted(Mutation::EntriesOffByOne) && low + 1 < high {
+    if is_mutant_active(Mutation::EntriesOffByOne) && low + 1 < high {
         low + 1
     } else {
         low

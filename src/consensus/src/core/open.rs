@@ -94,12 +94,12 @@ impl CoreConfig {
     /// The raft-rs configuration with the active mutant applied.
     #[cfg(feature = "mutants")]
     pub(super) fn raft_mutated(&self, commit: u64) -> raft::Config {
-        use super::mutation::{Mutation, is_planted};
+        use super::mutation::{Mutation, is_mutant_active};
         let mut config = self.raft();
-        if is_planted(Mutation::ReadByLease) {
+        if is_mutant_active(Mutation::ReadByLease) {
             config.read_only_option = ReadOnlyOption::LeaseBased;
         }
-        if is_planted(Mutation::AppliedIsCommit) {
+        if is_mutant_active(Mutation::AppliedIsCommit) {
             config.applied = commit;
         }
         config
@@ -220,7 +220,7 @@ pub(super) fn open_log(config: &CoreConfig, store: LogStore) -> Result<LogView, 
         });
     }
     #[cfg(feature = "mutants")]
-    if super::mutation::is_planted(super::mutation::Mutation::CommitNotRaised) {
+    if super::mutation::is_mutant_active(super::mutation::Mutation::CommitNotRaised) {
         return Ok(log);
     }
     log.set_commit(commit.max(applied.index));

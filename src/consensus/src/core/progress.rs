@@ -93,7 +93,7 @@ impl Core {
     /// commit.
     pub(super) fn step_down_unless_voter(&mut self) {
         #[cfg(feature = "mutants")]
-        if super::mutation::is_planted(super::mutation::Mutation::LeadsWithoutVote) {
+        if super::mutation::is_mutant_active(super::mutation::Mutation::LeadsWithoutVote) {
             return;
         }
         let state = &self.conf_state;

@@ -118,7 +118,7 @@ impl Reads {
     pub(crate) fn next_context(&mut self) -> (u64, Vec<u8>) {
         self.counter += 1;
         #[cfg(feature = "mutants")]
-        if super::mutation::is_planted(super::mutation::Mutation::ReadContextReused) {
+        if super::mutation::is_mutant_active(super::mutation::Mutation::ReadContextReused) {
             self.counter = 1;
         }
         let mut context = Vec::with_capacity(CONTEXT_BYTES);
@@ -146,7 +146,7 @@ impl Reads {
         leader_term: LeaderTerm,
     ) -> Option<ReadRound> {
         #[cfg(feature = "mutants")]
-        if super::mutation::is_planted(super::mutation::Mutation::ReadAnswerUnchecked) {
+        if super::mutation::is_mutant_active(super::mutation::Mutation::ReadAnswerUnchecked) {
             return self.rounds.pop_first().map(|(_, round)| round.round);
         }
         let counter = self.counter_of(context)?;

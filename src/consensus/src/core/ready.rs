@@ -88,7 +88,7 @@ impl Core {
             self.has_new_ballot(ready) || self.outstanding.iter().any(|ready| ready.has_ballot);
         #[cfg(feature = "mutants")]
         let vote_pending =
-            vote_pending && !mutation::is_planted(mutation::Mutation::LeadsBeforeVote);
+            vote_pending && !mutation::is_mutant_active(mutation::Mutation::LeadsBeforeVote);
         if vote_pending {
             return messages;
         }
@@ -251,7 +251,7 @@ impl Core {
         let data = entry.data.as_slice();
         let mut context = Vec::new();
         #[cfg(feature = "mutants")]
-        if mutation::is_planted(mutation::Mutation::MembershipTwice)
+        if mutation::is_mutant_active(mutation::Mutation::MembershipTwice)
             && let Ok(change) = ConfChangeV2::decode(data)
         {
             let _ = self.raw.apply_conf_change(&change);

@@ -36,7 +36,7 @@ impl Core {
         }
         let seen = self.reads_seen.entry(node_id).or_default();
         #[cfg(feature = "mutants")]
-        if mutation::is_planted(mutation::Mutation::ReadContextReused) {
+        if mutation::is_mutant_active(mutation::Mutation::ReadContextReused) {
             return Ok(());
         }
         if (epoch, counter) <= *seen {
@@ -57,7 +57,7 @@ impl Core {
         let is_majority = raft.prs().has_quorum(&witnesses);
         #[cfg(feature = "mutants")]
         let is_majority =
-            is_majority || mutation::is_planted(mutation::Mutation::ReadConfirmedByAny);
+            is_majority || mutation::is_mutant_active(mutation::Mutation::ReadConfirmedByAny);
         // Until it commits in its own term, its commit index may be behind what an earlier leader acknowledged.
         is_majority && request.log_term == raft.term && raft.commit_to_current_term()
     }

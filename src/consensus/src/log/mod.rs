@@ -206,7 +206,9 @@ impl LogView {
         );
         self.boundary_term = self.term_at(first - 1)?;
         #[cfg(feature = "mutants")]
-        if crate::core::mutation::is_planted(crate::core::mutation::Mutation::BoundaryForgotten) {
+        if crate::core::mutation::is_mutant_active(
+            crate::core::mutation::Mutation::BoundaryForgotten,
+        ) {
             self.boundary_term = 0;
         }
         self.first_index = first;

@@ -66,7 +66,7 @@ pub(crate) async fn audited<T: Detail>(
 }
 
 /// Runs `change` and audits its outcome. `what` must not contain secrets.
-pub(crate) async fn noted<T, E: Display>(
+pub(crate) async fn audit_change<T, E: Display>(
     what: &impl Display,
     change: impl Future<Output = Result<T, E>>,
 ) -> Result<T, E> {
@@ -77,7 +77,7 @@ pub(crate) async fn noted<T, E: Display>(
 }
 
 /// Audits the outcome of a finished change. `what` must not contain secrets.
-pub(crate) fn note<T, E: Display>(what: &impl Display, result: Result<T, E>) {
+pub(crate) fn audit_result<T, E: Display>(what: &impl Display, result: Result<T, E>) {
     Line::begin(what).end(result);
 }
 
@@ -110,7 +110,7 @@ impl Line {
     }
 
     /// Writes no line, because nothing worth auditing changed.
-    pub(crate) fn leave_out(mut self) {
+    pub(crate) fn discard(mut self) {
         self.is_written = true;
     }
 }
@@ -214,7 +214,7 @@ mod tests {
             (
                 r#"somebody at [::1]:50: log in as "x": authentication failed"#,
                 (
-                    "somebody",
+                    "anonymous",
                     "[::1]:50",
                     r#"log in as "x": authentication failed"#,
                     false,

@@ -145,7 +145,7 @@ impl Cluster {
         let status = self.handle.status();
         let members = self.members();
         let now = status.voters.iter().chain(&status.learners).copied();
-        let used = now.chain(members.numbers_used()).max().unwrap_or(0);
+        let used = now.chain(members.ids_used()).max().unwrap_or(0);
         // Larger ids overflow the signed integers of some clients.
         match used < i64::MAX as u64 {
             true => Ok(used + 1),

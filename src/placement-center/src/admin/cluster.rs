@@ -2,14 +2,15 @@
 
 use super::wire::{Request, Response};
 use super::{
-    AddMember, Admin, AdminError, Answer, AuditEntry, AuditLog, AuditLogs, MemberRef, MemberRole,
-    MemberStats, MemberView, MembersView, NodeStatus, ProgressView, RestartCheck, audit,
+    AddMember, Admin, AdminError, AdminFuture, AuditEntry, AuditLog, AuditLogs, MemberRef,
+    MemberRole, MemberStats, MemberView, MembersView, NodeStatus, ProgressView, RestartCheck,
+    audit,
 };
 use crate::machine::{Published, Reply};
 use crate::members::{MemberRecord, Members};
 use crate::node::peers::{ADMINISTRATION, Requester};
 use crate::peer::{LinkState, LinkStatus, Transport};
-use crate::watch::{self, SurveyRequest};
+use crate::watch::{self, ListRequest};
 use bytes::Bytes;
 use consensus::{Handle, Role, Status};
 use prost::Message;
@@ -297,7 +298,7 @@ impl Cluster {
         let counters = self.handle.counters();
         let surveyed = match self.watches.get() {
             Some(watches) => {
-                let survey = watches.survey(SurveyRequest::default());
+                let survey = watches.list_watchers(ListRequest::default());
                 timeout(SURVEY_TIMEOUT, survey).await.ok().flatten()
             }
             None => None,
@@ -358,7 +359,7 @@ fn unexpected_response() -> AdminError {
 }
 
 impl Admin for Cluster {
-    fn members(&self) -> Answer<'_, MembersView> {
+    fn members(&self) -> AdminFuture<'_, MembersView> {
         Box::pin(async {
             match self.on_leader(Request::Members).await? {
                 Response::Members(view) => Ok(view),
@@ -367,11 +368,11 @@ impl Admin for Cluster {
         })
     }
 
-    fn add(&self, member: AddMember) -> Answer<'_, MemberView> {
+    fn add(&self, member: AddMember) -> AdminFuture<'_, MemberView> {
         Box::pin(self.member(Request::Add(member)))
     }
 
-    fn remove(&self, member: MemberRef) -> Answer<'_, ()> {
+    fn remove(&self, member: MemberRef) -> AdminFuture<'_, ()> {
         Box::pin(async {
             match self.on_leader(Request::Remove(member)).await? {
                 Response::Done => Ok(()),
@@ -380,15 +381,15 @@ impl Admin for Cluster {
         })
     }
 
-    fn promote(&self, member: MemberRef) -> Answer<'_, MemberView> {
+    fn promote(&self, member: MemberRef) -> AdminFuture<'_, MemberView> {
         Box::pin(self.member(Request::Promote(member)))
     }
 
-    fn demote(&self, member: MemberRef) -> Answer<'_, MemberView> {
+    fn demote(&self, member: MemberRef) -> AdminFuture<'_, MemberView> {
         Box::pin(self.member(Request::Demote(member)))
     }
 
-    fn transfer(&self, to: Option<MemberRef>) -> Answer<'_, u64> {
+    fn transfer(&self, to: Option<MemberRef>) -> AdminFuture<'_, u64> {
         Box::pin(async {
             match self.on_leader(Request::Transfer(to)).await? {
                 Response::Leader(leader) => Ok(leader),
@@ -397,7 +398,7 @@ impl Admin for Cluster {
         })
     }
 
-    fn check(&self, member: MemberRef) -> Answer<'_, RestartCheck> {
+    fn check(&self, member: MemberRef) -> AdminFuture<'_, RestartCheck> {
         Box::pin(async {
             match self.on_leader(Request::Check(member)).await? {
                 Response::Check(check) => Ok(check),
@@ -411,11 +412,11 @@ impl Admin for Cluster {
         transport.map(Transport::status).unwrap_or_default()
     }
 
-    fn status(&self) -> Answer<'_, NodeStatus> {
+    fn status(&self) -> AdminFuture<'_, NodeStatus> {
         Box::pin(async { Ok(self.own_status().await) })
     }
 
-    fn status_all(&self) -> Answer<'_, Vec<(MemberView, Result<NodeStatus, String>)>> {
+    fn status_all(&self) -> AdminFuture<'_, Vec<(MemberView, Result<NodeStatus, String>)>> {
         Box::pin(async {
             // Fall back to the local view: status is needed most when there is no leader.
             let view = match self.on_leader(Request::Members).await {
@@ -430,7 +431,7 @@ impl Admin for Cluster {
         })
     }
 
-    fn audit_all(&self, count: usize) -> Answer<'_, AuditLogs> {
+    fn audit_all(&self, count: usize) -> AdminFuture<'_, AuditLogs> {
         Box::pin(async move {
             let members = self.view().members;
             let calls = members

@@ -13,20 +13,20 @@ mod wire;
 pub(crate) mod wording;
 
 pub use audit::AuditLog;
-pub(crate) use audit::{Line, audited, note, noted};
+pub(crate) use audit::{Line, audit_change, audit_result, audited};
 pub use cluster::Cluster;
 pub use error::AdminError;
 pub use progress::progress;
 pub use view::*;
 #[cfg(any(test, feature = "fuzzing"))]
-pub(crate) use wire::fuzz_words;
+pub(crate) use wire::fuzz_admin_messages;
 
 use crate::peer::LinkStatus;
 use std::future::Future;
 use std::pin::Pin;
 
 /// A boxed result future. Administration is rare, so the allocation does not matter.
-pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, AdminError>> + Send + 'a>>;
+pub type AdminFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, AdminError>> + Send + 'a>>;
 
 /// Each member's audit entries, oldest first, or the reason why they could not be read.
 pub type AuditLogs = Vec<(u64, Result<Vec<AuditEntry>, String>)>;
@@ -35,25 +35,25 @@ pub type AuditLogs = Vec<(u64, Result<Vec<AuditEntry>, String>)>;
 /// within the request timeout.
 pub trait Admin: Send + Sync + 'static {
     /// All members, with their progress, as the leader sees them.
-    fn members(&self) -> Answer<'_, MembersView>;
+    fn members(&self) -> AdminFuture<'_, MembersView>;
     /// Adds a learner, which is promoted automatically once it has caught up. Resolves when the change is applied.
-    fn add(&self, member: AddMember) -> Answer<'_, MemberView>;
+    fn add(&self, member: AddMember) -> AdminFuture<'_, MemberView>;
     /// Removes a member; a leader transfers leadership first. Resolves when the change is applied.
-    fn remove(&self, member: MemberRef) -> Answer<'_, ()>;
+    fn remove(&self, member: MemberRef) -> AdminFuture<'_, ()>;
     /// Makes a learner a voter.
-    fn promote(&self, member: MemberRef) -> Answer<'_, MemberView>;
+    fn promote(&self, member: MemberRef) -> AdminFuture<'_, MemberView>;
     /// Makes a voter a learner, which is not promoted automatically.
-    fn demote(&self, member: MemberRef) -> Answer<'_, MemberView>;
+    fn demote(&self, member: MemberRef) -> AdminFuture<'_, MemberView>;
     /// Transfers leadership, by default to the most up-to-date voter. Returns the new leader's id.
-    fn transfer(&self, to: Option<MemberRef>) -> Answer<'_, u64>;
+    fn transfer(&self, to: Option<MemberRef>) -> AdminFuture<'_, u64>;
     /// Whether a member can be restarted now.
-    fn check(&self, member: MemberRef) -> Answer<'_, RestartCheck>;
+    fn check(&self, member: MemberRef) -> AdminFuture<'_, RestartCheck>;
     /// The current state of this member's peer connections.
     fn links(&self) -> Vec<LinkStatus>;
     /// This member's status.
-    fn status(&self) -> Answer<'_, NodeStatus>;
+    fn status(&self) -> AdminFuture<'_, NodeStatus>;
     /// Every member's status, or the reason why it is unavailable.
-    fn status_all(&self) -> Answer<'_, Vec<(MemberView, Result<NodeStatus, String>)>>;
+    fn status_all(&self) -> AdminFuture<'_, Vec<(MemberView, Result<NodeStatus, String>)>>;
     /// The newest `count` entries of every member's audit log.
-    fn audit_all(&self, count: usize) -> Answer<'_, AuditLogs>;
+    fn audit_all(&self, count: usize) -> AdminFuture<'_, AuditLogs>;
 }

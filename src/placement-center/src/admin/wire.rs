@@ -64,7 +64,7 @@ impl Response {
 
 /// Fuzz target: whatever decodes as a request or response must survive a round trip.
 #[cfg(any(test, feature = "fuzzing"))]
-pub(crate) fn fuzz_words(bytes: &[u8]) {
+pub(crate) fn fuzz_admin_messages(bytes: &[u8]) {
     if let Some(request) = Request::decode(bytes) {
         assert!(Request::decode(&request.encode()).is_some());
     }

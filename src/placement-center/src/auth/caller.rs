@@ -61,7 +61,7 @@ impl fmt::Display for Caller {
         match &self.author {
             // Names are user input: escape them to prevent log injection.
             Some(author) => write!(f, "{:?}", author.user)?,
-            None => f.write_str("somebody")?,
+            None => f.write_str("anonymous")?,
         }
         match self.client.address {
             Some(address) => write!(f, " at {address}"),

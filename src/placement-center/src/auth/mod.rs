@@ -3,7 +3,7 @@
 //! While authentication is enabled, every log command carries its author and is authorized at apply time, so all
 //! members reach the same decision. Reads are authorized after their view of the store is taken. One function,
 //! [`needs()`], derives the required permissions for every API. While authentication is disabled, the only cost is one
-//! call of [`Published::is_restricted`].
+//! call of [`AuthReader::is_enforced`].
 //!
 //! Two rules make this sound. An auth change is published before its batch commits, so a reader that sees a key written
 //! after the change is also subject to the change. And all requests are held back while a snapshot replaces the state.
@@ -22,11 +22,11 @@ mod tokens;
 
 pub use caller::{Caller, Client};
 pub use jwt::{Jwt, KeyError};
-pub use needs::{Asked, Need, needs};
+pub use needs::{AccessRequest, Need, needs};
 pub use password::{Password, Passwords, PasswordsError};
 pub use ranges::{Ranges, Span};
-pub use reader::Published;
-pub use rejection::Refusal;
+pub use reader::AuthReader;
+pub use rejection::Rejection;
 pub use rule::Rule;
 pub use state::{LeaseKeys, State, User};
 pub use store::Store;

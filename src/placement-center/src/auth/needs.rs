@@ -28,7 +28,7 @@ pub enum Need {
 
 /// The parts of a request that determine its required permissions.
 #[derive(Clone, Copy, Debug)]
-pub enum Asked<'a> {
+pub enum AccessRequest<'a> {
     /// A log command and its author.
     Command(&'a Command, Option<&'a Author>),
     /// A read of `key` and `range_end`, as in a range request.
@@ -42,25 +42,25 @@ pub enum Asked<'a> {
     /// A listing of the keys attached to a lease.
     LeaseKeys(i64),
     /// A request open to every user.
-    Anything,
+    AnyUser,
     /// A request whose response covers all data.
-    Everything,
+    AllData,
 }
 
 /// Appends the requirements of `operation` to `needs`. Only requests that members issue themselves require nothing.
-pub fn needs(operation: Asked<'_>, needs: &mut Vec<Need>) {
+pub fn needs(operation: AccessRequest<'_>, needs: &mut Vec<Need>) {
     match operation {
-        Asked::Command(command, author) => command_needs(command, author, needs),
-        Asked::Range(key, range_end) => read(key, range_end, needs),
-        Asked::Txn(request) => txn(request, needs),
-        Asked::Watch(Keys::One(key)) => needs.push(Need::Read(Span::one(key))),
-        Asked::Watch(Keys::Range { start, end }) => {
+        AccessRequest::Command(command, author) => command_needs(command, author, needs),
+        AccessRequest::Range(key, range_end) => read(key, range_end, needs),
+        AccessRequest::Txn(request) => txn(request, needs),
+        AccessRequest::Watch(Keys::One(key)) => needs.push(Need::Read(Span::one(key))),
+        AccessRequest::Watch(Keys::Range { start, end }) => {
             needs.push(Need::Read(Span::between(start, end.as_ref())));
         }
-        Asked::Renewal(lease) => needs.extend([Need::User, Need::WriteLease(lease)]),
-        Asked::LeaseKeys(lease) => needs.extend([Need::User, Need::ReadLease(lease)]),
-        Asked::Anything => needs.push(Need::User),
-        Asked::Everything => needs.push(Need::Root),
+        AccessRequest::Renewal(lease) => needs.extend([Need::User, Need::WriteLease(lease)]),
+        AccessRequest::LeaseKeys(lease) => needs.extend([Need::User, Need::ReadLease(lease)]),
+        AccessRequest::AnyUser => needs.push(Need::User),
+        AccessRequest::AllData => needs.push(Need::Root),
     }
 }
 

@@ -10,23 +10,23 @@ use tokio::time::Instant;
 
 /// The latest users and roles, and the tokens of logged-in users.
 #[derive(Debug)]
-pub struct Published {
+pub struct AuthReader {
     /// Relaxed ordering suffices: this is stored before the batch commits and loaded after a view of the store is
     /// taken, so the view orders the two.
-    is_restricted: AtomicBool,
+    is_enforced: AtomicBool,
     /// `None` while a snapshot replaces the state.
     state: ArcSwapOption<State>,
     /// Notified when `state` is published.
     known: Notify,
-    /// Since when this member may have missed the enabling of authentication. Held while `is_restricted` changes.
+    /// Since when this member may have missed the enabling of authentication. Held while `is_enforced` changes.
     stale_since: Mutex<Option<Instant>>,
     tokens: Tokens,
 }
 
-impl Published {
-    pub(super) fn new(state: Arc<State>) -> Published {
-        Published {
-            is_restricted: AtomicBool::new(state.is_enabled()),
+impl AuthReader {
+    pub(super) fn new(state: Arc<State>) -> AuthReader {
+        AuthReader {
+            is_enforced: AtomicBool::new(state.is_enabled()),
             state: ArcSwapOption::new(Some(state)),
             known: Notify::new(),
             stale_since: Mutex::new(None),
@@ -39,11 +39,11 @@ impl Published {
         {
             let stale_since = self.stale_since.lock();
             self.state.store(Some(state));
-            let is_restricted = is_enabled || stale_since.is_some();
-            self.is_restricted.store(is_restricted, Relaxed);
+            let is_enforced = is_enabled || stale_since.is_some();
+            self.is_enforced.store(is_enforced, Relaxed);
         }
         if !is_enabled {
-            self.tokens.forget_all();
+            self.tokens.clear();
         }
         self.known.notify_waiters();
     }
@@ -52,33 +52,33 @@ impl Published {
     pub fn close(&self) {
         let _guard = self.stale_since.lock();
         self.state.store(None);
-        self.is_restricted.store(true, Relaxed);
+        self.is_enforced.store(true, Relaxed);
     }
 
     /// Forces authorization even if authentication is disabled in the local state. Used at startup, because it may have
     /// been enabled while this member was down.
-    pub fn doubt(&self) {
+    pub fn mark_stale(&self) {
         let mut stale_since = self.stale_since.lock();
         *stale_since = Some(Instant::now());
-        self.is_restricted.store(true, Relaxed);
+        self.is_enforced.store(true, Relaxed);
     }
 
     /// Since when the local auth state has been considered stale; `None` if it is not.
-    pub fn doubted_since(&self) -> Option<Instant> {
+    pub fn stale_since(&self) -> Option<Instant> {
         *self.stale_since.lock()
     }
 
     /// Clears the stale mark. Call once this member has applied everything that was committed when the mark was set.
-    pub fn trust(&self) {
+    pub fn clear_stale(&self) {
         let mut stale_since = self.stale_since.lock();
         *stale_since = None;
         let is_open = self.state().is_some_and(|state| !state.is_enabled());
-        self.is_restricted.store(!is_open, Relaxed);
+        self.is_enforced.store(!is_open, Relaxed);
     }
 
     /// Whether requests must be authorized. This relaxed load is the only cost while authentication is disabled.
-    pub fn is_restricted(&self) -> bool {
-        self.is_restricted.load(Relaxed)
+    pub fn is_enforced(&self) -> bool {
+        self.is_enforced.load(Relaxed)
     }
 
     /// The latest users and roles; `None` while a snapshot replaces the state.

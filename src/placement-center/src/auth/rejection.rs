@@ -2,7 +2,7 @@
 
 /// An auth error. `Display` is etcd's message without the `etcdserver: ` prefix, because clients match on that text.
 #[derive(Clone, Copy, Debug, thiserror::Error, PartialEq, Eq)]
-pub enum Refusal {
+pub enum Rejection {
     /// Enabling authentication requires a user `root`.
     #[error("root user does not exist")]
     NoRootUser,
@@ -62,28 +62,28 @@ pub enum Refusal {
     Loading,
 }
 
-impl Refusal {
+impl Rejection {
     /// All variants, ordered by their 1-based wire number between members. Never reorder.
-    pub(crate) const ALL: [Refusal; 19] = [
-        Refusal::NoRootUser,
-        Refusal::NoRootRole,
-        Refusal::UserExists,
-        Refusal::UserEmpty,
-        Refusal::UserNotFound,
-        Refusal::RoleExists,
-        Refusal::RoleEmpty,
-        Refusal::RoleNotFound,
-        Refusal::AuthenticationFailed,
-        Refusal::PermissionDenied,
-        Refusal::RoleNotGranted,
-        Refusal::PermissionNotGranted,
-        Refusal::NotEnabled,
-        Refusal::InvalidToken,
-        Refusal::InvalidManagement,
-        Refusal::OldRevision,
-        Refusal::PermissionNotGiven,
-        Refusal::NameTooLong,
-        Refusal::Loading,
+    pub(crate) const ALL: [Rejection; 19] = [
+        Rejection::NoRootUser,
+        Rejection::NoRootRole,
+        Rejection::UserExists,
+        Rejection::UserEmpty,
+        Rejection::UserNotFound,
+        Rejection::RoleExists,
+        Rejection::RoleEmpty,
+        Rejection::RoleNotFound,
+        Rejection::AuthenticationFailed,
+        Rejection::PermissionDenied,
+        Rejection::RoleNotGranted,
+        Rejection::PermissionNotGranted,
+        Rejection::NotEnabled,
+        Rejection::InvalidToken,
+        Rejection::InvalidManagement,
+        Rejection::OldRevision,
+        Rejection::PermissionNotGiven,
+        Rejection::NameTooLong,
+        Rejection::Loading,
     ];
 
     /// The wire number used between members.
@@ -92,9 +92,9 @@ impl Refusal {
     }
 
     /// Inverse of `number`.
-    pub(crate) fn of_number(number: u32) -> Option<Refusal> {
+    pub(crate) fn from_number(number: u32) -> Option<Rejection> {
         let index = usize::try_from(number).ok()?.checked_sub(1)?;
-        Refusal::ALL.get(index).copied()
+        Rejection::ALL.get(index).copied()
     }
 }
 
@@ -104,13 +104,13 @@ mod tests {
 
     #[test]
     fn wire_numbers_round_trip() {
-        for rejection in Refusal::ALL {
-            assert_eq!(Refusal::of_number(rejection.number()), Some(rejection));
+        for rejection in Rejection::ALL {
+            assert_eq!(Rejection::from_number(rejection.number()), Some(rejection));
         }
-        assert_eq!(Refusal::of_number(0), None);
-        assert_eq!(Refusal::of_number(20), None);
+        assert_eq!(Rejection::from_number(0), None);
+        assert_eq!(Rejection::from_number(20), None);
         assert_eq!(
-            Refusal::Loading.number(),
+            Rejection::Loading.number(),
             19,
             "numbers are unique and end here"
         );

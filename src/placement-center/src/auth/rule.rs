@@ -9,7 +9,7 @@ const BROKER: &str = "broker";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
     /// Any caller, authenticated or not.
-    Anybody,
+    Public,
     /// Any authenticated user, subject to key permissions.
     User,
     /// Users with the role `broker` or `root`.
@@ -22,7 +22,7 @@ impl Rule {
     /// Whether the rule admits `user`.
     pub fn admits(self, user: &User) -> bool {
         match self {
-            Rule::Anybody | Rule::User => true,
+            Rule::Public | Rule::User => true,
             Rule::Broker => user.has_role(BROKER) || user.is_root(),
             Rule::Root => user.is_root(),
         }

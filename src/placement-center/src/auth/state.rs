@@ -1,6 +1,6 @@
 //! An immutable snapshot of users and roles, and authorization against it.
 
-use super::{Author, Need, Permission, ROOT, Ranges, Refusal, Span};
+use super::{Author, Need, Permission, ROOT, Ranges, Rejection, Span};
 use bytes::Bytes;
 use protocol::authpb::permission::Type;
 use protocol::placement::internal::v1::{RoleRecord, UserRecord};
@@ -124,14 +124,14 @@ impl State {
     /// Resolves the author of a request to a user.
     ///
     /// # Errors
-    /// [`Refusal`] if there is no author, or the user was deleted, recreated or given a new password since login.
-    pub fn identify(&self, author: Option<&Author>) -> Result<&User, Refusal> {
+    /// [`Rejection`] if there is no author, or the user was deleted, recreated or given a new password since login.
+    pub fn identify(&self, author: Option<&Author>) -> Result<&User, Rejection> {
         let author = author
             .filter(|author| !author.user.is_empty())
-            .ok_or(Refusal::UserEmpty)?;
-        let user = self.user(&author.user).ok_or(Refusal::PermissionDenied)?;
+            .ok_or(Rejection::UserEmpty)?;
+        let user = self.user(&author.user).ok_or(Rejection::PermissionDenied)?;
         if author.auth_revision < user.record.known_since {
-            return Err(Refusal::OldRevision);
+            return Err(Rejection::OldRevision);
         }
         Ok(user)
     }
@@ -145,7 +145,7 @@ impl State {
         author: Option<&Author>,
         needs: &[Need],
         keys_of: &LeaseKeys<'_>,
-    ) -> storage::Result<Result<(), Refusal>> {
+    ) -> storage::Result<Result<(), Rejection>> {
         if !self.enabled || needs.is_empty() {
             return Ok(Ok(()));
         }
@@ -158,7 +158,7 @@ impl State {
         }
         for need in needs {
             if !user.satisfies(need, keys_of)? {
-                return Ok(Err(Refusal::PermissionDenied));
+                return Ok(Err(Rejection::PermissionDenied));
             }
         }
         Ok(Ok(()))

@@ -2,7 +2,7 @@
 
 use super::state::{State, User};
 use super::{
-    AUTH, Author, LeaseKeys, NAME_BYTES_MAX, Need, Permission, Published, ROOT, Refusal, Span,
+    AUTH, AuthReader, Author, LeaseKeys, NAME_BYTES_MAX, Need, Permission, ROOT, Rejection, Span,
 };
 use prost::Message;
 use protocol::placement::internal::v1::auth_change::Change;
@@ -24,7 +24,7 @@ pub struct Store {
     state: Arc<State>,
 }
 
-type ChangeResult = std::result::Result<(), Refusal>;
+type ChangeResult = std::result::Result<(), Rejection>;
 
 impl Store {
     /// Reads all users and roles.
@@ -70,13 +70,13 @@ impl Store {
     }
 
     /// Creates the read side; keep it current with [`Store::publish`].
-    pub fn published(&self) -> Published {
-        Published::new(Arc::clone(&self.state))
+    pub fn published(&self) -> AuthReader {
+        AuthReader::new(Arc::clone(&self.state))
     }
 
     /// Publishes the state to readers. Call before committing the batch that holds the change; see the `auth` module
     /// docs.
-    pub fn publish(&self, published: &Published) {
+    pub fn publish(&self, published: &AuthReader) {
         published.publish(Arc::clone(&self.state));
     }
 
@@ -107,7 +107,7 @@ impl Store {
     /// Applies a change. A rejected change has no effect. Logins are ignored.
     ///
     /// # Errors
-    /// [`Refusal`].
+    /// [`Rejection`].
     pub fn change(&mut self, change: &AuthChange, batch: &mut ApplyBatch<'_>) -> ChangeResult {
         match change.change.as_ref() {
             Some(Change::Enable(true)) => self.enable(batch),
@@ -125,7 +125,7 @@ impl Store {
             Some(Change::GrantPermission(grant)) => self.grant_permission(grant, batch),
             Some(Change::RevokePermission(grant)) => self.revoke_permission(grant, batch),
             Some(Change::Login(_)) => Ok(()),
-            None => Err(Refusal::InvalidManagement),
+            None => Err(Rejection::InvalidManagement),
         }
     }
 
@@ -133,9 +133,9 @@ impl Store {
         if self.state.enabled {
             return Ok(());
         }
-        let root = self.state.user(ROOT).ok_or(Refusal::NoRootUser)?;
+        let root = self.state.user(ROOT).ok_or(Rejection::NoRootUser)?;
         if !root.is_root() {
-            return Err(Refusal::NoRootRole);
+            return Err(Rejection::NoRootRole);
         }
         self.state_mut().enabled = true;
         self.put_settings(batch);
@@ -150,9 +150,9 @@ impl Store {
     }
 
     fn add_user(&mut self, user: &UserRecord, batch: &mut ApplyBatch<'_>) -> ChangeResult {
-        check_name(&user.name, Refusal::UserEmpty)?;
+        check_name(&user.name, Rejection::UserEmpty)?;
         if self.state.user(&user.name).is_some() {
-            return Err(Refusal::UserExists);
+            return Err(Rejection::UserExists);
         }
         let known_since = self.bump_revision(batch);
         let user = UserRecord {
@@ -167,10 +167,10 @@ impl Store {
 
     fn delete_user(&mut self, name: &str, batch: &mut ApplyBatch<'_>) -> ChangeResult {
         if self.state.enabled && name == ROOT {
-            return Err(Refusal::InvalidManagement);
+            return Err(Rejection::InvalidManagement);
         }
         if self.state_mut().users.remove(name).is_none() {
-            return Err(Refusal::UserNotFound);
+            return Err(Rejection::UserNotFound);
         }
         batch.delete(AUTH, &key(USER, name));
         self.bump_revision(batch);
@@ -188,7 +188,7 @@ impl Store {
     fn grant_role(&mut self, pair: &RoleOfUser, batch: &mut ApplyBatch<'_>) -> ChangeResult {
         let mut user = self.user(&pair.user)?;
         if pair.role != ROOT && !self.state.roles.contains_key(&pair.role) {
-            return Err(Refusal::RoleNotFound);
+            return Err(Rejection::RoleNotFound);
         }
         let Err(index) = user.roles.binary_search(&pair.role) else {
             return Ok(());
@@ -201,21 +201,21 @@ impl Store {
 
     fn revoke_role(&mut self, pair: &RoleOfUser, batch: &mut ApplyBatch<'_>) -> ChangeResult {
         if self.state.enabled && pair.user == ROOT && pair.role == ROOT {
-            return Err(Refusal::InvalidManagement);
+            return Err(Rejection::InvalidManagement);
         }
         let mut user = self.user(&pair.user)?;
         let index = user.roles.binary_search(&pair.role);
         user.roles
-            .remove(index.map_err(|_| Refusal::RoleNotGranted)?);
+            .remove(index.map_err(|_| Rejection::RoleNotGranted)?);
         self.put_user(user, batch);
         self.bump_revision(batch);
         Ok(())
     }
 
     fn add_role(&mut self, name: &str, batch: &mut ApplyBatch<'_>) -> ChangeResult {
-        check_name(name, Refusal::RoleEmpty)?;
+        check_name(name, Rejection::RoleEmpty)?;
         if self.state.roles.contains_key(name) {
-            return Err(Refusal::RoleExists);
+            return Err(Rejection::RoleExists);
         }
         let role = RoleRecord {
             name: name.to_owned(),
@@ -228,10 +228,10 @@ impl Store {
 
     fn delete_role(&mut self, name: &str, batch: &mut ApplyBatch<'_>) -> ChangeResult {
         if self.state.enabled && name == ROOT {
-            return Err(Refusal::InvalidManagement);
+            return Err(Rejection::InvalidManagement);
         }
         if self.state_mut().roles.remove(name).is_none() {
-            return Err(Refusal::RoleNotFound);
+            return Err(Rejection::RoleNotFound);
         }
         batch.delete(AUTH, &key(ROLE, name));
         for mut user in self.users_with(name) {
@@ -250,10 +250,10 @@ impl Store {
         let permission = grant
             .permission
             .as_ref()
-            .ok_or(Refusal::PermissionNotGiven)?;
+            .ok_or(Rejection::PermissionNotGiven)?;
         let mut role = self.role(&grant.role)?;
         if Span::new(&permission.key, &permission.range_end).is_none() {
-            return Err(Refusal::InvalidManagement);
+            return Err(Rejection::InvalidManagement);
         }
         let same = |own: &&mut Permission| has_same_range(own, permission);
         match role.permissions.iter_mut().find(same) {
@@ -273,12 +273,12 @@ impl Store {
     ) -> ChangeResult {
         let mut role = self.role(&grant.role)?;
         let permission = grant.permission.as_ref();
-        let permission = permission.ok_or(Refusal::PermissionNotGranted)?;
+        let permission = permission.ok_or(Rejection::PermissionNotGranted)?;
         let before = role.permissions.len();
         role.permissions
             .retain(|own| !has_same_range(own, permission));
         if role.permissions.len() == before {
-            return Err(Refusal::PermissionNotGranted);
+            return Err(Rejection::PermissionNotGranted);
         }
         self.put_role(role, batch);
         self.bump_revision(batch);
@@ -289,14 +289,14 @@ impl Store {
         Arc::make_mut(&mut self.state)
     }
 
-    fn user(&self, name: &str) -> std::result::Result<UserRecord, Refusal> {
-        let user = self.state.user(name).ok_or(Refusal::UserNotFound)?;
+    fn user(&self, name: &str) -> std::result::Result<UserRecord, Rejection> {
+        let user = self.state.user(name).ok_or(Rejection::UserNotFound)?;
         Ok(user.record.clone())
     }
 
-    fn role(&self, name: &str) -> std::result::Result<RoleRecord, Refusal> {
+    fn role(&self, name: &str) -> std::result::Result<RoleRecord, Rejection> {
         let role = self.state.roles.get(name);
-        role.cloned().ok_or(Refusal::RoleNotFound)
+        role.cloned().ok_or(Rejection::RoleNotFound)
     }
 
     fn users_with(&self, role: &str) -> Vec<UserRecord> {
@@ -351,11 +351,11 @@ fn has_same_range(one: &Permission, other: &Permission) -> bool {
     one.key == other.key && one.range_end == other.range_end
 }
 
-fn check_name(name: &str, empty: Refusal) -> ChangeResult {
+fn check_name(name: &str, empty: Rejection) -> ChangeResult {
     match name.len() {
         0 => Err(empty),
         1..=NAME_BYTES_MAX => Ok(()),
-        _ => Err(Refusal::NameTooLong),
+        _ => Err(Rejection::NameTooLong),
     }
 }
 

@@ -74,9 +74,9 @@ impl Fixture {
     }
 
     /// Applies a change as `root`, or anonymously while authentication is disabled.
-    fn change(&mut self, change: Change) -> Result<(), Refusal> {
+    fn change(&mut self, change: Change) -> Result<(), Rejection> {
         let command = machine::encode_auth(change);
-        let command = match self.shown.auth.is_restricted() {
+        let command = match self.shown.auth.is_enforced() {
             true => self.as_user("root", &command),
             false => command,
         };
@@ -100,7 +100,7 @@ impl Fixture {
     }
 
     /// Applies a command as `user` and returns its auth error, if any.
-    fn denied(&mut self, user: &str, command: &Bytes) -> Option<Refusal> {
+    fn denied(&mut self, user: &str, command: &Bytes) -> Option<Rejection> {
         let command = self.as_user(user, command);
         match self.apply(command) {
             Reply::Auth(Err(rejection)) => Some(rejection),
@@ -188,39 +188,45 @@ fn invalid_changes_return_etcd_errors() {
     let name = |name: &str| name.to_owned();
     let long = "n".repeat(NAME_BYTES_MAX + 1);
     let script = [
-        (Change::Enable(true), Err(Refusal::NoRootUser)),
+        (Change::Enable(true), Err(Rejection::NoRootUser)),
         (Change::Enable(false), Ok(())),
-        (add_user(""), Err(Refusal::UserEmpty)),
-        (add_user(&long), Err(Refusal::NameTooLong)),
+        (add_user(""), Err(Rejection::UserEmpty)),
+        (add_user(&long), Err(Rejection::NameTooLong)),
         (add_user("root"), Ok(())),
-        (add_user("root"), Err(Refusal::UserExists)),
-        (Change::Enable(true), Err(Refusal::NoRootRole)),
-        (grant_role("ann", "root"), Err(Refusal::UserNotFound)),
-        (grant_role("root", "app"), Err(Refusal::RoleNotFound)),
-        (Change::AddRole(name("")), Err(Refusal::RoleEmpty)),
+        (add_user("root"), Err(Rejection::UserExists)),
+        (Change::Enable(true), Err(Rejection::NoRootRole)),
+        (grant_role("ann", "root"), Err(Rejection::UserNotFound)),
+        (grant_role("root", "app"), Err(Rejection::RoleNotFound)),
+        (Change::AddRole(name("")), Err(Rejection::RoleEmpty)),
         (Change::AddRole(name("app")), Ok(())),
-        (Change::AddRole(name("app")), Err(Refusal::RoleExists)),
-        (revoke_role("root", "app"), Err(Refusal::RoleNotGranted)),
-        (Change::DeleteUser(name("ann")), Err(Refusal::UserNotFound)),
-        (Change::DeleteRole(name("none")), Err(Refusal::RoleNotFound)),
+        (Change::AddRole(name("app")), Err(Rejection::RoleExists)),
+        (revoke_role("root", "app"), Err(Rejection::RoleNotGranted)),
+        (
+            Change::DeleteUser(name("ann")),
+            Err(Rejection::UserNotFound),
+        ),
+        (
+            Change::DeleteRole(name("none")),
+            Err(Rejection::RoleNotFound),
+        ),
         (
             grant("none", Type::Read, "a", ""),
-            Err(Refusal::RoleNotFound),
+            Err(Rejection::RoleNotFound),
         ),
         (
             grant("app", Type::Read, "b", "a"),
-            Err(Refusal::InvalidManagement),
+            Err(Rejection::InvalidManagement),
         ),
         (
             Change::RevokePermission(on_keys("app", Type::Read, "a", "")),
-            Err(Refusal::PermissionNotGranted),
+            Err(Rejection::PermissionNotGranted),
         ),
         (
             Change::GrantPermission(PermissionOfRole {
                 role: name("app"),
                 permission: None,
             }),
-            Err(Refusal::PermissionNotGiven),
+            Err(Rejection::PermissionNotGiven),
         ),
         (grant_role("root", "root"), Ok(())),
         (grant_role("root", "root"), Ok(())),
@@ -228,13 +234,16 @@ fn invalid_changes_return_etcd_errors() {
         (Change::Enable(true), Ok(())),
         (
             Change::DeleteUser(name("root")),
-            Err(Refusal::InvalidManagement),
+            Err(Rejection::InvalidManagement),
         ),
         (
             Change::DeleteRole(name("root")),
-            Err(Refusal::InvalidManagement),
+            Err(Rejection::InvalidManagement),
         ),
-        (revoke_role("root", "root"), Err(Refusal::InvalidManagement)),
+        (
+            revoke_role("root", "root"),
+            Err(Rejection::InvalidManagement),
+        ),
     ];
     for (step, (change, expected)) in script.into_iter().enumerate() {
         assert_eq!(
@@ -253,7 +262,7 @@ fn users_and_roles_survive_a_restart() {
     let before = fixture.state();
     let fixture = Fixture::on(fixture.stores);
     let after = fixture.state();
-    assert!(fixture.shown.auth.is_restricted());
+    assert!(fixture.shown.auth.is_enforced());
     assert_eq!(after.revision(), before.revision());
     assert!(after.users().eq(["ann", "root"]), "{after:?}");
     for user in ["ann", "root"] {
@@ -295,7 +304,7 @@ fn command_requires_permission_for_every_key() {
         ..put(key)
     };
     let txn_of = |request| machine::encode_txn(txn(vec![request]));
-    let (yes, no) = (None, Some(Refusal::PermissionDenied));
+    let (yes, no) = (None, Some(Rejection::PermissionDenied));
     let cases = [
         (machine::encode_put(put("w/a")), yes),
         (machine::encode_put(put("r/a")), no),
@@ -336,7 +345,10 @@ fn command_requires_permission_for_every_key() {
             "case {index} of root"
         );
         if fixture.state().is_enabled() {
-            let unsigned = matches!(fixture.apply(command), Reply::Auth(Err(Refusal::UserEmpty)));
+            let unsigned = matches!(
+                fixture.apply(command),
+                Reply::Auth(Err(Rejection::UserEmpty))
+            );
             assert!(unsigned, "case {index} without a user");
         } else {
             assert_eq!(fixture.change(Change::Enable(true)), Ok(()));
@@ -355,7 +367,7 @@ fn lease_access_requires_access_to_its_keys() {
     }
     let foreign = machine::encode_put(attached("x", 1));
     assert_eq!(fixture.denied("root", &foreign), None);
-    let denied = Some(Refusal::PermissionDenied);
+    let denied = Some(Rejection::PermissionDenied);
     // Attaching a key requires write access to all other keys of the lease.
     let attach = machine::encode_put(attached("w/a", 1));
     assert_eq!(fixture.denied("ann", &attach), denied);
@@ -383,7 +395,7 @@ fn recreated_user_must_log_in_again() {
         Reply::Auth(Err(rejection)) => Some(rejection),
         _ => None,
     };
-    let denied = Some(Refusal::PermissionDenied);
+    let denied = Some(Rejection::PermissionDenied);
     assert_eq!(auth_error(fixture.apply(earlier.clone())), denied);
     assert_eq!(fixture.change(grant_role("ann", "app")), Ok(()));
     assert_eq!(auth_error(fixture.apply(earlier.clone())), None);
@@ -394,7 +406,7 @@ fn recreated_user_must_log_in_again() {
     assert_eq!(fixture.change(grant_role("ann", "app")), Ok(()));
     assert_eq!(
         auth_error(fixture.apply(earlier)),
-        Some(Refusal::OldRevision)
+        Some(Rejection::OldRevision)
     );
     assert_eq!(fixture.denied("ann", &command), None);
 }
@@ -406,14 +418,14 @@ fn deleting_role_revokes_it_from_users() {
     assert_eq!(fixture.change(Change::DeleteRole("app".to_owned())), Ok(()));
     assert_eq!(
         fixture.denied("ann", &command),
-        Some(Refusal::PermissionDenied)
+        Some(Rejection::PermissionDenied)
     );
     assert_eq!(fixture.change(Change::AddRole("app".to_owned())), Ok(()));
     let again = grant("app", Type::Write, "w/", "w0");
     assert_eq!(fixture.change(again), Ok(()));
     assert_eq!(
         fixture.denied("ann", &command),
-        Some(Refusal::PermissionDenied),
+        Some(Rejection::PermissionDenied),
         "a recreated role has no users"
     );
 }
@@ -458,7 +470,7 @@ fn placement_commands_allow_members_and_users() {
         // An anonymous client admitted by a member that did not yet know authentication was enabled.
         let anonymous = fixture.apply(machine::signed(&command, Author::default()));
         assert!(
-            matches!(anonymous, Reply::Auth(Err(Refusal::UserEmpty))),
+            matches!(anonymous, Reply::Auth(Err(Rejection::UserEmpty))),
             "{anonymous:?}"
         );
     }
@@ -469,7 +481,7 @@ fn internal_commands_need_no_user() {
     let mut fixture = Fixture::with_auth();
     let expire = machine::encode_lease_expire(1, Vec::new());
     assert!(matches!(fixture.apply(expire), Reply::Decided(true)));
-    let forget = machine::encode_forget(1);
+    let forget = machine::encode_auto_compact(1);
     assert!(matches!(fixture.apply(forget), Reply::Compact(Ok(_))));
     // Client-requested compaction is a different command and needs a user.
     let compact = machine::encode_compact(CompactionRequest::default());
@@ -507,14 +519,14 @@ fn change_is_published_before_commit() {
 #[test]
 fn auth_is_closed_during_snapshot_install() {
     let mut fixture = Fixture::on(storage::memory_stores(machine::FAMILIES));
-    assert!(!fixture.shown.auth.is_restricted());
+    assert!(!fixture.shown.auth.is_enforced());
     fixture.machine.replacing();
-    assert!(fixture.shown.auth.is_restricted() && fixture.shown.auth.state().is_none());
+    assert!(fixture.shown.auth.is_enforced() && fixture.shown.auth.state().is_none());
     fixture
         .machine
         .restored(&fixture.stores.state)
         .expect("the same");
-    assert!(!fixture.shown.auth.is_restricted());
+    assert!(!fixture.shown.auth.is_enforced());
     let reply = fixture.apply(machine::encode_put(put("k")));
     assert!(matches!(reply, Reply::Put(Ok(_))), "{reply:?}");
 }

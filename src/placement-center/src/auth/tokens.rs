@@ -109,7 +109,7 @@ impl Tokens {
     }
 
     /// Sets the TTL for subsequent logins and uses.
-    pub fn set_life(&self, life: Duration) {
+    pub fn set_ttl(&self, life: Duration) {
         self.ttl_ms.store(millis(life), Relaxed);
     }
 
@@ -174,14 +174,14 @@ impl Tokens {
     }
 
     /// Drops and ignores logins up to `index`. After a restart they are replayed from the log, possibly long expired.
-    pub fn forget_up_to(&self, index: u64) {
+    pub fn ignore_up_to(&self, index: u64) {
         let mut table = self.table.write();
         table.ignored_up_to = index;
         table.held.retain(|_, held| held.index > index);
     }
 
     /// Drops all tokens.
-    pub fn forget_all(&self) {
+    pub fn clear(&self) {
         let mut table = self.table.write();
         table.held.clear();
         table.expiry_queue.clear();
@@ -237,7 +237,7 @@ mod tests {
     #[test]
     fn use_extends_token_lifetime() {
         let tokens = Tokens::default();
-        tokens.set_life(Duration::from_millis(TTL_MS));
+        tokens.set_ttl(Duration::from_millis(TTL_MS));
         let (used, unused) = (login(&tokens, 0, 1), login(&tokens, 0, 2));
         let mut now_ms = 0;
         for _ in 0..3 {
@@ -258,7 +258,7 @@ mod tests {
     fn replayed_logins_are_ignored() {
         let tokens = Tokens::default();
         let before = login(&tokens, 0, 7);
-        tokens.forget_up_to(8);
+        tokens.ignore_up_to(8);
         let replayed = login(&tokens, 0, 8);
         let fresh = login(&tokens, 0, 9);
         assert_eq!(tokens.find(&before.0), None);

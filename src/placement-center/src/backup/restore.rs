@@ -6,7 +6,7 @@ use super::file::{FileError, Reader, Verified};
 use super::renewal::renew;
 use crate::config::{Config, Invalid, StorageConfig};
 use crate::{machine, peer};
-use consensus::{NewGroup, RefoundError};
+use consensus::{BootstrapError, NewGroup};
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::num::NonZeroU8;
@@ -74,7 +74,7 @@ pub enum RestoreError {
     },
     /// Bootstrapping the new cluster failed.
     #[error(transparent)]
-    Bootstrap(#[from] RefoundError),
+    Bootstrap(#[from] BootstrapError),
 }
 
 /// Restores a backup, calling `progress` with the bytes read so far. Blocks on the disk.
@@ -92,7 +92,7 @@ pub fn restore(
         nodes: plan.nodes.clone(),
         ..Config::default()
     };
-    config.check_founders()?;
+    config.check_initial_members()?;
     let building = Destination::prepare(&plan.data_path)?;
     let mut reader = Reader::open(backup)?;
     let (directory, stores) = DataDir::open(building.path(), &options())?;
@@ -111,7 +111,7 @@ pub fn restore(
     };
     let index = staged.applied().index;
     let mut revision = backup.header.revision;
-    consensus::refound(&group, (directory, stores), staged, |batch| {
+    consensus::bootstrap_from_snapshot(&group, (directory, stores), staged, |batch| {
         revision = renew(batch, index, plan)?;
         Ok(())
     })?;

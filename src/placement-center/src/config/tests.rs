@@ -1,4 +1,4 @@
-//! Tests each rule of `Config::validate` and `Config::validate_founding` with a value that breaks only that rule.
+//! Tests each rule of `Config::validate` and `Config::validate_bootstrap` with a value that breaks only that rule.
 
 use std::net::SocketAddr;
 
@@ -244,7 +244,7 @@ fn new_directory_bootstraps_or_joins() {
         let mut config = Config::default();
         change(&mut config);
         assert_eq!(config.validate(), Ok(()), "row {position}");
-        let refused = config.validate_founding().err().map(|invalid| invalid.key);
+        let refused = config.validate_bootstrap().err().map(|invalid| invalid.key);
         assert_eq!(refused, *key, "row {position}");
     }
 }

@@ -40,7 +40,7 @@ impl Config {
     ///
     /// # Errors
     /// The first rule that does not hold.
-    pub fn validate_founding(&self) -> Result<(), Invalid> {
+    pub fn validate_bootstrap(&self) -> Result<(), Invalid> {
         if self.force_new_cluster {
             return Err(invalid(
                 "data_path",
@@ -72,7 +72,7 @@ impl Config {
     }
 
     /// Checks only the bootstrap settings: the cluster name and the initial members.
-    pub(crate) fn check_founders(&self) -> Result<(), Invalid> {
+    pub(crate) fn check_initial_members(&self) -> Result<(), Invalid> {
         check_name("cluster_name", &self.cluster_name)?;
         self.check_members()?;
         self.check_bootstrap_nodes()

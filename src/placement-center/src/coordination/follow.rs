@@ -4,18 +4,18 @@
 //! the next part when it has room.
 
 use super::{Published, history};
-use registry::entity::{ClusterId, Entry, Key, Place};
+use registry::entity::{ClusterId, Entry, EntryKey, Key};
 use registry::{Event, State};
 use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::Arc;
 
 /// Selects what a follower receives.
-pub trait Sieve {
+pub trait RegistryFilter {
     /// Whether a snapshot includes this entry.
-    fn lets_through(&self, key: &Key, entry: &Entry) -> bool;
+    fn matches_entry(&self, key: &Key, entry: &Entry) -> bool;
     /// Whether this change is delivered.
-    fn passes(&self, event: &Event) -> bool;
+    fn matches_event(&self, event: &Event) -> bool;
 }
 
 /// One watcher's position in the registry.
@@ -40,14 +40,14 @@ pub struct Part {
     /// The last part of its snapshot or batch of changes.
     pub complete: bool,
     /// The payload.
-    pub told: Told,
+    pub told: Payload,
 }
 
 /// The payload of a part, in order.
 #[derive(Clone, Debug)]
-pub enum Told {
+pub enum Payload {
     /// Entries of a snapshot.
-    State(Vec<(Place, Arc<Entry>)>),
+    State(Vec<(EntryKey, Arc<Entry>)>),
     /// Changes.
     Changes(Vec<Event>),
 }
@@ -59,7 +59,7 @@ enum Pending {
     State {
         revision: u64,
         is_first: bool,
-        entries: VecDeque<(Place, Arc<Entry>)>,
+        entries: VecDeque<(EntryKey, Arc<Entry>)>,
     },
     /// The rest of the changes up to `revision`.
     Changes {
@@ -85,7 +85,7 @@ impl Follower {
     }
 
     /// The next part, or `None` if there is nothing to deliver now. [`Follower::known`] may advance either way.
-    pub fn next(&mut self, published: &Published, filter: &impl Sieve) -> Option<Part> {
+    pub fn next(&mut self, published: &Published, filter: &impl RegistryFilter) -> Option<Part> {
         loop {
             if let Some(part) = self.part() {
                 return Some(part);
@@ -96,7 +96,9 @@ impl Follower {
                 continue;
             };
             let passing = delta.events.into_iter();
-            let events: VecDeque<Event> = passing.filter(|event| filter.passes(event)).collect();
+            let events: VecDeque<Event> = passing
+                .filter(|event| filter.matches_event(event))
+                .collect();
             let revision = delta.revision;
             if events.is_empty() {
                 self.known = Some(revision);
@@ -112,14 +114,14 @@ impl Follower {
             revision: self.known.unwrap_or(0),
             reset: false,
             complete: true,
-            told: Told::Changes(Vec::new()),
+            told: Payload::Changes(Vec::new()),
         }
     }
 
     /// Takes a snapshot. Its entries are shared with the registry state, not copied.
-    fn begin(&mut self, state: &State, filter: &impl Sieve) {
+    fn begin(&mut self, state: &State, filter: &impl RegistryFilter) {
         let entries = state.entries_from(self.cluster, Bound::Unbounded);
-        let own = entries.filter(|(place, entry)| filter.lets_through(&place.key, entry));
+        let own = entries.filter(|(place, entry)| filter.matches_entry(&place.key, entry));
         let own = own.map(|(place, entry)| (place.clone(), Arc::clone(entry)));
         self.pending = Pending::State {
             revision: state.revision(),
@@ -141,11 +143,11 @@ impl Follower {
                 let part = take(entries, self.part_bytes, |(place, entry)| {
                     place.size() + entry.size()
                 });
-                (*revision, reset, entries.is_empty(), Told::State(part))
+                (*revision, reset, entries.is_empty(), Payload::State(part))
             }
             Pending::Changes { revision, events } => {
                 let part = take(events, self.part_bytes, history::size);
-                (*revision, false, events.is_empty(), Told::Changes(part))
+                (*revision, false, events.is_empty(), Payload::Changes(part))
             }
         };
         if is_over {
@@ -153,11 +155,11 @@ impl Follower {
             self.pending = Pending::Nothing;
         }
         #[cfg(feature = "mutants")]
-        if crate::mutation::is_planted(crate::mutation::Mutation::PartCounts) {
+        if crate::mutation::is_mutant_active(crate::mutation::Mutation::PartCounts) {
             self.known = Some(revision);
         }
         let revision = match told {
-            Told::State(_) if !is_over => 0,
+            Payload::State(_) if !is_over => 0,
             _ => self.known.unwrap_or(0),
         };
         Some(Part {

@@ -1,8 +1,8 @@
 //! Schedules the health checks of service instances and evaluates their results. Pure: no sockets and no clock.
 
-use registry::entity::{Check, Entry, Health, Instance, Key, Place};
+use registry::entity::{Check, Entry, EntryKey, Health, Instance, Key};
 use registry::health::Streak;
-use registry::{Command, Finding, State};
+use registry::{Command, HealthReport, State};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ const CHECKED_MAX: usize = 20_000;
 
 /// The leader's health check schedule. Times are relative to an arbitrary fixed origin.
 #[derive(Debug, Default)]
-pub struct Trials {
+pub struct HealthCheckSchedule {
     /// The registry revision that `entries` reflects.
     known: u64,
-    entries: BTreeMap<Place, Scheduled>,
+    entries: BTreeMap<EntryKey, Scheduled>,
 }
 
 #[derive(Debug)]
@@ -29,9 +29,9 @@ struct Scheduled {
 
 /// A health check to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Look {
+pub struct DueCheck {
     /// The instance.
-    pub place: Place,
+    pub place: EntryKey,
     /// The instance's epoch.
     pub epoch: u64,
     /// The instance's address.
@@ -40,9 +40,9 @@ pub struct Look {
     pub check: Check,
 }
 
-impl Trials {
+impl HealthCheckSchedule {
     /// Returns at most `count` due checks. The others stay due.
-    pub fn due(&mut self, state: &State, now: Duration, count: usize) -> Vec<Look> {
+    pub fn due(&mut self, state: &State, now: Duration, count: usize) -> Vec<DueCheck> {
         self.sync(state, now);
         let due = self
             .entries
@@ -54,7 +54,7 @@ impl Trials {
         let probes = due.into_iter().filter_map(|(place, scheduled)| {
             let instance = instance(state, place)?;
             scheduled.next = now + Duration::from_millis(scheduled.check.interval);
-            Some(Look {
+            Some(DueCheck {
                 place: place.clone(),
                 epoch: scheduled.epoch,
                 address: instance.address.clone(),
@@ -68,7 +68,7 @@ impl Trials {
     pub fn ended(
         &mut self,
         state: &State,
-        probe: Look,
+        probe: DueCheck,
         is_good: bool,
         seen: String,
     ) -> Option<Command> {
@@ -91,7 +91,7 @@ impl Trials {
         let Key::Instance(service, id) = probe.place.key else {
             return None;
         };
-        Some(Command::Examined(Finding {
+        Some(Command::ReportHealth(HealthReport {
             cluster: probe.place.cluster,
             service,
             id,
@@ -108,7 +108,7 @@ impl Trials {
         }
         self.known = state.revision();
         let mut old = std::mem::take(&mut self.entries);
-        let checked = state.told_services().filter_map(|(place, service)| {
+        let checked = state.configured_services().filter_map(|(place, service)| {
             let Key::Service(name) = &place.key else {
                 return None;
             };
@@ -144,17 +144,17 @@ fn initial_delay(check: &Check, instance: &Instance) -> Duration {
     }
 }
 
-fn instance<'a>(state: &'a State, place: &Place) -> Option<&'a Instance> {
+fn instance<'a>(state: &'a State, place: &EntryKey) -> Option<&'a Instance> {
     match &**state.get(place)? {
         Entry::Instance(instance) => Some(instance),
         _ => None,
     }
 }
 
-fn check<'a>(state: &'a State, instance: &Place, service: &str) -> Option<&'a Check> {
+fn check<'a>(state: &'a State, instance: &EntryKey, service: &str) -> Option<&'a Check> {
     let key = Key::Service(service.to_owned());
     let cluster = instance.cluster;
-    match &**state.get(&Place { cluster, key })? {
+    match &**state.get(&EntryKey { cluster, key })? {
         Entry::Service(service) => service.check.as_ref(),
         _ => None,
     }
@@ -164,12 +164,12 @@ fn check<'a>(state: &'a State, instance: &Place, service: &str) -> Option<&'a Ch
 mod tests {
     use super::*;
     use registry::entity::{ClusterId, Probe, Process};
-    use registry::{Registration, Turn};
+    use registry::{CommandContext, Registration};
 
     const CLUSTER: ClusterId = ClusterId(1);
 
     fn apply(state: &mut State, command: Command) {
-        let turn = Turn {
+        let turn = CommandContext {
             index: state.revision() + 1,
             time: 0,
             lease_lives: &|_| true,
@@ -222,7 +222,7 @@ mod tests {
 
     /// The result of a second failed check, if `meanwhile` happens while it runs.
     fn second_failure(meanwhile: fn(&mut State)) -> Option<Command> {
-        let (mut state, mut schedule) = (with(&["i"]), Trials::default());
+        let (mut state, mut schedule) = (with(&["i"]), HealthCheckSchedule::default());
         let mut probe = |state: &State, seconds| {
             let mut due = schedule.due(state, Duration::from_secs(seconds), 9);
             due.pop().expect("a check is due")
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn longest_overdue_is_checked_first() {
-        let (state, mut schedule) = (with(&["i", "j", "k"]), Trials::default());
+        let (state, mut schedule) = (with(&["i", "j", "k"]), HealthCheckSchedule::default());
         // Room for one check per call; the first is due again before the last has run.
         let checked_keys = [0, 2, 4, 6].map(|seconds| {
             let due = schedule.due(&state, Duration::from_secs(seconds), 1);

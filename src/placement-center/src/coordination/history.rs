@@ -30,7 +30,7 @@ pub(super) struct History {
 /// The approximate size of a change, in bytes.
 pub(super) fn size(event: &Event) -> usize {
     let entry = event.after.as_ref().map_or(0, |entry| entry.size());
-    EVENT_BYTES + event.place.size() + entry
+    EVENT_BYTES + event.entry_key.size() + entry
 }
 
 impl History {
@@ -84,7 +84,7 @@ impl History {
                 break;
             }
             last = event.revision;
-            if event.place.cluster == cluster {
+            if event.entry_key.cluster == cluster {
                 bytes += size(event);
                 delta.events.push(event.clone());
             }
@@ -96,7 +96,7 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use registry::entity::{Entry, Key, Place};
+    use registry::entity::{Entry, EntryKey, Key};
     use std::sync::Arc;
 
     const CLUSTER: ClusterId = ClusterId(1);
@@ -104,7 +104,7 @@ mod tests {
     fn event(cluster: u32, revision: u64) -> Event {
         Event {
             revision,
-            place: Place {
+            entry_key: EntryKey {
                 cluster: ClusterId(cluster),
                 key: Key::Counter("n".to_owned()),
             },

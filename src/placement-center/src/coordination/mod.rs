@@ -9,8 +9,8 @@ mod owners;
 mod published;
 mod store;
 
-pub use follow::{Follower, Part, Sieve, Told};
-pub use health_checks::{Look, Trials};
+pub use follow::{Follower, Part, Payload, RegistryFilter};
+pub use health_checks::{DueCheck, HealthCheckSchedule};
 pub use history::Delta;
 pub use published::Published;
 pub use store::{Store, raise_revision};

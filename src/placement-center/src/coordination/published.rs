@@ -84,7 +84,8 @@ impl Published {
     pub(super) fn replace(&self, state: State) {
         let fresh = Inner::new(state);
         #[cfg(feature = "mutants")]
-        let fresh = match crate::mutation::is_planted(crate::mutation::Mutation::HistoryKept) {
+        let fresh = match crate::mutation::is_mutant_active(crate::mutation::Mutation::HistoryKept)
+        {
             true => Inner {
                 history: self.inner.read().history.clone(),
                 ..fresh

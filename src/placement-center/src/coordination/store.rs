@@ -4,8 +4,8 @@ use super::owners::{OWNERS, Owners};
 use super::{Answered, Published, REGISTRY};
 use crate::versioned::{DecodeError, decode, encode};
 use consensus::{ApplyContext, MachineError};
-use registry::entity::{ClusterId, Owner, Place, Presence};
-use registry::{Command, Counters, Event, Refusal, Reply, State, Turn};
+use registry::entity::{ClusterId, EntryKey, Owner, Presence};
+use registry::{Command, CommandContext, Counters, Event, Rejection, Reply, State};
 use scheduler::entity::NodeKey;
 use std::sync::Arc;
 use storage::{ApplyBatch, Error, Order, Read, Result};
@@ -47,7 +47,7 @@ impl Store {
     /// If the command cannot be decoded because a newer version wrote it.
     pub fn apply(
         &mut self,
-        turn: &Turn<'_>,
+        turn: &CommandContext<'_>,
         (command, user): (&[u8], Option<&str>),
         batch: &mut ApplyBatch<'_>,
     ) -> std::result::Result<Answered, MachineError> {
@@ -57,7 +57,7 @@ impl Store {
             .published
             .read(|state| (command.acts_for(state), state.revision()));
         if acts_for.is_some_and(|(cluster, owner)| !self.owners.admits(user, cluster, owner)) {
-            let reply = Reply::Refused(Refusal::NotYours);
+            let reply = Reply::Refused(Rejection::NotYours);
             return Ok(Answered { reply, revision });
         }
         let (reply, revision) = self.change(batch, |state| {
@@ -74,9 +74,9 @@ impl Store {
     }
 
     /// Records a change of a broker's presence. If it is a new registration, `user` made it.
-    pub fn see_node(
+    pub fn update_presence(
         &mut self,
-        turn: &Turn<'_>,
+        turn: &CommandContext<'_>,
         (key, presence, user): (NodeKey, Option<Presence>, Option<&str>),
         batch: &mut ApplyBatch<'_>,
     ) {
@@ -94,12 +94,20 @@ impl Store {
             }
         }
         self.change(batch, |state| {
-            ((), state.see_node(turn, key.cluster, key.node, presence))
+            (
+                (),
+                state.update_presence(turn, key.cluster, key.node, presence),
+            )
         });
     }
 
     /// Removes the entries of a deleted cluster.
-    pub fn remove_cluster(&mut self, turn: &Turn<'_>, id: ClusterId, batch: &mut ApplyBatch<'_>) {
+    pub fn remove_cluster(
+        &mut self,
+        turn: &CommandContext<'_>,
+        id: ClusterId,
+        batch: &mut ApplyBatch<'_>,
+    ) {
         self.change(batch, |state| ((), state.remove_cluster(turn, id)));
     }
 
@@ -117,7 +125,7 @@ impl Store {
         leases: &[i64],
         batch: &mut ApplyBatch<'_>,
     ) {
-        let turn = Turn {
+        let turn = CommandContext {
             index: context.index,
             time: context.time_ms,
             lease_lives: &|_| false,
@@ -136,7 +144,7 @@ impl Store {
     ) -> T {
         let (done, counters, events) = self.published.change(work);
         for event in &events {
-            let key = encode(&event.place);
+            let key = encode(&event.entry_key);
             match &event.after {
                 Some(entry) => batch.put(REGISTRY, &key, &encode(&**entry)),
                 None => batch.delete(REGISTRY, &key),
@@ -197,7 +205,7 @@ fn load<R: Read>(reader: &R) -> Result<(State, Owners)> {
         } else if key.first() == Some(&OWNERS) {
             owners.load(key, value).map_err(corrupt)?;
         } else {
-            let place: Place = decode(key).map_err(corrupt)?;
+            let place: EntryKey = decode(key).map_err(corrupt)?;
             entries.push((place, decode(value).map_err(corrupt)?));
         }
         cursor.advance()?;

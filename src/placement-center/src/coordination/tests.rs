@@ -3,7 +3,7 @@
 use super::*;
 use crate::versioned::encode;
 use registry::entity::*;
-use registry::{Bid, Finding, Registration, State, Turn};
+use registry::{ClaimRequest, CommandContext, HealthReport, Registration, State};
 use scheduler::entity::NodeKey;
 use storage::{Applied, Stores};
 
@@ -30,7 +30,7 @@ impl Rig {
                     up: true,
                     hidden: false,
                 };
-                store.see_node(turn, (key, Some(presence), Some("ann")), batch);
+                store.update_presence(turn, (key, Some(presence), Some("ann")), batch);
             });
         }
         rig
@@ -38,14 +38,14 @@ impl Rig {
 
     fn turn<T>(
         &mut self,
-        step: impl FnOnce(&mut Store, &Turn<'_>, &mut storage::ApplyBatch<'_>) -> T,
+        step: impl FnOnce(&mut Store, &CommandContext<'_>, &mut storage::ApplyBatch<'_>) -> T,
     ) -> T {
         let applied = Applied {
             index: self.stores.state.applied().index + 1,
             term: 1,
             chain_hash: 0,
         };
-        let turn = Turn {
+        let turn = CommandContext {
             index: applied.index,
             time: 1_000 + applied.index,
             lease_lives: &|_| true,
@@ -84,7 +84,7 @@ fn holder(owner: Owner) -> Holder {
 }
 
 fn bid(owner: Owner) -> Command {
-    Command::Acquire(Bid {
+    Command::Acquire(ClaimRequest {
         cluster: CLUSTER,
         purpose: Purpose::Lock,
         name: "l".to_owned(),
@@ -120,7 +120,7 @@ fn commands() -> Vec<Command> {
         gather: 1,
         incarnation: 0,
     };
-    let finding = Finding {
+    let finding = HealthReport {
         cluster,
         service: name(),
         id: "i".to_owned(),
@@ -138,7 +138,7 @@ fn commands() -> Vec<Command> {
             protect: 30,
         },
         Command::Register(register),
-        Command::Examined(finding),
+        Command::ReportHealth(finding),
         Command::Add {
             cluster,
             name: name(),
@@ -149,19 +149,19 @@ fn commands() -> Vec<Command> {
             cluster,
             subject: name(),
             payload: "p".to_owned(),
-            patience: 300,
+            timeout: 300,
         },
         Command::Acknowledge {
             cluster,
             node,
             epoch: 5,
             broadcast: 9,
-            word: Word::Failed("f".to_owned()),
+            ack: Ack::Failed("f".to_owned()),
         },
         Command::StartRestart {
             cluster,
             nodes: vec![node],
-            patience: 300,
+            timeout: 300,
         },
         Command::StopRestart {
             cluster,
@@ -204,12 +204,12 @@ fn stored_state_matches_memory() {
 
 struct All;
 
-impl Sieve for All {
-    fn lets_through(&self, _: &Key, _: &Entry) -> bool {
+impl RegistryFilter for All {
+    fn matches_entry(&self, _: &Key, _: &Entry) -> bool {
         true
     }
 
-    fn passes(&self, _: &registry::Event) -> bool {
+    fn matches_event(&self, _: &registry::Event) -> bool {
         true
     }
 }
@@ -244,7 +244,7 @@ fn large_owner_removal_is_delivered_in_parts() {
     });
     let mut sizes = Vec::new();
     while let Some(part) = follower.next(&published, &All) {
-        let Told::Changes(events) = part.told else {
+        let Payload::Changes(events) = part.told else {
             panic!("expected changes, not a snapshot");
         };
         sizes.push(events.len());
@@ -271,7 +271,7 @@ fn user_cannot_act_for_another_users_owner() {
         let answered = rig.turn(|store, turn, batch| store.apply(turn, (&bytes, user), batch));
         answered.expect("a command of this version").reply
     };
-    let refused = Reply::Refused(registry::Refusal::NotYours);
+    let refused = Reply::Refused(registry::Rejection::NotYours);
     let node = Owner::Node(NodeId(1), 5);
     assert_eq!(apply_as(&mut rig, &bid(node), Some("bob")), refused);
     assert_ne!(apply_as(&mut rig, &bid(node), Some("ann")), refused);

@@ -2,9 +2,9 @@
 //! written, as for gRPC.
 
 use super::error::ApiError;
-use crate::auth::{Client, Refusal};
-use crate::service::Rule::{self, Anybody, Root, User};
-use crate::service::{Context, Failure};
+use crate::auth::{Client, Rejection};
+use crate::service::Rule::{self, Public, Root, User};
+use crate::service::{Context, ServiceError};
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -18,18 +18,18 @@ const TABLE: &[(&str, Rule, Rule)] = &[
     ("/v1/kv/", User, User),
     ("/v1/watch", User, Root),
     // For probes and metrics collectors, which have no user.
-    ("/health", Anybody, Root),
-    ("/livez", Anybody, Root),
-    ("/livez/{check}", Anybody, Root),
-    ("/readyz", Anybody, Root),
-    ("/readyz/{check}", Anybody, Root),
-    ("/version", Anybody, Root),
+    ("/health", Public, Root),
+    ("/livez", Public, Root),
+    ("/livez/{check}", Public, Root),
+    ("/readyz", Public, Root),
+    ("/readyz/{check}", Public, Root),
+    ("/version", Public, Root),
     // Describes the API and contains no data.
-    ("/v1/openapi.json", Anybody, Root),
+    ("/v1/openapi.json", Public, Root),
     // The console's files are not secret, and are needed to sign in.
-    ("/", Anybody, Root),
-    ("/console/{*file}", Anybody, Root),
-    ("/metrics", Anybody, Root),
+    ("/", Public, Root),
+    ("/console/{*file}", Public, Root),
+    ("/metrics", Public, Root),
     ("/v1/status", User, Root),
     ("/v1/events", User, Root),
     ("/v1/members", User, Root),
@@ -83,8 +83,8 @@ const TABLE: &[(&str, Rule, Rule)] = &[
         User,
         Root,
     ),
-    ("/v1/login", Root, Anybody),
-    ("/v1/access", Anybody, Root),
+    ("/v1/login", Root, Public),
+    ("/v1/access", Public, Root),
 ];
 
 /// Prefixes of the routes that a corrupt member rejects.
@@ -107,7 +107,7 @@ pub(super) struct Reauthorizer(Arc<Context>);
 
 impl Reauthorizer {
     pub(super) fn reauthorize(&self) -> Result<(), ApiError> {
-        Ok(self.0.readmit().map_err(Failure::from)?)
+        Ok(self.0.reauthorize().map_err(ServiceError::from)?)
     }
 }
 
@@ -129,7 +129,7 @@ pub async fn admit(
     let reads = [Method::GET, Method::HEAD].contains(request.method());
     let what = (!reads).then(|| format!("{} {}", request.method(), request.uri().path()));
     let is_script = request.headers().contains_key(SCRIPT_HEADER);
-    let admitted = context.admit((rule, what.as_deref()), request.headers(), &client);
+    let admitted = context.authenticate((rule, what.as_deref()), request.headers(), &client);
     match admitted.await {
         Ok(caller) => {
             request.extensions_mut().insert(Reauthorizer(context));
@@ -141,8 +141,8 @@ pub async fn admit(
 
 /// Builds the rejection, with a `WWW-Authenticate` challenge. A script with its own login form gets `Bearer`, because
 /// `Basic` makes browsers show their login dialog.
-fn rejection(failure: Failure, is_script: bool) -> Response {
-    let needs_challenge = !matches!(failure, Failure::Auth(Refusal::PermissionDenied));
+fn rejection(failure: ServiceError, is_script: bool) -> Response {
+    let needs_challenge = !matches!(failure, ServiceError::Auth(Rejection::PermissionDenied));
     let mut response = ApiError::from(failure).into_response();
     if needs_challenge && response.status() == StatusCode::UNAUTHORIZED {
         let scheme = match is_script {
@@ -166,7 +166,7 @@ mod tests {
         for route in [None, Some("/v1/config"), Some("/v1/users"), Some("/v1/kv2")] {
             assert_eq!(rule(&Method::GET, route), Root, "{route:?}");
         }
-        assert_eq!(rule(&Method::GET, Some("/health")), Anybody);
+        assert_eq!(rule(&Method::GET, Some("/health")), Public);
         assert_eq!(rule(&Method::POST, Some("/health")), Root);
         assert_eq!(rule(&Method::DELETE, Some("/v1/members/{member}")), Root);
         assert_eq!(rule(&Method::PUT, Some("/v1/kv/{*key}")), User);

@@ -5,7 +5,7 @@
 use super::condition;
 use crate::admin::AdminError;
 use crate::service::errors::{LEADER_METADATA, OUTCOME_METADATA};
-use crate::service::{Failure, Outcome};
+use crate::service::{Outcome, ServiceError};
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode};
@@ -27,7 +27,7 @@ pub struct ApiError {
 
 /// The body of every error response.
 #[derive(Serialize, ToSchema)]
-#[schema(as = Failure)]
+#[schema(as = ServiceError)]
 pub(super) struct Body<'a> {
     /// A stable, machine-readable identifier.
     code: &'a str,
@@ -188,12 +188,12 @@ impl From<AdminError> for ApiError {
     }
 }
 
-impl From<Failure> for ApiError {
-    fn from(failure: Failure) -> ApiError {
-        let row = failure.row();
+impl From<ServiceError> for ApiError {
+    fn from(failure: ServiceError) -> ApiError {
+        let row = failure.info();
         ApiError {
             status: row.status,
-            code: row.word,
+            code: row.error_code,
             message: row.message,
             hint: row.hint.into(),
             outcome: Some(row.outcome),

@@ -246,7 +246,7 @@ impl Reader {
     /// Whether the server is still running and the reader still authorized.
     fn may_continue(&self) -> bool {
         let context = &self.shared.parts.context;
-        !context.draining().is_cancelled() && context.still_admits(self.caller.as_deref())
+        !context.draining().is_cancelled() && context.is_still_authorized(self.caller.as_deref())
     }
 
     fn gather(&mut self) {
@@ -264,7 +264,7 @@ impl Reader {
         }
         self.center = Some(center);
         let page = parts.context.placement().journal(self.after, EVENTS_MAX);
-        if page.is_torn {
+        if page.has_gap {
             // On reconnecting, the reader gets the retained events and a `missed` notice.
             self.is_over = self.has_begun;
             let (kind, text) = match self.has_begun {

@@ -167,7 +167,7 @@ async fn get(
     let raw = query.flag(RAW)?;
     let deadline = shared.deadline();
     shared.reached(&headers, deadline).await?;
-    let found = shared.store().got(request, deadline).await?;
+    let found = shared.store().get_key(request, deadline).await?;
     let item = found.item.ok_or_else(kv_json::key_not_found)?;
     let tag = condition::etag(item.mod_revision);
     Ok(match raw {
@@ -200,11 +200,11 @@ async fn put(
     let lease = granted.or(lease);
     let store = shared.store();
     let set = store
-        .written(request, lease.unwrap_or(0), fence, deadline)
+        .set_key(request, lease.unwrap_or(0), fence, deadline)
         .await;
     let is_unused = match &set {
         Ok(set) => !set.written,
-        Err(failure) => failure.row().outcome == Outcome::NotApplied,
+        Err(failure) => failure.info().outcome == Outcome::NotApplied,
     };
     if let Some(id) = granted.filter(|_| is_unused) {
         // If this fails too, the lease expires.
@@ -283,7 +283,7 @@ async fn delete(
     let fence = fence::fence(&headers)?;
     let deleted = shared
         .store()
-        .deleted(request, fence, shared.deadline())
+        .delete_key(request, fence, shared.deadline())
         .await?;
     match expected_mod_revision {
         _ if deleted.deleted => Ok(Changed::at(deleted.revision.cast_unsigned())),

@@ -6,10 +6,10 @@ use super::kv_json::Key;
 use super::reference::{Api, Parameter, Values, about};
 use super::shared::Changed;
 use super::{Shared, json_body};
-use crate::admin::noted;
-use crate::kv::Refusal;
-use crate::lease::Life;
-use crate::service::{Deadline, Failure};
+use crate::admin::audit_change;
+use crate::kv::Rejection;
+use crate::lease::TimeToLive;
+use crate::service::{Deadline, ServiceError};
 use axum::Json;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
@@ -149,8 +149,8 @@ pub(super) async fn new_lease(
     shared: &Shared,
     ttl: u64,
     deadline: Deadline,
-) -> Result<LeaseGrantResponse, Failure> {
-    let ttl = i64::try_from(ttl).map_err(|_| Refusal::LeaseTtlTooLarge)?;
+) -> Result<LeaseGrantResponse, ServiceError> {
+    let ttl = i64::try_from(ttl).map_err(|_| Rejection::LeaseTtlTooLarge)?;
     let request = LeaseGrantRequest { ttl, id: 0 };
     shared.parts.context.lease_grant(request, deadline).await
 }
@@ -164,12 +164,12 @@ async fn renew(
     let id = named(name)?;
     let context = &shared.parts.context;
     let ttl = match context.keep_alive(&[id], shared.deadline()).await?.pop() {
-        Some(Life::Live { ttl, .. }) => ttl,
-        Some(Life::Expiring) => context.lease_end(id).await?,
-        Some(Life::Missing) | None => 0,
+        Some(TimeToLive::Live { ttl, .. }) => ttl,
+        Some(TimeToLive::Expiring) => context.wait_for_lease_expiry(id).await?,
+        Some(TimeToLive::Missing) | None => 0,
     };
     match ttl {
-        0 => Err(Failure::Refused(Refusal::LeaseNotFound).into()),
+        0 => Err(ServiceError::Refused(Rejection::LeaseNotFound).into()),
         ttl => Ok(Json(GrantedLease { id: shown(id), ttl })),
     }
 }
@@ -215,7 +215,7 @@ async fn one(
     let with_keys = query.flag(KEYS)?;
     let context = &shared.parts.context;
     let view = context.lease_view(id, with_keys, shared.deadline()).await?;
-    let view = view.ok_or(Failure::Refused(Refusal::LeaseNotFound))?;
+    let view = view.ok_or(ServiceError::Refused(Rejection::LeaseNotFound))?;
     Ok(Json(LeaseView {
         id: shown(id),
         ttl: view.ttl,
@@ -233,7 +233,7 @@ async fn revoke(
     let id = named(name)?;
     let context = &shared.parts.context;
     let revoking = context.lease_revoke(id, shared.deadline());
-    let revoked = noted(&format!("revoke lease {id:x}"), revoking).await?;
+    let revoked = audit_change(&format!("revoke lease {id:x}"), revoking).await?;
     let revision = revoked.header.map_or(0, |header| header.revision);
     Ok(Changed::at(revision.cast_unsigned()))
 }

@@ -15,7 +15,10 @@ pub(super) async fn check_origin(
     next: Next,
 ) -> Response {
     let (method, uri) = (request.method(), request.uri());
-    let visit = match context.origins().judge(method, uri, request.headers()) {
+    let visit = match context
+        .origins()
+        .check_request(method, uri, request.headers())
+    {
         Ok(visit) => visit,
         Err(foreign) => {
             let (message, hint) = (foreign.to_string(), foreign.hint());
@@ -23,10 +26,10 @@ pub(super) async fn check_origin(
             return refused.with_outcome(Outcome::NotApplied).into_response();
         }
     };
-    let mut response = match visit.is_question() {
+    let mut response = match visit.is_preflight() {
         true => StatusCode::NO_CONTENT.into_response(),
         false => next.run(request).await,
     };
-    visit.sign(&mut response);
+    visit.add_cors_headers(&mut response);
     response
 }

@@ -9,8 +9,8 @@ use super::reference::{Api, Parameter, Values, about};
 use super::users::{Deleted, Named};
 use super::{Shared, json_body};
 use crate::admin::wording;
-use crate::auth::{Permission, Refusal};
-use crate::service::Failure;
+use crate::auth::{Permission, Rejection};
+use crate::service::ServiceError;
 use crate::service::native::prefix_end;
 use axum::Json;
 use axum::extract::{Request, State};
@@ -153,7 +153,7 @@ async fn one(
 ) -> Result<Json<RoleView>, ApiError> {
     let users = shared.users().await?;
     let permissions = users.permissions(&role);
-    let permissions = permissions.ok_or(Failure::Auth(Refusal::RoleNotFound))?;
+    let permissions = permissions.ok_or(ServiceError::Auth(Rejection::RoleNotFound))?;
     Ok(Json(role_view(&role, &permissions)))
 }
 

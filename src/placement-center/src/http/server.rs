@@ -7,8 +7,8 @@
 use super::error::ApiError;
 use super::write_deadline::WriteDeadline;
 use crate::auth::Client;
-use crate::guests::{Full, Guest, Guests};
-use crate::tls::{Door, Entered};
+use crate::guests::{ConnectionLimiter, ConnectionPermit, Full};
+use crate::tls::{AcceptedClient, ClientAcceptor};
 use axum::Router;
 use axum::response::IntoResponse;
 use http_body_util::BodyExt;
@@ -79,12 +79,12 @@ impl Bounds {
 /// server.
 pub async fn serve(
     listener: TcpListener,
-    door: Door,
+    door: ClientAcceptor,
     router: Router,
     bounds: Bounds,
     shutdown: CancellationToken,
 ) {
-    let guests = Guests::new(bounds.connections_max, bounds.connections_per_address_max);
+    let guests = ConnectionLimiter::new(bounds.connections_max, bounds.connections_per_address_max);
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
@@ -147,8 +147,8 @@ fn builder(bounds: &Bounds) -> http1::Builder {
 
 async fn connection(
     (stream, address): (TcpStream, SocketAddr),
-    guest: Guest,
-    door: Door,
+    guest: ConnectionPermit,
+    door: ClientAcceptor,
     serving: Serving,
 ) {
     // Otherwise an event stream cannot detect that its reader is gone. Fails if the connection is already closed.
@@ -159,7 +159,7 @@ async fn connection(
         entered = door.enter(stream) => entered,
         () = serving.shutdown.cancelled() => return,
     };
-    let Entered {
+    let AcceptedClient {
         socket,
         name,
         mut standing,

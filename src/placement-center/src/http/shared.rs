@@ -90,7 +90,7 @@ impl Shared {
 
     /// Reads users and roles linearizably.
     pub(super) async fn users(&self) -> Result<Arc<State>, ApiError> {
-        Ok(self.parts.context.users_now(self.deadline()).await?)
+        Ok(self.parts.context.read_users(self.deadline()).await?)
     }
 
     /// Changes users and roles. `what` is for the audit log.

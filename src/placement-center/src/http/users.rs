@@ -4,8 +4,8 @@ use super::error::ApiError;
 use super::path::{Names, NoQuery};
 use super::reference::{Api, about};
 use super::{Shared, json_body};
-use crate::auth::{Password, Refusal, User};
-use crate::service::Failure;
+use crate::auth::{Password, Rejection, User};
+use crate::service::ServiceError;
 use axum::Json;
 use axum::extract::{Request, State};
 use http::StatusCode;
@@ -187,8 +187,8 @@ async fn restrict(
     let body = json_body::read(request, &shared.limits).await?;
     let Access { restricted } = json_body::parse(&body, HINT_ACCESS)?;
     let what = match restricted {
-        true => "restrict access",
-        false => "let everybody in",
+        true => "enable authentication",
+        false => "disable authentication",
     };
     shared
         .change_users(what, Change::Enable(restricted))
@@ -212,7 +212,7 @@ async fn one(
 ) -> Result<Json<UserView>, ApiError> {
     let users = shared.users().await?;
     let user = users.user(&name);
-    let user = user.ok_or(Failure::Auth(Refusal::UserNotFound))?;
+    let user = user.ok_or(ServiceError::Auth(Rejection::UserNotFound))?;
     Ok(Json(user_view(&name, user)))
 }
 

@@ -7,11 +7,11 @@ use super::events::{LAST, event, event_stream};
 use super::kv::PREFIX;
 use super::kv_json::{Key, KeyValue};
 use super::reference::{Api, Parameter, Values, about};
-use crate::auth::{Asked, Caller};
+use crate::auth::{AccessRequest, Caller};
 use crate::kv;
 use crate::service::native::{item, prefix_range};
-use crate::service::{Context, Failure, Outcome};
-use crate::watch::{Batch, Keys, Refusal, Spec, Watch, WatchError};
+use crate::service::{Context, Outcome, ServiceError};
+use crate::watch::{Batch, Keys, Rejection, Spec, Watch, WatchError};
 use axum::extract::State;
 use axum::response::IntoResponse;
 use axum::response::sse::Event;
@@ -58,7 +58,7 @@ async fn watch(
     let start = start(&query, &headers)?;
     let keys = Keys::new(key.clone(), range_end).map_err(WatchError::from)?;
     let context = Arc::clone(&shared.parts.context);
-    context.allow(Asked::Watch(&keys))?;
+    context.authorize(AccessRequest::Watch(&keys))?;
     refuse_compacted(&shared, key, start).await?;
     let watch = context
         .watches()
@@ -74,7 +74,7 @@ async fn watch(
     let created = event(Some(seen.cast_unsigned()), &created);
     let watcher = Watcher {
         context,
-        caller: Caller::current().ok_or(Failure::Broken)?,
+        caller: Caller::current().ok_or(ServiceError::Internal)?,
         keys,
         watch,
     };
@@ -107,7 +107,7 @@ fn start(query: &Query, headers: &HeaderMap) -> Result<i64, ApiError> {
 }
 
 /// Fails while a status can still be sent: browsers reconnect for ever after an error inside the stream.
-async fn refuse_compacted(shared: &Shared, key: Bytes, revision: i64) -> Result<(), Failure> {
+async fn refuse_compacted(shared: &Shared, key: Bytes, revision: i64) -> Result<(), ServiceError> {
     let probe = RangeRequest {
         key,
         revision,
@@ -116,7 +116,7 @@ async fn refuse_compacted(shared: &Shared, key: Bytes, revision: i64) -> Result<
         ..RangeRequest::default()
     };
     match shared.parts.context.range(probe, shared.deadline()).await {
-        Err(compacted @ Failure::Refused(kv::Refusal::Compacted)) => Err(compacted),
+        Err(compacted @ ServiceError::Refused(kv::Rejection::Compacted)) => Err(compacted),
         // A future revision can be watched, and the watch reports other failures itself.
         _ => Ok(()),
     }
@@ -137,7 +137,7 @@ impl Watcher {
             // Users are unknown while a snapshot is installed.
             context.auth().known().await;
             // The user may have lost the permission since the stream began.
-            context.allow(Asked::Watch(&self.keys))?;
+            context.authorize(AccessRequest::Watch(&self.keys))?;
             context.check_integrity()?;
             Ok(batch)
         };
@@ -145,7 +145,7 @@ impl Watcher {
             biased;
             () = context.draining().cancelled() => Err(WatchError::Stopping.into()),
             batch = Arc::clone(&self.caller).serve(permitted) => batch,
-            () = context.deserted() => Err(Failure::NoLeader.into()),
+            () = context.leader_lost() => Err(ServiceError::NoLeader.into()),
         }
     }
 }
@@ -194,14 +194,14 @@ impl From<WatchError> for ApiError {
     fn from(error: WatchError) -> ApiError {
         let message = error.to_string();
         match error {
-            WatchError::Refused(Refusal::NodeFull(_) | Refusal::StreamFull(_)) => {
+            WatchError::Refused(Rejection::NodeFull(_) | Rejection::StreamFull(_)) => {
                 let hint = "close other watches, or use another member";
                 ApiError::new(StatusCode::TOO_MANY_REQUESTS, "overloaded", message, hint)
             }
             WatchError::Refused(_) => ApiError::bad_request(message, "watch another key or prefix"),
-            WatchError::Compacted(_) => Failure::Refused(kv::Refusal::Compacted).into(),
-            WatchError::Unreadable => Failure::Store.into(),
-            WatchError::Stopping => Failure::Stopping(Outcome::NotApplied).into(),
+            WatchError::Compacted(_) => ServiceError::Refused(kv::Rejection::Compacted).into(),
+            WatchError::Unreadable => ServiceError::Store.into(),
+            WatchError::Stopping => ServiceError::Stopping(Outcome::NotApplied).into(),
         }
     }
 }

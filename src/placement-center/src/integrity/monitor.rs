@@ -3,7 +3,7 @@
 use super::{Alarm, Published, StateHash, hash};
 use crate::admin::{Admin, NodeStatus};
 use crate::machine;
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use consensus::Role;
 use protocol::etcdserverpb::alarm_request::AlarmAction;
 use std::convert::Infallible;
@@ -114,7 +114,7 @@ impl Monitor {
     }
 
     /// Makes all members hash their state at one index above `after`, and raises CORRUPT for those that differ.
-    async fn compare(&self, after: u64, voters: &[u64]) -> Result<(), Failure> {
+    async fn compare(&self, after: u64, voters: &[u64]) -> Result<(), ServiceError> {
         let command = machine::encode_hash_state();
         self.context
             .write_integrity(command, self.deadline())
@@ -151,7 +151,7 @@ impl Monitor {
         Ok(())
     }
 
-    async fn activate(&self, alarm: Alarm) -> Result<(), Failure> {
+    async fn activate(&self, alarm: Alarm) -> Result<(), ServiceError> {
         let command = machine::encode_alarm(AlarmAction::Activate, alarm);
         self.context.write_integrity(command, self.deadline()).await
     }

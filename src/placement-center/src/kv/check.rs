@@ -2,7 +2,7 @@
 //! rechecks the rules its invariants depend on, because the log outlives the code that wrote it. The order of checks
 //! determines which error a client sees and matches etcd's.
 
-use super::Refusal;
+use super::Rejection;
 use protocol::etcdserverpb::range_request::{SortOrder, SortTarget};
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
@@ -10,13 +10,13 @@ use protocol::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, Reque
 /// Maximum nesting depth of transactions, which bounds recursion.
 pub(super) const TXN_DEPTH_MAX: usize = 8;
 
-type Checked = Result<(), Refusal>;
+type Checked = Result<(), Rejection>;
 
 /// Validates a range request.
 pub fn check_range(request: &RangeRequest) -> Checked {
     key(&request.key)?;
-    SortOrder::try_from(request.sort_order).map_err(|_| Refusal::InvalidSortOption)?;
-    SortTarget::try_from(request.sort_target).map_err(|_| Refusal::InvalidSortOption)?;
+    SortOrder::try_from(request.sort_order).map_err(|_| Rejection::InvalidSortOption)?;
+    SortTarget::try_from(request.sort_target).map_err(|_| Rejection::InvalidSortOption)?;
     Ok(())
 }
 
@@ -24,10 +24,10 @@ pub fn check_range(request: &RangeRequest) -> Checked {
 pub fn check_put(request: &PutRequest) -> Checked {
     key(&request.key)?;
     if request.ignore_value && !request.value.is_empty() {
-        return Err(Refusal::ValueProvided);
+        return Err(Rejection::ValueProvided);
     }
     if request.ignore_lease && request.lease != 0 {
-        return Err(Refusal::LeaseProvided);
+        return Err(Rejection::LeaseProvided);
     }
     Ok(())
 }
@@ -41,7 +41,7 @@ pub fn check_delete_range(request: &DeleteRangeRequest) -> Checked {
 /// operations of one execution, including nested transactions.
 pub fn check_txn(request: &TxnRequest, ops_max: usize) -> Checked {
     let cost = cost(request, 1).filter(|cost| *cost <= ops_max);
-    cost.ok_or(Refusal::TooManyOperations)?;
+    cost.ok_or(Rejection::TooManyOperations)?;
     operations(request)?;
     super::intervals::check(&request.success)?;
     super::intervals::check(&request.failure)
@@ -49,7 +49,7 @@ pub fn check_txn(request: &TxnRequest, ops_max: usize) -> Checked {
 
 fn key(key: &[u8]) -> Checked {
     if key.is_empty() {
-        Err(Refusal::EmptyKey)
+        Err(Rejection::EmptyKey)
     } else {
         Ok(())
     }
@@ -85,7 +85,7 @@ fn operations(request: &TxnRequest) -> Checked {
             Some(Request::RequestPut(put)) => check_put(put)?,
             Some(Request::RequestDeleteRange(delete)) => check_delete_range(delete)?,
             Some(Request::RequestTxn(nested)) => operations(nested)?,
-            None => return Err(Refusal::KeyNotFound),
+            None => return Err(Rejection::KeyNotFound),
         }
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! Read errors, including on-disk corruption, which a client can never cause.
 
-use super::Refusal;
+use super::Rejection;
 use storage::Family;
 
 /// Stored bytes that no version of this program could have written.
@@ -24,7 +24,7 @@ impl From<Corruption> for storage::Error {
 pub enum ReadFailure {
     /// The request is invalid.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] Rejection),
     /// The response would exceed its memory limit.
     #[error("the response is too large")]
     TooLong,

@@ -66,7 +66,9 @@ impl Event {
     pub fn to_message(&self, with_previous: bool) -> mvccpb::Event {
         let (kind, kv) = match &self.version {
             #[cfg(feature = "mutants")]
-            Some(version) if crate::mutation::is_planted(crate::mutation::Mutation::AlwaysNew) => {
+            Some(version)
+                if crate::mutation::is_mutant_active(crate::mutation::Mutation::AlwaysNew) =>
+            {
                 let put = KeyValue {
                     create_revision: self.revision,
                     version: 1,

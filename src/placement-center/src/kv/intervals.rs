@@ -1,7 +1,7 @@
 //! Enforces that a transaction changes each key at most once. `HISTORY` depends on this, because it holds one version
 //! per key and revision.
 
-use super::Refusal;
+use super::Rejection;
 use super::key::Span;
 use protocol::etcdserverpb::RequestOp;
 use protocol::etcdserverpb::request_op::Request;
@@ -17,11 +17,11 @@ struct Changes<'a> {
 
 /// Rejects operations that could put a key twice, or both put and delete it. Deleting twice is harmless. The two
 /// branches of a nested transaction may overlap, since only one runs. The nesting depth must already be validated.
-pub(super) fn check(operations: &[RequestOp]) -> Result<(), Refusal> {
+pub(super) fn check(operations: &[RequestOp]) -> Result<(), Rejection> {
     changes(operations).map(|_| ())
 }
 
-fn changes(operations: &[RequestOp]) -> Result<Changes<'_>, Refusal> {
+fn changes(operations: &[RequestOp]) -> Result<Changes<'_>, Rejection> {
     let mut all = Changes::default();
     for operation in operations {
         match &operation.request {
@@ -53,10 +53,10 @@ fn changes(operations: &[RequestOp]) -> Result<Changes<'_>, Refusal> {
 
 impl<'a> Changes<'a> {
     /// Merges the changes of a sibling operation, failing on a conflict.
-    fn add(&mut self, other: Changes<'a>) -> Result<(), Refusal> {
+    fn add(&mut self, other: Changes<'a>) -> Result<(), Rejection> {
         let twice = other.puts.iter().any(|key| self.puts.contains(key));
         if twice || overlaps(&self.deletes, &other.puts) || overlaps(&other.deletes, &self.puts) {
-            return Err(Refusal::DuplicateKey);
+            return Err(Rejection::DuplicateKey);
         }
         self.puts.extend(other.puts);
         self.deletes.extend(other.deletes);

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 /// Counters of the latest committed state. Each is exact, but two separate reads may see different commits.
 #[derive(Debug)]
-pub struct Published {
+pub struct KvReader {
     revision: AtomicI64,
     /// The same revision, for waiters.
     reached: watch::Sender<i64>,
@@ -22,9 +22,9 @@ pub struct Published {
     pub auto_compaction_failures: AtomicU64,
 }
 
-impl Published {
+impl KvReader {
     pub(super) fn new(meta: &Meta, skipped: &Skipped) -> Self {
-        let published = Published {
+        let published = KvReader {
             revision: AtomicI64::new(0),
             reached: watch::Sender::new(0),
             compacted_revision: AtomicI64::new(0),

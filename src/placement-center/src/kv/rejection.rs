@@ -4,7 +4,7 @@
 /// A rejected request. `Display` is etcd's message without the `etcdserver: ` prefix, because clients match on that
 /// text.
 #[derive(Clone, Copy, Debug, thiserror::Error, PartialEq, Eq)]
-pub enum Refusal {
+pub enum Rejection {
     /// The key of an operation or of a comparison is empty.
     #[error("key is not provided")]
     EmptyKey,
@@ -45,8 +45,10 @@ pub enum Refusal {
     #[error("the broker was fenced")]
     Fenced,
     /// The response to a write would exceed the size limit.
-    #[error("the answer of the write is too long: read before it, with a limit or as a stream")]
-    AnswerTooLong,
+    #[error(
+        "the response to the write is too large: read the keys beforehand, with a limit or as a stream"
+    )]
+    ResponseTooLarge,
     /// A write would delete more keys than one revision allows.
     #[error("too many keys to delete at once: delete them in parts")]
     TooManyKeys,

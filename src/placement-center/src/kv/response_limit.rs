@@ -1,7 +1,7 @@
 //! Limits the size of a write's response (ranges in a transaction, previous values). A write is applied atomically
 //! while its response is built, so the limit is checked before anything is written.
 
-use super::Refusal;
+use super::Rejection;
 use super::compare::Branch;
 use super::counting;
 use super::error::ReadFailure;
@@ -39,7 +39,9 @@ pub(super) fn check_deleted<'r, R: Read>(
     for delete in deletes {
         let span = Span::new(&delete.key, &delete.range_end);
         let deleted = counting::count(snapshot.reader, span)?;
-        remaining = remaining.checked_sub(deleted).ok_or(Refusal::TooManyKeys)?;
+        remaining = remaining
+            .checked_sub(deleted)
+            .ok_or(Rejection::TooManyKeys)?;
     }
     Ok(())
 }

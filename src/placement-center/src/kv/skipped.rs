@@ -5,7 +5,7 @@
 //! still reaches the same state.
 
 use super::error::{Corruption, ReadFailure};
-use super::{META, Refusal};
+use super::{META, Rejection};
 use crate::versioned::{decode, encode};
 use protocol::etcdserverpb::TxnRequest;
 use protocol::etcdserverpb::request_op::Request;
@@ -84,7 +84,7 @@ impl Skipped {
 /// Rejects a read at a skipped revision. A read of the latest revision costs no lookup.
 pub(super) fn check<R: Read>(reader: &R, revision: i64) -> std::result::Result<(), ReadFailure> {
     if revision > 0 && Skipped::load(reader)?.next_after(revision).is_some() {
-        return Err(Refusal::Compacted.into());
+        return Err(Rejection::Compacted.into());
     }
     Ok(())
 }

@@ -4,7 +4,7 @@
 use super::key::{Span, history_after, history_key, history_prefix, split_history_key};
 use super::meta::Meta;
 use super::record::Record;
-use super::{CURRENT, HISTORY, Refusal};
+use super::{CURRENT, HISTORY, Rejection};
 use bytes::Bytes;
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
@@ -71,11 +71,11 @@ impl<'r, R: Read> Snapshot<'r, R> {
     }
 
     /// Resolves a requested revision; 0 or less means the latest.
-    pub(super) fn resolve(&self, requested: i64) -> std::result::Result<i64, Refusal> {
+    pub(super) fn resolve(&self, requested: i64) -> std::result::Result<i64, Rejection> {
         match requested {
             ..=0 => Ok(self.revision),
-            _ if requested > self.revision => Err(Refusal::FutureRevision),
-            _ if requested < self.compacted => Err(Refusal::Compacted),
+            _ if requested > self.revision => Err(Rejection::FutureRevision),
+            _ if requested < self.compacted => Err(Rejection::Compacted),
             _ => Ok(requested),
         }
     }

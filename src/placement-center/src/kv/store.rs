@@ -9,7 +9,7 @@ use super::meta::Meta;
 use super::skipped::Skipped;
 use super::write::{Scratch, Writer};
 use super::{
-    META, Published, Refusal, check_delete_range, check_put, check_txn, response_limit, sweep, txn,
+    KvReader, META, Rejection, check_delete_range, check_put, check_txn, response_limit, sweep, txn,
 };
 use crate::lease;
 use bytes::Bytes;
@@ -31,13 +31,13 @@ pub struct Store {
 }
 
 /// A response, or the reason the request was rejected without effect.
-type Reply<T> = std::result::Result<T, Refusal>;
+type Reply<T> = std::result::Result<T, Rejection>;
 
 /// Converts a failed precheck into the result of a write.
 fn rejected<T>(failure: ReadFailure) -> Result<Reply<T>> {
     match failure {
         ReadFailure::Refused(rejection) => Ok(Err(rejection)),
-        ReadFailure::TooLong => Ok(Err(Refusal::AnswerTooLong)),
+        ReadFailure::TooLong => Ok(Err(Rejection::ResponseTooLarge)),
         ReadFailure::Storage(error) => Err(error),
     }
 }
@@ -64,12 +64,12 @@ impl Store {
     }
 
     /// Creates the read side; keep it current with [`Store::publish`].
-    pub fn published(&self) -> Published {
-        Published::new(&self.meta, &self.skipped)
+    pub fn published(&self) -> KvReader {
+        KvReader::new(&self.meta, &self.skipped)
     }
 
     /// Publishes the committed state to readers.
-    pub fn publish(&self, published: &Published) {
+    pub fn publish(&self, published: &KvReader) {
         published.publish(&self.meta, &self.skipped);
     }
 
@@ -173,10 +173,10 @@ impl Store {
         batch: &mut ApplyBatch<'_>,
     ) -> Reply<CompactionResponse> {
         if request.revision <= self.meta.compacted {
-            return Err(Refusal::Compacted);
+            return Err(Rejection::Compacted);
         }
         if request.revision > self.meta.revision {
-            return Err(Refusal::FutureRevision);
+            return Err(Rejection::FutureRevision);
         }
         self.meta.compacted = request.revision;
         self.meta.save(batch);

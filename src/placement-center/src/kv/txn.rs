@@ -1,7 +1,7 @@
 //! Executes transactions: selects the branches, runs all checks, then runs the operations in order. Nothing can be
 //! rejected after the checks, so a transaction is atomic.
 
-use super::Refusal;
+use super::Rejection;
 use super::compare::Branch;
 use super::error::ReadFailure;
 use super::range::range;
@@ -78,10 +78,10 @@ pub(super) fn read<R: Read>(
 pub(super) fn check_key_kept(
     request: &PutRequest,
     exists: bool,
-) -> std::result::Result<(), Refusal> {
+) -> std::result::Result<(), Rejection> {
     let keeps = request.ignore_value || request.ignore_lease;
     if keeps && !exists {
-        Err(Refusal::KeyNotFound)
+        Err(Rejection::KeyNotFound)
     } else {
         Ok(())
     }
@@ -91,11 +91,11 @@ pub(super) fn check_key_kept(
 pub(super) fn check_lease(
     request: &PutRequest,
     has_lease: &impl Fn(i64) -> bool,
-) -> std::result::Result<(), Refusal> {
+) -> std::result::Result<(), Rejection> {
     if request.lease == 0 || has_lease(request.lease) {
         Ok(())
     } else {
-        Err(Refusal::LeaseNotFound)
+        Err(Rejection::LeaseNotFound)
     }
 }
 
@@ -127,7 +127,7 @@ fn check_ranges<R: Read>(
             // Outside a transaction, a negative revision means the latest. Inside one, etcd compares it with the
             // compacted revision.
             if range.revision < 0 && range.revision < snapshot.compacted {
-                return Err(Refusal::Compacted.into());
+                return Err(Rejection::Compacted.into());
             }
             snapshot.resolve(range.revision)?;
         }

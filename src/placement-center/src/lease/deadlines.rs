@@ -35,7 +35,7 @@ enum Phase {
 
 #[derive(Clone, Copy, Debug)]
 struct TrackedLease {
-    facts: LeaseInfo,
+    info: LeaseInfo,
     deadline: u64,
     /// Time of the last grant, renewal or checkpoint.
     since: u64,
@@ -66,7 +66,7 @@ pub enum Renewal {
 
 /// The remaining lifetime of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Life {
+pub enum TimeToLive {
     /// There is no such lease.
     Missing,
     /// The deadline has passed and the lease is about to be removed.
@@ -100,21 +100,21 @@ impl Deadlines {
     /// Replaces all leases with those of a new state.
     pub(super) fn replace(&mut self, leases: &BTreeMap<i64, LeaseInfo>) {
         self.demote();
-        let tracked = leases.iter().map(|(id, facts)| (*id, unscheduled(*facts)));
+        let tracked = leases.iter().map(|(id, info)| (*id, unscheduled(*info)));
         self.leases = tracked.collect();
     }
 
     /// Records that a lease was created, changed or removed.
-    pub(super) fn update(&mut self, id: i64, facts: Option<&LeaseInfo>) {
-        let Some(facts) = facts else {
+    pub(super) fn update(&mut self, id: i64, info: Option<&LeaseInfo>) {
+        let Some(info) = info else {
             self.leases.remove(&id);
             self.drop_stale();
             return;
         };
         match self.leases.get_mut(&id) {
-            Some(tracked) if tracked.facts.granted == facts.granted => tracked.facts = *facts,
+            Some(tracked) if tracked.info.granted == info.granted => tracked.info = *info,
             _ => {
-                self.leases.insert(id, unscheduled(*facts));
+                self.leases.insert(id, unscheduled(*info));
                 if self.term.is_some() {
                     self.unscheduled_ids.push(id);
                 }
@@ -150,12 +150,12 @@ impl Deadlines {
     /// Leases with an id of at least `from`, ordered by id.
     pub fn page(&self, from: i64, count_max: usize) -> Vec<(i64, LeaseInfo)> {
         let page = self.leases.range(from..).take(count_max);
-        page.map(|(id, tracked)| (*id, tracked.facts)).collect()
+        page.map(|(id, tracked)| (*id, tracked.info)).collect()
     }
 
     /// The replicated state of a lease.
-    pub fn facts(&self, id: i64) -> Option<LeaseInfo> {
-        self.leases.get(&id).map(|tracked| tracked.facts)
+    pub fn info(&self, id: i64) -> Option<LeaseInfo> {
+        self.leases.get(&id).map(|tracked| tracked.info)
     }
 
     /// The term in which this member leads and tracks deadlines.
@@ -170,15 +170,15 @@ impl Deadlines {
         self.term = Some(term);
         let mut wakes = Vec::with_capacity(self.leases.len());
         for (id, tracked) in &mut self.leases {
-            let facts = tracked.facts;
+            let info = tracked.info;
             #[cfg(feature = "mutants")]
-            let facts = ignore_checkpoint(facts);
-            let (left, phase) = match facts.remaining_ms {
-                0 => (ttl_ms(&facts), Phase::Clean),
-                remaining => (remaining.min(ttl_ms(&facts)), Phase::Checkpointed),
+            let info = ignore_checkpoint(info);
+            let (left, phase) = match info.remaining_ms {
+                0 => (ttl_ms(&info), Phase::Clean),
+                remaining => (remaining.min(ttl_ms(&info)), Phase::Checkpointed),
             };
             *tracked = TrackedLease {
-                facts,
+                info,
                 deadline: now + left + slack_ms,
                 since: now,
                 wake: NEVER,
@@ -211,10 +211,10 @@ impl Deadlines {
             return Renewal::Expiring;
         }
         // Never shorten a deadline that a leader change extended.
-        tracked.deadline = tracked.deadline.max(now + ttl_ms(&tracked.facts));
+        tracked.deadline = tracked.deadline.max(now + ttl_ms(&tracked.info));
         tracked.since = now;
         #[cfg(feature = "mutants")]
-        if crate::mutation::is_planted(crate::mutation::Mutation::CheckpointKept) {
+        if crate::mutation::is_mutant_active(crate::mutation::Mutation::CheckpointKept) {
             tracked.phase = Phase::Clean;
         }
         if tracked.phase == Phase::Checkpointed {
@@ -222,8 +222,8 @@ impl Deadlines {
             self.to_clear.push_back(id);
         }
         Renewal::Renewed {
-            ttl: tracked.facts.ttl,
-            granted: tracked.facts.granted,
+            ttl: tracked.info.ttl,
+            granted: tracked.info.granted,
             is_clean: tracked.phase == Phase::Clean,
         }
     }
@@ -231,7 +231,7 @@ impl Deadlines {
     /// Whether a renewal of this grant can be acknowledged; `None` while its checkpoint is being cleared.
     pub fn holds(&self, lease: LeaseRef) -> Option<bool> {
         let tracked = self.leases.get(&lease.id);
-        match tracked.filter(|tracked| tracked.facts.granted == lease.granted) {
+        match tracked.filter(|tracked| tracked.info.granted == lease.granted) {
             None => Some(false),
             Some(tracked) => match tracked.phase {
                 Phase::Clean => Some(true),
@@ -242,24 +242,24 @@ impl Deadlines {
     }
 
     /// The remaining lifetime of a lease; `None` if this member is not the leader.
-    pub fn life(&mut self, id: i64, now: u64) -> Option<Life> {
+    pub fn time_to_live(&mut self, id: i64, now: u64) -> Option<TimeToLive> {
         self.term?;
         self.schedule_new(now);
         Some(match self.leases.get(&id) {
-            None => Life::Missing,
+            None => TimeToLive::Missing,
             Some(tracked) if tracked.phase == Phase::Expiring || tracked.deadline <= now => {
-                Life::Expiring
+                TimeToLive::Expiring
             }
-            Some(tracked) => Life::Live {
-                ttl: tracked.facts.ttl,
+            Some(tracked) => TimeToLive::Live {
+                ttl: tracked.info.ttl,
                 // The owner must not rely on the slack added by a leader change.
-                remaining_ms: (tracked.deadline - now).min(ttl_ms(&tracked.facts)),
+                remaining_ms: (tracked.deadline - now).min(ttl_ms(&tracked.info)),
             },
         })
     }
 
     /// Queues the expiries and checkpoints due by `now` for the `take_*` methods.
-    pub fn look(&mut self, now: u64) {
+    pub fn collect_due(&mut self, now: u64) {
         self.schedule_new(now);
         for _ in 0..WAKES_PER_CALL_MAX {
             let Some(Reverse((wake, id))) = self.wakes.peek().copied() else {
@@ -281,7 +281,7 @@ impl Deadlines {
                 self.expired.push_back(id);
                 continue;
             }
-            let is_due = now >= tracked.since + checkpoint_interval(&tracked.facts);
+            let is_due = now >= tracked.since + checkpoint_interval(&tracked.info);
             if is_due && tracked.phase != Phase::Clearing {
                 tracked.phase = Phase::Checkpointed;
                 tracked.since = now;
@@ -292,7 +292,7 @@ impl Deadlines {
     }
 
     /// Takes expired leases with their deadlines, earliest first. Stops at `leases_max` leases or once they hold
-    /// `keys_max` keys in total. Pass them to [`Deadlines::give_back`] if the proposal fails.
+    /// `keys_max` keys in total. Pass them to [`Deadlines::requeue`] if the proposal fails.
     pub fn take_expired(&mut self, leases_max: usize, keys_max: u64) -> Vec<(LeaseRef, u64)> {
         let (mut taken, mut keys) = (Vec::new(), 0);
         while taken.len() < leases_max && keys < keys_max {
@@ -304,7 +304,7 @@ impl Deadlines {
                 continue;
             };
             if tracked.phase == Phase::Expiring {
-                keys += tracked.facts.keys.max(1);
+                keys += tracked.info.keys.max(1);
                 taken.push((tracked.reference(id), tracked.deadline));
             }
         }
@@ -312,7 +312,7 @@ impl Deadlines {
     }
 
     /// Requeues leases whose expiry may not have been proposed.
-    pub fn give_back(&mut self, leases: &[(LeaseRef, u64)]) {
+    pub fn requeue(&mut self, leases: &[(LeaseRef, u64)]) {
         if self.term.is_some() {
             self.expired
                 .extend(leases.iter().map(|(lease, _)| lease.id));
@@ -343,7 +343,7 @@ impl Deadlines {
                     remaining_ms: tracked
                         .deadline
                         .saturating_sub(now)
-                        .clamp(1, ttl_ms(&tracked.facts)),
+                        .clamp(1, ttl_ms(&tracked.info)),
                 });
             }
         }
@@ -351,7 +351,7 @@ impl Deadlines {
     }
 
     /// Requeues the clears among checkpoints that may not have been proposed.
-    pub fn give_back_checkpoints(&mut self, checkpoints: &[Checkpoint]) {
+    pub fn requeue_checkpoints(&mut self, checkpoints: &[Checkpoint]) {
         let clears = checkpoints
             .iter()
             .filter(|checkpoint| checkpoint.remaining_ms == 0);
@@ -378,7 +378,7 @@ impl Deadlines {
             };
             // A lease that was granted, revoked and granted again is listed twice.
             if tracked.deadline == NEVER {
-                tracked.deadline = now + ttl_ms(&tracked.facts);
+                tracked.deadline = now + ttl_ms(&tracked.info);
                 tracked.since = now;
                 self.wakes.push(Reverse(tracked.schedule(id)));
             }
@@ -399,7 +399,7 @@ impl Deadlines {
 impl TrackedLease {
     /// Sets the next wake time and returns the heap entry.
     fn schedule(&mut self, id: i64) -> (u64, i64) {
-        let checkpoint = self.since + checkpoint_interval(&self.facts);
+        let checkpoint = self.since + checkpoint_interval(&self.info);
         self.wake = self.deadline.min(checkpoint);
         (self.wake, id)
     }
@@ -407,27 +407,27 @@ impl TrackedLease {
     fn reference(&self, id: i64) -> LeaseRef {
         LeaseRef {
             id,
-            granted: self.facts.granted,
+            granted: self.info.granted,
         }
     }
 }
 
 /// Mutant: ignores the lease's checkpoint.
 #[cfg(feature = "mutants")]
-fn ignore_checkpoint(facts: LeaseInfo) -> LeaseInfo {
-    use crate::mutation::{Mutation, is_planted};
-    match is_planted(Mutation::RemainingForgotten) {
+fn ignore_checkpoint(info: LeaseInfo) -> LeaseInfo {
+    use crate::mutation::{Mutation, is_mutant_active};
+    match is_mutant_active(Mutation::RemainingForgotten) {
         true => LeaseInfo {
             remaining_ms: 0,
-            ..facts
+            ..info
         },
-        false => facts,
+        false => info,
     }
 }
 
-fn unscheduled(facts: LeaseInfo) -> TrackedLease {
+fn unscheduled(info: LeaseInfo) -> TrackedLease {
     TrackedLease {
-        facts,
+        info,
         deadline: NEVER,
         since: 0,
         wake: NEVER,
@@ -435,15 +435,15 @@ fn unscheduled(facts: LeaseInfo) -> TrackedLease {
     }
 }
 
-fn ttl_ms(facts: &LeaseInfo) -> u64 {
-    facts.ttl.unsigned_abs().saturating_mul(1000)
+fn ttl_ms(info: &LeaseInfo) -> u64 {
+    info.ttl.unsigned_abs().saturating_mul(1000)
 }
 
 /// Time without renewal after which a lease is checkpointed. Half its TTL, because clients renew more often than that
 /// and renewing a checkpointed lease costs a log entry. At most five minutes, which bounds how much a leader change can
 /// extend the lease.
-fn checkpoint_interval(facts: &LeaseInfo) -> u64 {
-    (ttl_ms(facts) / 2).clamp(CHECKPOINT_INTERVAL_MS_MIN, CHECKPOINT_INTERVAL_MS_MAX)
+fn checkpoint_interval(info: &LeaseInfo) -> u64 {
+    (ttl_ms(info) / 2).clamp(CHECKPOINT_INTERVAL_MS_MIN, CHECKPOINT_INTERVAL_MS_MAX)
 }
 
 fn take(

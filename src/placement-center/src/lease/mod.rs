@@ -10,9 +10,9 @@ mod reader;
 mod record;
 mod store;
 
-pub use deadlines::{Deadlines, Life, Renewal};
+pub use deadlines::{Deadlines, Renewal, TimeToLive};
 pub use protocol::placement::internal::v1::LeaseRef;
-pub use reader::{Counters, Published};
+pub use reader::{Counters, LeaseReader};
 pub use store::Store;
 
 use storage::{Family, Read, Result};

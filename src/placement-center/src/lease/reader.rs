@@ -31,7 +31,7 @@ pub struct Counters {
 
 /// Leases as of the latest committed entry.
 #[derive(Debug)]
-pub struct Published {
+pub struct LeaseReader {
     deadlines: Mutex<Deadlines>,
     /// Incremented on each publication, to wake tasks waiting for a lease to change.
     version: watch::Sender<u64>,
@@ -41,11 +41,11 @@ pub struct Published {
     pub counters: Counters,
 }
 
-impl Published {
-    pub(super) fn new(leases: &BTreeMap<i64, LeaseInfo>) -> Published {
+impl LeaseReader {
+    pub(super) fn new(leases: &BTreeMap<i64, LeaseInfo>) -> LeaseReader {
         let mut deadlines = Deadlines::default();
         deadlines.replace(leases);
-        Published {
+        LeaseReader {
             deadlines: Mutex::new(deadlines),
             version: watch::Sender::new(0),
             clears: Notify::new(),
@@ -72,12 +72,12 @@ impl Published {
                 }
             }
         }
-        self.ring();
+        self.notify();
     }
 
     pub(super) fn replace(&self, leases: &BTreeMap<i64, LeaseInfo>) {
         self.deadlines.lock().replace(leases);
-        self.ring();
+        self.notify();
     }
 
     /// Locks the deadlines. Hold the lock briefly, because it blocks the apply thread.
@@ -86,7 +86,7 @@ impl Published {
     }
 
     /// Wakes all subscribers.
-    pub fn ring(&self) {
+    pub fn notify(&self) {
         self.version.send_modify(|version| *version += 1);
     }
 
@@ -95,7 +95,7 @@ impl Published {
         self.version.subscribe()
     }
 
-    /// Waits until [`Published::clear_soon`] has been called since the last wait. Supports a single waiter.
+    /// Waits until [`LeaseReader::clear_soon`] has been called since the last wait. Supports a single waiter.
     pub async fn clears(&self) {
         self.clears.notified().await;
     }

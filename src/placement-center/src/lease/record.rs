@@ -34,10 +34,10 @@ pub(super) fn split_id(family: Family, key: &[u8]) -> Result<(i64, &[u8]), Error
     Ok((i64::from_be_bytes(*id), rest))
 }
 
-pub(super) fn encode(facts: &LeaseInfo) -> Vec<u8> {
+pub(super) fn encode(info: &LeaseInfo) -> Vec<u8> {
     let mut out = Vec::with_capacity(24);
     out.put_u8(LAYOUT_V1);
-    for number in [facts.ttl.unsigned_abs(), facts.granted, facts.remaining_ms] {
+    for number in [info.ttl.unsigned_abs(), info.granted, info.remaining_ms] {
         encode_varint(number, &mut out);
     }
     out

@@ -2,8 +2,8 @@
 //! depends only on the log.
 
 use super::record::{self, ID_BYTES, after_id, attached_key, decode, encode, id_key, split_id};
-use super::{Checkpoint, LEASE, LEASE_KEY, LeaseInfo, LeaseRef, Published, TTL_MAX};
-use crate::kv::Refusal;
+use super::{Checkpoint, LEASE, LEASE_KEY, LeaseInfo, LeaseReader, LeaseRef, TTL_MAX};
+use crate::kv::Rejection;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use storage::{ApplyBatch, Order, Read, Result};
@@ -49,8 +49,8 @@ impl Store {
         let mut cursor = reader.scan(LEASE_KEY, &[], None, Order::Forward)?;
         while let Some((key, _)) = cursor.entry() {
             let (id, _) = split_id(LEASE_KEY, key)?;
-            let facts: &mut LeaseInfo = leases.get_mut(&id).ok_or_else(record::missing_lease)?;
-            facts.keys += 1;
+            let info: &mut LeaseInfo = leases.get_mut(&id).ok_or_else(record::missing_lease)?;
+            info.keys += 1;
             cursor.advance()?;
         }
         drop(cursor);
@@ -61,12 +61,12 @@ impl Store {
     }
 
     /// Creates the read side; keep it current with [`Store::publish`].
-    pub fn published(&self) -> Published {
-        Published::new(&self.leases)
+    pub fn published(&self) -> LeaseReader {
+        LeaseReader::new(&self.leases)
     }
 
     /// Publishes the committed changes.
-    pub fn publish(&mut self, published: &Published) {
+    pub fn publish(&mut self, published: &LeaseReader) {
         if !self.changes.is_empty() {
             published.publish(&self.leases, &self.changes);
             self.changes.clear();
@@ -74,7 +74,7 @@ impl Store {
     }
 
     /// Publishes all leases, after the state was replaced.
-    pub fn publish_all(&mut self, published: &Published) {
+    pub fn publish_all(&mut self, published: &LeaseReader) {
         self.changes.clear();
         published.replace(&self.leases);
     }
@@ -87,33 +87,33 @@ impl Store {
     /// Creates a lease, granted by the log entry at `index`.
     ///
     /// # Errors
-    /// [`Refusal`], in which case nothing changed.
+    /// [`Rejection`], in which case nothing changed.
     pub fn grant(
         &mut self,
         id: i64,
         ttl: i64,
         index: u64,
         batch: &mut ApplyBatch<'_>,
-    ) -> std::result::Result<(), Refusal> {
+    ) -> std::result::Result<(), Rejection> {
         // Id 0 means "no lease" everywhere.
         if id == 0 {
-            return Err(Refusal::LeaseNotFound);
+            return Err(Rejection::LeaseNotFound);
         }
         if ttl > TTL_MAX {
-            return Err(Refusal::LeaseTtlTooLarge);
+            return Err(Rejection::LeaseTtlTooLarge);
         }
         if self.exists(id) {
-            return Err(Refusal::LeaseExists);
+            return Err(Rejection::LeaseExists);
         }
-        let facts = LeaseInfo {
+        let info = LeaseInfo {
             // The proposer enforces the minimum TTL. This guards against a non-positive one reaching the log.
             ttl: ttl.max(1),
             granted: index,
             remaining_ms: 0,
             keys: 0,
         };
-        batch.put(LEASE, &id_key(id), &encode(&facts));
-        self.leases.insert(id, facts);
+        batch.put(LEASE, &id_key(id), &encode(&info));
+        self.leases.insert(id, info);
         self.changes.extend([Change::Granted, Change::Touched(id)]);
         Ok(())
     }
@@ -131,10 +131,10 @@ impl Store {
     /// # Errors
     /// When keys are still attached, which means the key and lease tables are inconsistent.
     pub fn end(&mut self, id: i64, has_expired: bool, batch: &mut ApplyBatch<'_>) -> Result<()> {
-        let Some(facts) = self.leases.remove(&id) else {
+        let Some(info) = self.leases.remove(&id) else {
             return Ok(());
         };
-        if facts.keys > 0 {
+        if info.keys > 0 {
             return Err(record::corrupt(
                 LEASE_KEY,
                 "a deleted key is still attached",
@@ -152,8 +152,8 @@ impl Store {
 
     /// The lease id, if this particular grant still exists.
     pub fn find(&self, lease: LeaseRef) -> Option<i64> {
-        let facts = self.leases.get(&lease.id)?;
-        (facts.granted == lease.granted).then_some(lease.id)
+        let info = self.leases.get(&lease.id)?;
+        (info.granted == lease.granted).then_some(lease.id)
     }
 
     /// Attaches a key to an existing lease.
@@ -161,9 +161,8 @@ impl Store {
     /// # Panics
     /// When the lease does not exist. Such a put is rejected earlier.
     pub fn attach(&mut self, id: i64, key: &[u8], batch: &mut ApplyBatch<'_>) {
-        let facts = self.leases.get_mut(&id);
-        facts
-            .expect("a put with a missing lease is rejected earlier")
+        let info = self.leases.get_mut(&id);
+        info.expect("a put with a missing lease is rejected earlier")
             .keys += 1;
         batch.put(LEASE_KEY, &attached_key(id, key), &[]);
         self.changes.push(Change::Touched(id));
@@ -174,9 +173,9 @@ impl Store {
     /// # Errors
     /// When it is not attached, which means the key and lease tables are inconsistent.
     pub fn detach(&mut self, id: i64, key: &[u8], batch: &mut ApplyBatch<'_>) -> Result<()> {
-        let facts = self.leases.get_mut(&id);
-        let facts = facts.filter(|facts| facts.keys > 0);
-        facts.ok_or_else(record::missing_lease)?.keys -= 1;
+        let info = self.leases.get_mut(&id);
+        let info = info.filter(|info| info.keys > 0);
+        info.ok_or_else(record::missing_lease)?.keys -= 1;
         batch.delete(LEASE_KEY, &attached_key(id, key));
         self.changes.push(Change::Touched(id));
         Ok(())
@@ -186,15 +185,15 @@ impl Store {
     pub fn checkpoint(&mut self, checkpoints: &[Checkpoint], batch: &mut ApplyBatch<'_>) {
         for checkpoint in checkpoints {
             let id = checkpoint.lease.id;
-            let Some(facts) = self.leases.get_mut(&id) else {
+            let Some(info) = self.leases.get_mut(&id) else {
                 continue;
             };
-            if facts.granted != checkpoint.lease.granted {
+            if info.granted != checkpoint.lease.granted {
                 continue;
             }
-            if facts.remaining_ms != checkpoint.remaining_ms {
-                facts.remaining_ms = checkpoint.remaining_ms;
-                batch.put(LEASE, &id_key(id), &encode(facts));
+            if info.remaining_ms != checkpoint.remaining_ms {
+                info.remaining_ms = checkpoint.remaining_ms;
+                batch.put(LEASE, &id_key(id), &encode(info));
             }
             self.changes.push(match checkpoint.remaining_ms {
                 0 => Change::Cleared(id),

@@ -1,7 +1,7 @@
 //! Tests of leases and their attached keys, driven by log commands.
 
 use super::*;
-use crate::kv::{self, Refusal};
+use crate::kv::{self, Rejection};
 use crate::machine::{self, Machine, Reply};
 use ::bytes::Bytes;
 use consensus::{ApplyContext, StateMachine};
@@ -14,7 +14,7 @@ mod model;
 
 const TERM: u64 = 3;
 
-type Outcome<T> = std::result::Result<T, Refusal>;
+type Outcome<T> = std::result::Result<T, Rejection>;
 
 struct Fixture {
     stores: Stores,
@@ -110,12 +110,12 @@ impl Fixture {
         }
     }
 
-    fn facts(&self, id: i64) -> Option<LeaseInfo> {
-        self.published.leases.deadlines().facts(id)
+    fn info(&self, id: i64) -> Option<LeaseInfo> {
+        self.published.leases.deadlines().info(id)
     }
 
     fn reference(&self, id: i64) -> LeaseRef {
-        let granted = self.facts(id).expect("a lease").granted;
+        let granted = self.info(id).expect("a lease").granted;
         LeaseRef { id, granted }
     }
 
@@ -146,16 +146,16 @@ fn grant_rejects_duplicate_id_and_invalid_arguments() {
         fixture.grant(7, 60).map(|reply| (reply.id, reply.ttl)),
         Ok((7, 60))
     );
-    assert_eq!(fixture.grant(7, 60), Err(Refusal::LeaseExists));
-    assert_eq!(fixture.grant(0, 60), Err(Refusal::LeaseNotFound));
+    assert_eq!(fixture.grant(7, 60), Err(Rejection::LeaseExists));
+    assert_eq!(fixture.grant(0, 60), Err(Rejection::LeaseNotFound));
     assert_eq!(
         fixture.grant(8, TTL_MAX + 1),
-        Err(Refusal::LeaseTtlTooLarge)
+        Err(Rejection::LeaseTtlTooLarge)
     );
     assert!(fixture.grant(8, TTL_MAX).is_ok());
     assert!(fixture.grant(i64::MIN, 1).is_ok() && fixture.grant(-1, 1).is_ok());
     assert!(fixture.revoke(7).is_ok());
-    assert_eq!(fixture.revoke(7), Err(Refusal::LeaseNotFound));
+    assert_eq!(fixture.revoke(7), Err(Rejection::LeaseNotFound));
     assert!(fixture.grant(7, 60).is_ok());
     assert_eq!(fixture.revision(), 1, "grants create no revision");
 }
@@ -193,10 +193,7 @@ fn key_follows_lease_of_its_last_put() {
     fixture.put("k", 7).expect("a put");
     fixture.put("k", 7).expect("a put");
     assert_eq!(
-        (
-            fixture.attached(7),
-            fixture.facts(7).map(|facts| facts.keys)
-        ),
+        (fixture.attached(7), fixture.info(7).map(|info| info.keys)),
         (vec!["k".into()], Some(1))
     );
     fixture.put("k", 8).expect("a put");
@@ -212,7 +209,7 @@ fn key_follows_lease_of_its_last_put() {
         })
         .expect("a put");
     assert_eq!(fixture.attached(8).len(), 1, "kept");
-    assert_eq!(fixture.put("k", 9), Err(Refusal::LeaseNotFound));
+    assert_eq!(fixture.put("k", 9), Err(Rejection::LeaseNotFound));
     assert_eq!(
         fixture.attached(8).len(),
         1,
@@ -229,7 +226,7 @@ fn key_follows_lease_of_its_last_put() {
     assert_eq!(
         (
             fixture.attached(8).len(),
-            fixture.facts(8).map(|facts| facts.keys)
+            fixture.info(8).map(|info| info.keys)
         ),
         (0, Some(0))
     );
@@ -252,7 +249,7 @@ fn txn_with_missing_lease_changes_nothing() {
     };
     let rejected = txn(vec![op("a", 7), op("b", 9)]);
     let reply = fixture.apply(machine::encode_txn(rejected));
-    assert!(matches!(reply, Reply::Txn(Err(Refusal::LeaseNotFound))));
+    assert!(matches!(reply, Reply::Txn(Err(Rejection::LeaseNotFound))));
     assert_eq!(
         (fixture.live_keys().len(), fixture.attached(7).len()),
         (0, 0)
@@ -287,9 +284,9 @@ fn expiry_and_checkpoint_from_other_term_are_ignored() {
     assert!(!fixture.expire(TERM - 1, &[lease]));
     assert!(!fixture.expire(TERM + 1, &[lease]));
     assert!(!fixture.checkpoint(TERM - 1, lease, 5));
-    assert_eq!(fixture.facts(1).map(|facts| facts.remaining_ms), Some(0));
+    assert_eq!(fixture.info(1).map(|info| info.remaining_ms), Some(0));
     assert!(fixture.checkpoint(TERM, lease, 5));
-    assert_eq!(fixture.facts(1).map(|facts| facts.remaining_ms), Some(5));
+    assert_eq!(fixture.info(1).map(|info| info.remaining_ms), Some(5));
 }
 
 #[test]
@@ -301,7 +298,7 @@ fn stale_reference_does_not_affect_regranted_lease() {
     fixture.grant(1, 60).expect("a lease");
     assert!(fixture.expire(TERM, &[old]));
     assert!(fixture.checkpoint(TERM, old, 5));
-    assert_eq!(fixture.facts(1).map(|facts| facts.remaining_ms), Some(0));
+    assert_eq!(fixture.info(1).map(|info| info.remaining_ms), Some(0));
 }
 
 #[test]
@@ -313,11 +310,11 @@ fn leases_survive_restart() {
     fixture.put("b", i64::MAX).expect("a put");
     let lease = fixture.reference(i64::MAX);
     assert!(fixture.checkpoint(TERM, lease, 1234));
-    let before = [i64::MAX, i64::MIN].map(|id| fixture.facts(id));
+    let before = [i64::MAX, i64::MIN].map(|id| fixture.info(id));
     let mut fixture = fixture.reopen();
-    assert_eq!([i64::MAX, i64::MIN].map(|id| fixture.facts(id)), before);
+    assert_eq!([i64::MAX, i64::MIN].map(|id| fixture.info(id)), before);
     assert_eq!(
-        before[0].map(|facts| (facts.keys, facts.remaining_ms)),
+        before[0].map(|info| (info.keys, info.remaining_ms)),
         Some((2, 1234))
     );
     fixture.revoke(i64::MAX).expect("a lease");
@@ -335,7 +332,7 @@ fn restore_replaces_published_leases() {
         .restored(&other.stores.state)
         .expect("a state");
     assert_eq!(
-        (fixture.facts(1), fixture.facts(2).map(|facts| facts.ttl)),
+        (fixture.info(1), fixture.info(2).map(|info| info.ttl)),
         (None, Some(60))
     );
 }

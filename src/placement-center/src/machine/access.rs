@@ -1,7 +1,7 @@
 //! Authorization of commands, and the commands that change users and roles.
 
 use super::{Machine, encode};
-use crate::auth::{Asked, Author, Need, Refusal, needs};
+use crate::auth::{AccessRequest, Author, Need, Rejection, needs};
 use bytes::{BufMut, Bytes, BytesMut};
 use consensus::ApplyContext;
 use prost::Message;
@@ -16,9 +16,9 @@ impl Machine {
         author: Option<&Author>,
         command: &command::Command,
         batch: &ApplyBatch<'_>,
-    ) -> Result<Result<(), Refusal>, storage::Error> {
+    ) -> Result<Result<(), Rejection>, storage::Error> {
         let mut wanted = Vec::new();
-        needs(Asked::Command(command, author), &mut wanted);
+        needs(AccessRequest::Command(command, author), &mut wanted);
         let keys_of = |lease| self.leases.attached(lease, batch);
         let permitted = self.auth.permit(author, &wanted, &keys_of)?;
         let may_end_leases = wanted.iter().all(|need| match need {
@@ -27,7 +27,7 @@ impl Machine {
         });
         let lease_check = may_end_leases
             .then_some(())
-            .ok_or(Refusal::PermissionDenied);
+            .ok_or(Rejection::PermissionDenied);
         Ok(permitted.and(lease_check))
     }
 
@@ -36,7 +36,7 @@ impl Machine {
         change: &AuthChange,
         context: ApplyContext,
         batch: &mut ApplyBatch<'_>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         if let Some(Change::Login(login)) = &change.change {
             let author = login.author.clone().unwrap_or_default();
             let tokens = self.published.auth.tokens();

@@ -70,7 +70,7 @@ impl Machine {
             return Ok(Reply::Auth(Err(refusal)));
         }
         if request.revision > kv::REVISION_MAX {
-            return Ok(Reply::Compact(Err(kv::Refusal::FutureRevision)));
+            return Ok(Reply::Compact(Err(kv::Rejection::FutureRevision)));
         }
         self.kv.skip_to(request.revision, batch);
         let header = Some(ResponseHeader {

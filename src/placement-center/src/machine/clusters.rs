@@ -7,7 +7,7 @@ use crate::placement::Placed;
 use bytes::Bytes;
 use consensus::{ApplyContext, MachineError};
 use protocol::placement::internal::v1::command;
-use registry::Turn;
+use registry::CommandContext;
 use registry::entity::Presence;
 use storage::ApplyBatch;
 
@@ -30,7 +30,7 @@ impl Machine {
             });
             let user = author.map(|author| author.user.as_str());
             self.coordination
-                .see_node(&turn, (node, presence, user), batch);
+                .update_presence(&turn, (node, presence, user), batch);
         }
         if let Some(cluster) = self.placement.take_deleted() {
             self.coordination.remove_cluster(&turn, cluster, batch);
@@ -67,8 +67,8 @@ impl Machine {
     }
 }
 
-fn turn<'a>(context: ApplyContext, lease_lives: &'a dyn Fn(i64) -> bool) -> Turn<'a> {
-    Turn {
+fn turn<'a>(context: ApplyContext, lease_lives: &'a dyn Fn(i64) -> bool) -> CommandContext<'a> {
+    CommandContext {
         index: context.index,
         time: context.time_ms,
         lease_lives,

@@ -2,7 +2,7 @@
 
 use super::{Machine, encode};
 use crate::auth::Author;
-use crate::kv::Refusal;
+use crate::kv::Rejection;
 use crate::lease::{Checkpoint, LeaseRef};
 use bytes::Bytes;
 use consensus::ApplyContext;
@@ -19,7 +19,7 @@ impl Machine {
         (request, author): (LeaseGrantRequest, Option<&Author>),
         context: ApplyContext,
         batch: &mut ApplyBatch<'_>,
-    ) -> Result<LeaseGrantResponse, Refusal> {
+    ) -> Result<LeaseGrantResponse, Rejection> {
         let LeaseGrantRequest { ttl, id } = request;
         self.leases.grant(id, ttl, context.index, batch)?;
         let user = author.map(|author| author.user.as_str());
@@ -37,9 +37,9 @@ impl Machine {
         id: i64,
         context: ApplyContext,
         batch: &mut ApplyBatch<'_>,
-    ) -> Result<Result<LeaseRevokeResponse, Refusal>, storage::Error> {
+    ) -> Result<Result<LeaseRevokeResponse, Rejection>, storage::Error> {
         if !self.leases.exists(id) {
-            return Ok(Err(Refusal::LeaseNotFound));
+            return Ok(Err(Rejection::LeaseNotFound));
         }
         let revision = self.end(id, false, batch)?;
         self.coordination.end_leases(context, &[id], batch);
@@ -58,8 +58,8 @@ impl Machine {
     ) -> Result<bool, storage::Error> {
         let same_term = expire.term == context.term;
         #[cfg(feature = "mutants")]
-        let same_term =
-            same_term || crate::mutation::is_planted(crate::mutation::Mutation::ExpiryOfAnyTerm);
+        let same_term = same_term
+            || crate::mutation::is_mutant_active(crate::mutation::Mutation::ExpiryOfAnyTerm);
         if !same_term {
             return Ok(false);
         }
@@ -71,7 +71,7 @@ impl Machine {
             }
         }
         #[cfg(feature = "mutants")]
-        if crate::mutation::is_planted(crate::mutation::Mutation::DeathUntold) {
+        if crate::mutation::is_mutant_active(crate::mutation::Mutation::DeathUntold) {
             return Ok(true);
         }
         self.coordination.end_leases(context, &ended, batch);
@@ -88,7 +88,7 @@ impl Machine {
         let same_term = checkpoint.term == context.term;
         #[cfg(feature = "mutants")]
         let same_term = same_term
-            || crate::mutation::is_planted(crate::mutation::Mutation::CheckpointOfAnyTerm);
+            || crate::mutation::is_mutant_active(crate::mutation::Mutation::CheckpointOfAnyTerm);
         if !same_term {
             return false;
         }

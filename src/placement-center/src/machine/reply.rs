@@ -22,22 +22,22 @@ const LEASE_GRANT: u32 = 6;
 const LEASE_REVOKE: u32 = 7;
 
 /// Each rejection with its wire number. Numbers are never reused.
-const REFUSALS: [(kv::Refusal, u32); 15] = [
-    (kv::Refusal::EmptyKey, 1),
-    (kv::Refusal::KeyNotFound, 2),
-    (kv::Refusal::ValueProvided, 3),
-    (kv::Refusal::LeaseProvided, 4),
-    (kv::Refusal::TooManyOperations, 5),
-    (kv::Refusal::DuplicateKey, 6),
-    (kv::Refusal::InvalidSortOption, 7),
-    (kv::Refusal::Compacted, 8),
-    (kv::Refusal::FutureRevision, 9),
-    (kv::Refusal::LeaseNotFound, 10),
-    (kv::Refusal::LeaseExists, 11),
-    (kv::Refusal::LeaseTtlTooLarge, 12),
-    (kv::Refusal::Fenced, 13),
-    (kv::Refusal::AnswerTooLong, 14),
-    (kv::Refusal::TooManyKeys, 15),
+const REFUSALS: [(kv::Rejection, u32); 15] = [
+    (kv::Rejection::EmptyKey, 1),
+    (kv::Rejection::KeyNotFound, 2),
+    (kv::Rejection::ValueProvided, 3),
+    (kv::Rejection::LeaseProvided, 4),
+    (kv::Rejection::TooManyOperations, 5),
+    (kv::Rejection::DuplicateKey, 6),
+    (kv::Rejection::InvalidSortOption, 7),
+    (kv::Rejection::Compacted, 8),
+    (kv::Rejection::FutureRevision, 9),
+    (kv::Rejection::LeaseNotFound, 10),
+    (kv::Rejection::LeaseExists, 11),
+    (kv::Rejection::LeaseTtlTooLarge, 12),
+    (kv::Rejection::Fenced, 13),
+    (kv::Rejection::ResponseTooLarge, 14),
+    (kv::Rejection::TooManyKeys, 15),
 ];
 
 /// Encodes the outcome of a forwarded command.
@@ -53,7 +53,7 @@ pub fn encode_reply(outcome: Result<Reply, ProposeError>) -> Bytes {
         Ok(Reply::LeaseRevoke(reply)) => wire(LEASE_REVOKE, reply, Wire::LeaseRevoke),
         Ok(Reply::Placed(placed)) => Wire::Placement(placement::encode_placed(&placed)),
         Ok(Reply::Answered(answered)) => Wire::Registry(coordination::encode_result(&answered)),
-        Ok(Reply::Auth(reply)) => Wire::Auth(reply.err().map_or(0, auth::Refusal::number)),
+        Ok(Reply::Auth(reply)) => Wire::Auth(reply.err().map_or(0, auth::Rejection::number)),
         // Only the leader proposes these, so a forwarder gets no details.
         Ok(Reply::Decided(_)) => Wire::Failed(Failed {
             kind: failed::Kind::OutcomeUnknown.into(),
@@ -91,15 +91,19 @@ pub fn decode_reply(bytes: Bytes) -> Result<Result<Reply, ProposeError>, NotUnde
             Reply::Answered(coordination::decode_result(&answered).ok_or(NotUnderstood)?)
         }
         Wire::Auth(0) => Reply::Auth(Ok(())),
-        Wire::Auth(refusal) => {
-            Reply::Auth(Err(auth::Refusal::of_number(refusal).ok_or(NotUnderstood)?))
-        }
+        Wire::Auth(refusal) => Reply::Auth(Err(
+            auth::Rejection::from_number(refusal).ok_or(NotUnderstood)?
+        )),
         Wire::Refused(refused) => refusal_of(refused)?,
         Wire::Failed(failed) => return error_of(failed).map(Err),
     }))
 }
 
-fn wire<T>(command: u32, reply: Result<T, kv::Refusal>, accepted: impl FnOnce(T) -> Wire) -> Wire {
+fn wire<T>(
+    command: u32,
+    reply: Result<T, kv::Rejection>,
+    accepted: impl FnOnce(T) -> Wire,
+) -> Wire {
     match reply {
         Ok(response) => accepted(response),
         Err(refusal) => {
@@ -210,11 +214,11 @@ mod tests {
             })),
             Reply::LeaseRevoke(Ok(Default::default())),
             Reply::Placed(placement::Placed {
-                reply: scheduler::Reply::Refused(scheduler::Refusal::Ended),
+                reply: scheduler::Reply::Refused(scheduler::Rejection::Ended),
                 revision: 7,
             }),
             Reply::Answered(coordination::Answered {
-                reply: registry::Reply::Made(3),
+                reply: registry::Reply::Created(3),
                 revision: 7,
             }),
         ];

@@ -135,7 +135,7 @@ fn replies_match_command_kind() {
         })
     );
     let refused = node.apply(encode_put(put("", "v"))).expect("apply");
-    assert!(matches!(refused, Reply::Put(Err(kv::Refusal::EmptyKey))));
+    assert!(matches!(refused, Reply::Put(Err(kv::Rejection::EmptyKey))));
     let txn = node
         .apply(encode_txn(TxnRequest::default()))
         .expect("apply");
@@ -163,7 +163,7 @@ fn replies_match_command_kind() {
         .expect("apply");
     assert!(matches!(
         compacted,
-        Reply::Compact(Err(kv::Refusal::FutureRevision))
+        Reply::Compact(Err(kv::Rejection::FutureRevision))
     ));
 }
 
@@ -265,7 +265,7 @@ fn fenced_broker_write_is_rejected() {
         let put = fence(&encode_put(put("k", "v")), session(epoch));
         match node.apply(put).expect("applied") {
             Reply::Put(Ok(_)) => true,
-            Reply::Put(Err(kv::Refusal::Fenced)) => false,
+            Reply::Put(Err(kv::Rejection::Fenced)) => false,
             other => panic!("{other:?}"),
         }
     };
@@ -284,7 +284,7 @@ fn fenced_broker_write_is_rejected() {
     let put = fence(&encode_put(put("k", "v")), session(epoch));
     let refused = node.apply(put).expect("applied");
     assert!(
-        matches!(refused, Reply::Put(Err(kv::Refusal::Fenced))),
+        matches!(refused, Reply::Put(Err(kv::Rejection::Fenced))),
         "{refused:?}"
     );
 }

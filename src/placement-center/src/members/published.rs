@@ -21,7 +21,7 @@ pub enum Admission {
     Removed,
     /// The id belongs to a former member that was removed by force or had another data directory. The peer may still be
     /// a member of some other cluster.
-    FormerNumber,
+    FormerId,
     /// Its data directory differs from that of the member with this id: its disk was wiped, or two servers share the
     /// id.
     OtherInstance,
@@ -47,7 +47,7 @@ impl Members {
     }
 
     /// The ids of all current and removed members.
-    pub fn numbers_used(&self) -> impl Iterator<Item = u64> {
+    pub fn ids_used(&self) -> impl Iterator<Item = u64> {
         self.present.keys().chain(self.removed.keys()).copied()
     }
 
@@ -72,7 +72,7 @@ impl Members {
             let is_the_member = removed.instance.is_empty() || removed.instance == instance;
             return match is_the_member && !removed.forced {
                 true => Admission::Removed,
-                false => Admission::FormerNumber,
+                false => Admission::FormerId,
             };
         }
         let Some(record) = self.get(id).filter(|record| !record.instance.is_empty()) else {

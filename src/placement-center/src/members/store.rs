@@ -104,7 +104,7 @@ impl Store {
             .admit(record.id, &record.instance, record.incarnation, record.boot)
         {
             Admission::Admitted => {}
-            Admission::Removed | Admission::FormerNumber => return Announced::Removed,
+            Admission::Removed | Admission::FormerId => return Announced::Removed,
             Admission::OtherInstance => return Announced::OtherInstance,
             Admission::OlderIncarnation => return Announced::OlderIncarnation,
         }

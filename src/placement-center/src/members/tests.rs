@@ -189,8 +189,8 @@ fn only_regularly_removed_member_is_notified() {
     let admit = |id, instance: u8| members.admit(id, &[instance; INSTANCE_BYTES], 1, 11);
     assert_eq!(admit(4, 4), Admission::Removed);
     // Another server with its id, perhaps from the cluster that the forced one was split from.
-    assert_eq!(admit(4, 9), Admission::FormerNumber);
-    assert_eq!(admit(2, 2), Admission::FormerNumber);
+    assert_eq!(admit(4, 9), Admission::FormerId);
+    assert_eq!(admit(2, 2), Admission::FormerId);
     assert_eq!(rig.announce(&record(2)), Announced::Removed);
     assert_eq!(rig.announce(&record(4)), Announced::Removed);
 }

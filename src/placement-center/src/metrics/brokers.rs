@@ -2,8 +2,8 @@
 
 use super::count;
 use super::text::{Kind, Page};
-use crate::placement::{Published, Scan, count_shards};
-use crate::service::{Brokers, Lapses};
+use crate::placement::{PlacementReader, Scan, count_shards};
+use crate::service::{Brokers, ExpiredLeases};
 use scheduler::entity::{Cluster, NodeState};
 
 const STATES: [(NodeState, &str); 5] = [
@@ -15,7 +15,7 @@ const STATES: [(NodeState, &str); 5] = [
 ];
 
 /// Writes the broker counts of each cluster, shard availability and the controller's counters.
-pub fn brokers(page: &mut Page, published: &Published, brokers: &Brokers) {
+pub fn brokers(page: &mut Page, published: &PlacementReader, brokers: &Brokers) {
     let clusters = published.read(|state| {
         let clusters = state.clusters().map(|cluster| {
             let nodes: Vec<_> = state.nodes(cluster.id).map(|node| node.state()).collect();
@@ -50,7 +50,12 @@ pub fn brokers(page: &mut Page, published: &Published, brokers: &Brokers) {
 }
 
 /// Only the leader counts leases that have expired and are not fenced.
-fn availability(page: &mut Page, published: &Published, brokers: &Brokers, clusters: &[Cluster]) {
+fn availability(
+    page: &mut Page,
+    published: &PlacementReader,
+    brokers: &Brokers,
+    clusters: &[Cluster],
+) {
     let name = "placement_brokers_unresponsive";
     let help =
         "Brokers whose lease has expired and that are not fenced yet; reported by the leader.";
@@ -59,14 +64,14 @@ fn availability(page: &mut Page, published: &Published, brokers: &Brokers, clust
     for cluster in clusters {
         let expired = brokers.lapses(cluster.id).unwrap_or_default();
         page.sample(name, &labels(cluster), expired.len());
-        let down = published.read(|state| Lapses::new(cluster.id, expired).down(state));
+        let down = published.read(|state| ExpiredLeases::new(cluster.id, expired).down(state));
         let counts = count_shards(published, Scan::new(cluster.id, None, None), &down);
         unavailable += counts.unavailable;
         under_min_isr += counts.under_min_isr;
         stalled += counts.stalled;
         under_replicated += counts.under_replicated;
     }
-    let ailing = published.read(|state| state.ailing().len()) as u64;
+    let ailing = published.read(|state| state.unhealthy_shards().len()) as u64;
     let help = "Shards that differ from their policy (ailing), and among them those that accept no writes, by cause.";
     page.family(Kind::Gauge, "placement_shards", help);
     for (state, count) in [
@@ -79,7 +84,7 @@ fn availability(page: &mut Page, published: &Published, brokers: &Brokers, clust
     }
 }
 
-fn counters(page: &mut Page, published: &Published, brokers: &Brokers) {
+fn counters(page: &mut Page, published: &PlacementReader, brokers: &Brokers) {
     page.value(
         Kind::Gauge,
         "placement_revision",
@@ -101,12 +106,12 @@ fn counters(page: &mut Page, published: &Published, brokers: &Brokers) {
         (
             "placement_steps_total",
             "Commands issued by the placement controller; counted on the leader.",
-            &counters.steps,
+            &counters.commands,
         ),
         (
             "placement_looks_total",
             "Reconcile passes of the placement controller.",
-            &counters.looks,
+            &counters.passes,
         ),
     ];
     for (name, help, counter) in counted {
@@ -116,7 +121,7 @@ fn counters(page: &mut Page, published: &Published, brokers: &Brokers) {
         Kind::Counter,
         "placement_look_seconds_total",
         "Time spent in reconcile passes, during which no placement command can be applied.",
-        count(&counters.look_micros) as f64 / 1e6,
+        count(&counters.pass_micros) as f64 / 1e6,
     );
 }
 

@@ -2,12 +2,16 @@
 
 use super::text::{Kind, Page};
 use crate::coordination::Published;
-use crate::service::upkeep;
+use crate::service::registry_controller;
 
 /// Writes the number of registry entries, and of services with too few healthy instances.
 pub fn coordination(page: &mut Page, published: &Published) {
-    let (entries, protecting) =
-        published.read(|state| (state.entries().len(), upkeep::protecting(state).len()));
+    let (entries, protecting) = published.read(|state| {
+        (
+            state.entries().len(),
+            registry_controller::protecting(state).len(),
+        )
+    });
     page.value(
         Kind::Gauge,
         "placement_registry_entries",

@@ -2,10 +2,10 @@
 
 use super::count;
 use super::text::{Kind, Page};
-use crate::lease::Published;
+use crate::lease::LeaseReader;
 
 /// Writes the number of leases, their lifecycle counters and the expiry delay.
-pub fn leases(page: &mut Page, published: &Published) {
+pub fn leases(page: &mut Page, published: &LeaseReader) {
     use Kind::{Counter, Gauge};
     let held = published.deadlines().len();
     page.value(Gauge, "placement_leases", "Active leases.", held);

@@ -27,7 +27,7 @@ pub use members::{links, members, peers};
 pub use snapshots::snapshots;
 pub use tls::tls;
 
-use crate::kv::Published;
+use crate::kv::KvReader;
 use std::sync::atomic::{AtomicU64, Ordering};
 use text::{Kind, Page};
 
@@ -36,7 +36,7 @@ fn count(counter: &AtomicU64) -> u64 {
 }
 
 /// Writes the metrics of the key-value store. `disk_bytes` is `None` if it could not be measured.
-pub fn store(page: &mut Page, published: &Published, quota_bytes: u64, disk_bytes: Option<u64>) {
+pub fn store(page: &mut Page, published: &KvReader, quota_bytes: u64, disk_bytes: Option<u64>) {
     use Kind::Gauge;
     if let Some(bytes) = disk_bytes {
         page.value(

@@ -3,7 +3,7 @@
 use super::error::NotAMember;
 use crate::machine::{self, Reply};
 use crate::members::{self, Announced, MemberRecord};
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +60,7 @@ async fn announce_once(
     members: &members::Published,
     mut record: MemberRecord,
     listener: Option<SocketAddr>,
-) -> Result<Reply, Failure> {
+) -> Result<Reply, ServiceError> {
     let time = context.limits().request_timeout;
     let mut caught_up = Ok(());
     // This node's entry in `nodes` may be older than a `member update`, which it must not undo.
@@ -86,7 +86,7 @@ async fn announce_once(
     };
     // The leader may still be dialling this member's old address, until it learns the new one.
     if result.is_err() && context.handle().status().leader.is_none() {
-        return context.write_by_any(command, time).await;
+        return context.write_via_any_member(command, time).await;
     }
     result
 }
@@ -106,7 +106,7 @@ async fn trust_auth_state(context: &Context) {
     loop {
         let deadline = Deadline::after(context.limits().request_timeout);
         match context.read_barrier(deadline).await {
-            Ok(()) => return context.auth().trust(),
+            Ok(()) => return context.auth().clear_stale(),
             Err(failure) => log::debug!("check whether authentication is enabled: {failure}"),
         }
         tokio::time::sleep(RETRY_DELAY).await;

@@ -2,7 +2,7 @@
 //! revision over time, so a leader change does not restart the period.
 
 use crate::config::StorageConfig;
-use crate::kv::{Published, Refusal};
+use crate::kv::{KvReader, Rejection};
 use crate::machine::{self, Reply};
 use consensus::{Handle, Role};
 use std::collections::VecDeque;
@@ -90,7 +90,7 @@ impl Retention {
 pub(super) async fn compact(
     config: StorageConfig,
     handle: Handle<Reply>,
-    published: Arc<Published>,
+    published: Arc<KvReader>,
     stop: CancellationToken,
 ) -> Result<(), Infallible> {
     let retention = Retention {
@@ -130,8 +130,8 @@ pub(super) async fn compact(
     }
 }
 
-async fn compact_at(revision: i64, handle: &Handle<Reply>, published: &Published) {
-    let command = machine::encode_forget(revision);
+async fn compact_at(revision: i64, handle: &Handle<Reply>, published: &KvReader) {
+    let command = machine::encode_auto_compact(revision);
     let failure = match timeout(PROPOSAL_TIMEOUT, handle.propose(command)).await {
         Ok(Ok(Reply::Compact(Ok(_)))) => {
             published.auto_compactions.fetch_add(1, Relaxed);
@@ -139,7 +139,7 @@ async fn compact_at(revision: i64, handle: &Handle<Reply>, published: &Published
             return;
         }
         // Already compacted by another request.
-        Ok(Ok(Reply::Compact(Err(Refusal::Compacted)))) => return,
+        Ok(Ok(Reply::Compact(Err(Rejection::Compacted)))) => return,
         Ok(Ok(reply)) => format!("{reply:?}"),
         Ok(Err(error)) => error.to_string(),
         Err(_) => "timed out".to_owned(),

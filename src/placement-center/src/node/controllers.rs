@@ -1,9 +1,9 @@
 //! Starts the tasks that act only while this member leads: lease expiry, placement and the registry.
 
 use super::tasks::Tasks;
-use crate::service::brokers::{balance, keep_proof, steer};
-use crate::service::leases::{end_expired, write_checkpoints};
-use crate::service::upkeep::look_after;
+use crate::service::brokers::{run_balancer, run_controller, run_proof_renewal};
+use crate::service::leases::{run_lease_expiry, write_checkpoints};
+use crate::service::registry_controller::run_registry_controller;
 use crate::service::{Brokers, Context, Leases};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
@@ -16,14 +16,17 @@ pub(super) fn spawn_controllers(
 ) {
     tasks.spawn(
         "lease expiry",
-        end_expired(Arc::clone(&leases), stop.clone()),
+        run_lease_expiry(Arc::clone(&leases), stop.clone()),
     );
     tasks.spawn("lease checkpoints", write_checkpoints(leases, stop.clone()));
-    tasks.spawn("balance", balance(Arc::clone(&brokers), stop.clone()));
+    tasks.spawn("balance", run_balancer(Arc::clone(&brokers), stop.clone()));
     tasks.spawn(
         "proof of leadership",
-        keep_proof(Arc::clone(&brokers), stop.clone()),
+        run_proof_renewal(Arc::clone(&brokers), stop.clone()),
     );
-    tasks.spawn("brokers", steer(brokers, stop.clone()));
-    tasks.spawn("registry", look_after(context.upkeep(), stop.clone()));
+    tasks.spawn("brokers", run_controller(brokers, stop.clone()));
+    tasks.spawn(
+        "registry",
+        run_registry_controller(context.registry_controller(), stop.clone()),
+    );
 }

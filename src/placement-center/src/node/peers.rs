@@ -5,7 +5,7 @@ use super::error::NotAMember;
 use crate::admin::Cluster;
 use crate::machine::{self, Reply};
 use crate::members::{self, Admission, MemberRecord, Members};
-use crate::peer::{Answer, Dismissal, Hello, Host, RequestError, Transport, Unwelcome};
+use crate::peer::{Answer, Dismissal, HandshakeRejection, Hello, Host, RequestError, Transport};
 use crate::service::{Brokers, Forward, Forwarded, Leases};
 use bytes::{BufMut, Bytes, BytesMut};
 use consensus::{Handle, Priority, Status};
@@ -57,11 +57,11 @@ impl Forward for Requester {
         self.request(to, COMMAND, &command)
     }
 
-    fn ask_leases(&self, to: u64, request: Bytes) -> Forwarded {
+    fn forward_lease_request(&self, to: u64, request: Bytes) -> Forwarded {
         self.request(to, LEASES, &request)
     }
 
-    fn ask_brokers(&self, to: u64, request: Bytes) -> Forwarded {
+    fn forward_broker_request(&self, to: u64, request: Bytes) -> Forwarded {
         self.request(to, BROKERS, &request)
     }
 }
@@ -76,14 +76,14 @@ pub(super) struct NodeHost {
 }
 
 impl Host for NodeHost {
-    fn admit(&self, hello: &Hello) -> Result<(), Unwelcome> {
+    fn admit(&self, hello: &Hello) -> Result<(), HandshakeRejection> {
         let (members, id) = (self.members.members(), hello.from);
         let admission = members.admit(id, &hello.instance, hello.incarnation, hello.boot);
         let removed = || format!("node {id} was removed from the cluster; join with a new node_id");
         let (dismissal, reason) = match admission {
             Admission::Admitted => return Ok(()),
             Admission::Removed => (Dismissal::Removed, removed()),
-            Admission::FormerNumber => (Dismissal::OtherInstance, removed()),
+            Admission::FormerId => (Dismissal::OtherInstance, removed()),
             Admission::OtherInstance => (
                 Dismissal::OtherInstance,
                 format!(
@@ -99,7 +99,7 @@ impl Host for NodeHost {
                 ),
             ),
         };
-        Err(Unwelcome {
+        Err(HandshakeRejection {
             reason,
             dismissal: Some(dismissal),
         })
@@ -127,11 +127,11 @@ impl Host for NodeHost {
             }
             Some(&LEASES) => {
                 let leases = Arc::clone(&self.leases);
-                Box::pin(async move { leases.answer(body).await })
+                Box::pin(async move { leases.handle_forwarded(body).await })
             }
             Some(&BROKERS) => {
                 let brokers = Arc::clone(&self.brokers);
-                Box::pin(async move { brokers.answer(body).await })
+                Box::pin(async move { brokers.handle_forwarded(body).await })
             }
             // A kind from a newer version, which treats an empty response as unsupported.
             _ => Box::pin(std::future::ready(Bytes::new())),

@@ -2,7 +2,7 @@
 
 use super::tasks::Tasks;
 use crate::http::{self, Bounds, Shared};
-use crate::tls::Door;
+use crate::tls::ClientAcceptor;
 use std::convert::Infallible;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -27,7 +27,13 @@ pub(super) fn serve(
         ..Bounds::with_connections(CONNECTIONS_MAX)
     };
     let router = http::probe_router(shared.clone());
-    let serving = http::serve(listener, Door::default(), router, bounds, stop.clone());
+    let serving = http::serve(
+        listener,
+        ClientAcceptor::default(),
+        router,
+        bounds,
+        stop.clone(),
+    );
     tasks.spawn("metrics listener", async move {
         serving.await;
         Ok::<(), Infallible>(())

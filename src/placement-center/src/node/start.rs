@@ -54,7 +54,7 @@ pub(super) async fn start(
 ) -> Result<Node, StartError> {
     config.validate()?;
     if !config.is_founded() {
-        config.validate_founding()?;
+        config.validate_bootstrap()?;
     }
     let addresses = listeners
         .addresses()
@@ -86,9 +86,9 @@ pub(super) async fn start(
     let record = record(&config, addresses);
     let (origin, opened) = open(&config, &record, &tls, &listeners.peer).await?;
     let auth = &opened.published.auth;
-    auth.tokens().set_life(config.auth.token_ttl);
+    auth.tokens().set_ttl(config.auth.token_ttl);
     // Authentication may have been enabled while this member was down.
-    auth.doubt();
+    auth.mark_stale();
     let requester = Requester::default();
     let audit_log: Arc<dyn AuditLog> = sockets.log_level.clone();
     let cluster = Arc::new(cluster(&config, &origin, &opened, (&requester, audit_log)));
@@ -235,10 +235,10 @@ fn listen(
     let (tls, pages) = (sockets.tls, http::router(shared));
     tasks.spawn("certificates", tls.clone().keep(stop.clone()));
     let stopping = stop.clone().cancelled_owned();
-    let door = tls.grpc_door();
+    let door = tls.grpc_acceptor();
     let serving = service::server::serve(sockets.grpc, door, context, pages.clone(), stopping);
     tasks.spawn("gRPC", serving);
-    let door = tls.http_door();
+    let door = tls.http_acceptor();
     let serving = http::serve(sockets.http, door, pages, sockets.bounds, stop.clone());
     tasks.spawn("HTTP", async move {
         serving.await;
@@ -455,7 +455,7 @@ fn start_group(
     let brokers = Brokers::new(vital, Arc::clone(&published.placement), placement);
     // Logins replayed from before this start must not restore their tokens.
     let replayed = handle.status().last_index;
-    published.auth.tokens().forget_up_to(replayed);
+    published.auth.tokens().ignore_up_to(replayed);
     Ok(Opened {
         handle,
         group,

@@ -4,12 +4,12 @@ fn check(
     origins: &Origins,
     method: Method,
     given: &[(&'static str, &str)],
-) -> Result<Cors, Foreign> {
+) -> Result<Cors, OriginError> {
     let mut headers = HeaderMap::new();
     for (name, value) in given {
         headers.insert(*name, HeaderValue::try_from(*value).expect("a header"));
     }
-    origins.judge(&method, &Uri::from_static("/v3/kv/put"), &headers)
+    origins.check_request(&method, &Uri::from_static("/v3/kv/put"), &headers)
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn cross_site_writes_are_rejected() {
     for (given, is_own) in cases {
         let expected = match is_own {
             true => Ok(Cors::NotNeeded),
-            false => Err(Foreign::Page),
+            false => Err(OriginError::Page),
         };
         assert_eq!(check(&origins, Method::POST, given), expected, "{given:?}");
         let reading = check(&origins, Method::GET, given);
@@ -73,7 +73,7 @@ fn rebindable_hosts_are_rejected_on_loopback() {
         let given = [("host", host), ("origin", &origin)];
         for method in [Method::GET, Method::POST] {
             let refused = check(&origins, method, &given);
-            assert_eq!(refused, Err(Foreign::Name(host.to_owned())));
+            assert_eq!(refused, Err(OriginError::Name(host.to_owned())));
         }
     }
     let beyond = Origins::of(&Config {
@@ -98,15 +98,15 @@ fn allowed_origin_gets_cors_headers() {
     let cors = check(&origins, Method::POST, &given).expect("it may");
     assert_eq!(cors, Cors::Allowed(origin.clone()));
     let mut response = Response::new(());
-    cors.sign(&mut response);
+    cors.add_cors_headers(&mut response);
     let allowed =
         |response: &Response<()>| response.headers()["access-control-allow-origin"].clone();
     assert_eq!(allowed(&response), origin);
     let asked = [&given[..], &[("access-control-request-method", "PUT")]].concat();
     let preflight = check(&origins, Method::OPTIONS, &asked).expect("it may");
-    assert!(preflight.is_question() && !cors.is_question());
+    assert!(preflight.is_preflight() && !cors.is_preflight());
     let mut response = Response::new(());
-    preflight.sign(&mut response);
+    preflight.add_cors_headers(&mut response);
     assert_eq!(allowed(&response), origin);
     assert!(
         response
@@ -117,8 +117,11 @@ fn allowed_origin_gets_cors_headers() {
         ("host", "localhost:8871"),
         ("origin", "https://admin.example:8443"),
     ];
-    assert_eq!(check(&origins, Method::POST, &other), Err(Foreign::Page));
+    assert_eq!(
+        check(&origins, Method::POST, &other),
+        Err(OriginError::Page)
+    );
     let mut response = Response::new(());
-    Cors::NotNeeded.sign(&mut response);
+    Cors::NotNeeded.add_cors_headers(&mut response);
     assert!(response.headers().is_empty());
 }

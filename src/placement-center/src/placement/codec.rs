@@ -37,12 +37,12 @@ pub fn decode_placed(bytes: &[u8]) -> Option<Placed> {
 }
 
 /// Encodes a message about brokers that is sent between members. Never stored.
-pub fn encode_told<T: Serialize>(message: &T) -> Bytes {
+pub fn encode_peer_message<T: Serialize>(message: &T) -> Bytes {
     encode(message).into()
 }
 
 /// Decodes a message from another member; `None` if the bytes are malformed.
-pub fn decode_told<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+pub fn decode_peer_message<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     decode(bytes).ok()
 }
 

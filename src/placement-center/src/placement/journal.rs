@@ -34,7 +34,7 @@ pub struct Page {
     /// Oldest first.
     pub entries: Vec<Entry>,
     /// Whether entries were dropped since the requested revision, or that revision is unknown to this center.
-    pub is_torn: bool,
+    pub has_gap: bool,
     /// Revision to resume from.
     pub revision: u64,
 }
@@ -83,7 +83,7 @@ impl Journal {
         let last = entries.last().filter(|_| entries.len() == wanted);
         Page {
             revision: last.map_or(newest, |last| last.revision),
-            is_torn: !is_known && revision != 0,
+            has_gap: !is_known && revision != 0,
             entries,
         }
     }
@@ -123,10 +123,10 @@ mod tests {
             (11, 9, &[13, 15, 18], true),
             (21, 9, &[13, 15, 18], true),
         ];
-        for (after, wanted, expected, is_torn) in cases {
+        for (after, wanted, expected, has_gap) in cases {
             let page = journal.after(after, 20, wanted);
             assert_eq!(revisions(&page), expected, "after {after}");
-            assert_eq!(page.is_torn, is_torn, "after {after}");
+            assert_eq!(page.has_gap, has_gap, "after {after}");
             let reached = if wanted == 2 { 15 } else { 20 };
             assert_eq!(page.revision, reached, "after {after}");
         }

@@ -3,8 +3,8 @@
 //!
 //! From a heartbeat to a failover:
 //!
-//! 1. [`Sessions::hear`] records a heartbeat and renews the broker's lease.
-//! 2. The placement controller calls [`Sessions::judge`] on every pass. A broker that has missed heartbeats for half a
+//! 1. [`Sessions::record_heartbeat`] records a heartbeat and renews the broker's lease.
+//! 2. The placement controller calls [`Sessions::check`] on every pass. A broker that has missed heartbeats for half a
 //!    lease is probed; one whose lease has expired is reported for fencing.
 //! 3. [`scheduler::checkers()`] turns the report into `FenceNode`, and on later passes into `ElectBatch` and
 //!    `ShrinkBatch` commands, which elect new leaders and shrink the ISRs when they are applied.
@@ -16,21 +16,21 @@ mod expiry;
 mod handovers;
 mod snapshot;
 
-pub use expiry::Lapse;
+pub use expiry::ExpiredLease;
 use handovers::Handovers;
 use scheduler::entity::{ClusterId, Liveness, Millis, NodeKey, NodeState};
 use scheduler::{Session, State};
 use serde::{Deserialize, Serialize};
 use snapshot::BrokerInfo;
-pub use snapshot::{Census, config_version};
+pub use snapshot::{BrokerSnapshot, config_version};
 use std::collections::BTreeMap;
 
-/// A gap between calls of [`Sessions::listens`] longer than this, in milliseconds, means that this member stalled.
+/// A gap between calls of [`Sessions::tick`] longer than this, in milliseconds, means that this member stalled.
 pub const STALL_MS: u64 = 300;
 
 /// Timeouts and limits of failure detection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Patience {
+pub struct LivenessConfig {
     /// Duration of the lease that a heartbeat grants.
     pub lease_ms: u64,
     /// Allowance for clock drift between a broker and the center during one lease.
@@ -45,7 +45,7 @@ pub struct Patience {
 
 /// A broker's heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pulse {
+pub struct Heartbeat {
     /// The sender.
     pub session: Session,
     /// Newest placement revision that the broker has applied.
@@ -73,7 +73,7 @@ pub struct Load {
 
 /// The response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Beat {
+pub struct HeartbeatAck {
     /// How long the broker may lead, counted from when it sent the heartbeat. 0: it must not lead.
     pub lease_ms: u64,
     /// The broker's state.
@@ -86,18 +86,18 @@ pub struct Beat {
 
 /// A broker's last heartbeat. Known only to the Raft leader; not replicated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Contact {
+pub struct LastHeartbeat {
     /// Time since that heartbeat, in milliseconds.
     pub silent_ms: u64,
     /// The heartbeat.
-    pub pulse: Pulse,
+    pub heartbeat: Heartbeat,
 }
 
 /// Result of one liveness check: brokers to fence, probe or return to service.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct Verdict {
+pub struct LivenessReport {
     /// Brokers to fence. Each is reported again until the placement state shows it as fenced.
-    pub lapsed: Vec<Session>,
+    pub expired: Vec<Session>,
     /// Brokers ready to serve: they send heartbeats and have applied their registration or, if fenced, every change
     /// that took a leadership or ISR membership from them.
     pub caught_up: Vec<Session>,
@@ -106,7 +106,7 @@ pub struct Verdict {
     /// Per cluster, the number of brokers that are due for fencing but held back by `fence_percent`.
     pub frozen: BTreeMap<ClusterId, usize>,
     /// Deposed leaders, each with the revision up to which it is known to have stepped down.
-    pub ceased: Vec<(Session, u64)>,
+    pub stepped_down: Vec<(Session, u64)>,
     /// How long each registered or fenced broker has been out of service, in milliseconds.
     pub away: BTreeMap<NodeKey, u64>,
 }
@@ -114,12 +114,12 @@ pub struct Verdict {
 /// Heartbeat sessions of all brokers.
 #[derive(Debug)]
 pub struct Sessions {
-    config: Patience,
+    config: LivenessConfig,
     /// Raft term in which this member leads; `None` while it does not.
     term: Option<u64>,
-    /// Placement revision of the last snapshot passed to `learn`.
+    /// Placement revision of the last snapshot passed to `update`.
     revision: u64,
-    /// Time of the last call of `listens`; `None` if stall detection is not in use.
+    /// Time of the last call of `tick`; `None` if stall detection is not in use.
     last_tick: Option<u64>,
     brokers: BTreeMap<NodeKey, BrokerSession>,
     handovers: Handovers,
@@ -138,7 +138,7 @@ struct BrokerSession {
     /// Time of the last heartbeat that renewed the session, or of the session's start.
     renewed_at: u64,
     /// Last heartbeat received in this term.
-    pulse: Option<Pulse>,
+    heartbeat: Option<Heartbeat>,
     /// When the last lease that the broker may hold expires, including drift.
     leased_until: u64,
     /// The same for all earlier incarnations of the broker.
@@ -162,7 +162,7 @@ enum Probe {
 
 impl Sessions {
     /// Creates an empty tracker for a member that is not the leader yet.
-    pub fn new(config: Patience) -> Sessions {
+    pub fn new(config: LivenessConfig) -> Sessions {
         Sessions {
             config,
             term: None,
@@ -175,7 +175,7 @@ impl Sessions {
 
     /// Stall detector; call it more often than every [`STALL_MS`]. A longer gap means that this process was paused or
     /// starved and could not receive heartbeats, so the gap does not count against any broker.
-    pub fn listens(&mut self, now: u64) {
+    pub fn tick(&mut self, now: u64) {
         let stalled = now.saturating_sub(self.last_tick.replace(now).unwrap_or(now));
         if stalled > STALL_MS {
             for broker in self.brokers.values_mut() {
@@ -201,7 +201,7 @@ impl Sessions {
         self.revision = 0;
         self.handovers = Handovers::default();
         self.brokers.clear();
-        self.learn(Census::take(state), now);
+        self.update(BrokerSnapshot::take(state), now);
         for broker in self.brokers.values_mut() {
             broker.state_offset = stamp.saturating_sub(broker.info.since);
         }
@@ -219,7 +219,7 @@ impl Sessions {
     }
 
     /// Updates the sessions from a snapshot of the placement state. New and re-registered brokers get a full lease.
-    pub fn learn(&mut self, snapshot: Census, now: u64) {
+    pub fn update(&mut self, snapshot: BrokerSnapshot, now: u64) {
         if snapshot.revision < self.revision {
             return;
         }
@@ -246,7 +246,7 @@ impl Sessions {
 
     /// Updates the session of one broker, which may have just registered. When thousands start together, a full
     /// snapshot for each would block all heartbeats. An older snapshot must not be applied afterwards.
-    pub fn meet(&mut self, state: &State, key: NodeKey, now: u64) {
+    pub fn update_broker(&mut self, state: &State, key: NodeKey, now: u64) {
         let Some(node) = state.node(key) else { return };
         let (info, revision) = (BrokerInfo::of(state, key, node), state.revision());
         let broker = match self.brokers.get(&key) {
@@ -258,13 +258,14 @@ impl Sessions {
 
     /// Records a heartbeat and renews the lease. Returns `None` if the broker is removed or not tracked under this
     /// epoch; the placement state may be newer than the sessions.
-    pub fn hear(&mut self, pulse: Pulse, now: u64) -> Option<Beat> {
-        let renews = self.handovers.may_renew(&pulse, now, &self.config);
-        let broker = self.brokers.get_mut(&pulse.session.node)?;
-        if broker.info.epoch != pulse.session.epoch || broker.info.liveness == Liveness::Removed {
+    pub fn record_heartbeat(&mut self, heartbeat: Heartbeat, now: u64) -> Option<HeartbeatAck> {
+        let renews = self.handovers.may_renew(&heartbeat, now, &self.config);
+        let broker = self.brokers.get_mut(&heartbeat.session.node)?;
+        if broker.info.epoch != heartbeat.session.epoch || broker.info.liveness == Liveness::Removed
+        {
             return None;
         }
-        broker.pulse = Some(pulse);
+        broker.heartbeat = Some(heartbeat);
         if renews {
             broker.renewed_at = now;
             broker.probe = Probe::NotStarted;
@@ -283,7 +284,7 @@ impl Sessions {
             broker.leased_until = now + self.config.lease_ms + drift;
         }
         let left = broker.leased_until.saturating_sub(now + drift);
-        Some(Beat {
+        Some(HeartbeatAck {
             lease_ms: if may_lead { left } else { 0 },
             state: if broker.pending_fence {
                 NodeState::Fenced
@@ -306,10 +307,10 @@ impl Sessions {
     }
 
     /// Checks every session against its timeout, based on the last snapshot.
-    pub fn judge(&mut self, now: u64) -> Verdict {
-        let mut report = Verdict {
-            ceased: self.stepped_down_leaders(now),
-            ..Verdict::default()
+    pub fn check(&mut self, now: u64) -> LivenessReport {
+        let mut report = LivenessReport {
+            stepped_down: self.stepped_down_leaders(now),
+            ..LivenessReport::default()
         };
         let mut fence_budget = self.fence_budget(now);
         // After a stall, heartbeats may still be queued, so nothing times out yet.
@@ -334,7 +335,7 @@ impl Sessions {
                 continue;
             }
             if broker.pending_fence {
-                report.lapsed.push(session);
+                report.expired.push(session);
                 continue;
             }
             if broker.info.liveness == Liveness::Registered && broker.has_caught_up() {
@@ -363,21 +364,21 @@ impl Sessions {
                 *left -= 1;
             }
             broker.pending_fence = true;
-            report.lapsed.push(session);
+            report.expired.push(session);
         }
         report
     }
 
     /// The last heartbeat of each broker of a cluster that has sent one in this term.
-    pub fn contacts(&self, cluster: ClusterId, now: u64) -> Vec<Contact> {
+    pub fn contacts(&self, cluster: ClusterId, now: u64) -> Vec<LastHeartbeat> {
         let brokers = self
             .brokers
             .iter()
             .filter(|(key, _)| key.cluster == cluster);
         let contacts = brokers.filter_map(|(_, broker)| {
-            Some(Contact {
+            Some(LastHeartbeat {
                 silent_ms: now.saturating_sub(broker.renewed_at),
-                pulse: broker.pulse?,
+                heartbeat: broker.heartbeat?,
             })
         });
         contacts.collect()
@@ -411,7 +412,7 @@ impl BrokerSession {
         info: BrokerInfo,
         revision: u64,
         now: u64,
-        config: &Patience,
+        config: &LivenessConfig,
     ) -> BrokerSession {
         if self.info == info {
             return self;
@@ -443,7 +444,7 @@ impl BrokerSession {
     }
 
     /// Assumes a full lease: the previous Raft leader may have just granted one to this or an earlier incarnation.
-    fn new(info: BrokerInfo, revision: u64, now: u64, config: &Patience) -> BrokerSession {
+    fn new(info: BrokerInfo, revision: u64, now: u64, config: &LivenessConfig) -> BrokerSession {
         let leased_until = now + config.lease_ms + config.drift_ms;
         BrokerSession {
             info,
@@ -451,7 +452,7 @@ impl BrokerSession {
             state_since: now,
             state_offset: 0,
             renewed_at: now,
-            pulse: None,
+            heartbeat: None,
             leased_until,
             earlier_until: leased_until,
             probe: Probe::NotStarted,
@@ -468,8 +469,8 @@ impl BrokerSession {
             Liveness::Fenced => self.info_revision,
             _ => self.info.epoch,
         };
-        self.pulse
-            .is_some_and(|pulse| pulse.applied_revision >= wanted)
+        self.heartbeat
+            .is_some_and(|heartbeat| heartbeat.applied_revision >= wanted)
     }
 
     /// How long the broker has been in its current liveness state.
@@ -479,7 +480,7 @@ impl BrokerSession {
     }
 
     /// How long the broker may miss heartbeats before it is fenced.
-    fn timeout(&self, config: &Patience) -> u64 {
+    fn timeout(&self, config: &LivenessConfig) -> u64 {
         let lease = config.lease_ms + config.drift_ms;
         match self.probe {
             // A probe would reach the new process, so it proves nothing about the old one.

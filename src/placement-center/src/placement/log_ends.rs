@@ -46,7 +46,7 @@ struct ShardReports {
 impl LogEnds {
     /// Records a broker's reports, ignoring those that do not match the placement state. At most one report is kept per
     /// replica of a leaderless shard.
-    pub fn hear(&mut self, state: &State, session: Session, logs: &[LogEnd], now: u64) {
+    pub fn record(&mut self, state: &State, session: Session, logs: &[LogEnd], now: u64) {
         let Session { node, epoch } = session;
         if state.node(node).is_none_or(|known| known.epoch != epoch) {
             return;

@@ -13,15 +13,17 @@ mod rows;
 mod scan;
 mod store;
 
-pub use codec::{decode_placed, decode_told, encode_command, encode_placed, encode_told};
+pub use codec::{
+    decode_peer_message, decode_placed, encode_command, encode_peer_message, encode_placed,
+};
 pub use journal::{Entry, Page};
 pub use liveness::{
-    Beat, Census, Contact, Lapse, Load, Patience, Pulse, STALL_MS, Sessions, Verdict,
-    config_version,
+    BrokerSnapshot, ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LivenessConfig,
+    LivenessReport, Load, STALL_MS, Sessions, config_version,
 };
 pub use log_ends::{LogEnd, LogEnds};
 pub use raise::{raise_revision, skip_ids};
-pub use reader::Published;
+pub use reader::PlacementReader;
 pub use recent::{Delta, Interest, Subject};
 pub use scan::{Scan, count_shards};
 pub use store::{BrokerStatus, Store};

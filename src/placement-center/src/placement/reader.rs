@@ -5,17 +5,17 @@ use super::journal::{Draft, Journal, Page};
 use super::recent::{ChangeHistory, Changed, Delta, Interest};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use scheduler::entity::NodeKey;
-use scheduler::{Command, Outcome, Refusal, Reply, State};
+use scheduler::{Command, Outcome, Rejection, Reply, State};
 use std::collections::BTreeSet;
 use tokio::sync::watch;
 
 /// Shared handle to the placement state as of the last applied command.
 #[derive(Debug)]
-pub struct Published {
+pub struct PlacementReader {
     inner: RwLock<Inner>,
     /// Revision of the newest change that is committed to the state store.
     revision: watch::Sender<u64>,
-    /// See [`Published::take_restarted`].
+    /// See [`PlacementReader::take_restarted`].
     restarted: Mutex<BTreeSet<NodeKey>>,
 }
 
@@ -36,9 +36,9 @@ impl Inner {
     }
 }
 
-impl Published {
-    pub(super) fn new(state: State) -> Published {
-        Published {
+impl PlacementReader {
+    pub(super) fn new(state: State) -> PlacementReader {
+        PlacementReader {
             revision: watch::Sender::new(state.revision()),
             inner: RwLock::new(Inner::new(state)),
             restarted: Mutex::default(),
@@ -108,7 +108,7 @@ impl Published {
         };
         let draft = Draft::of(&inner.state, &command);
         let outcome = inner.state.apply(index, time, command);
-        if matches!(outcome.reply, Reply::Refused(Refusal::AlreadyAlive(_))) {
+        if matches!(outcome.reply, Reply::Refused(Rejection::AlreadyAlive(_))) {
             self.restarted.lock().extend(registers);
         }
         let Inner {

@@ -1,6 +1,6 @@
 //! Incremental scan over the shards of a cluster, so that the apply thread never waits for a whole scan.
 
-use super::Published;
+use super::PlacementReader;
 use scheduler::entity::{ClusterId, GroupId, Shard, ShardId};
 use scheduler::{DownNodes, ShardCounts, State};
 
@@ -73,7 +73,7 @@ impl Scan {
 }
 
 /// Counts the shards of a scan by availability. Commands may be applied between its steps.
-pub fn count_shards(published: &Published, mut scan: Scan, down: &DownNodes) -> ShardCounts {
+pub fn count_shards(published: &PlacementReader, mut scan: Scan, down: &DownNodes) -> ShardCounts {
     let mut counts = ShardCounts::default();
     while published.read(|state| {
         scan.step(state, usize::MAX, |id, shard| {

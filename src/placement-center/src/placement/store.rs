@@ -2,7 +2,7 @@
 
 use super::codec::decode_command;
 use super::rows::{self, load};
-use super::{Placed, Published};
+use super::{Placed, PlacementReader};
 use consensus::{ApplyContext, MachineError};
 use protocol::placement::internal::v1::Fence;
 use scheduler::Key;
@@ -14,7 +14,7 @@ use storage::{ApplyBatch, Read, Result};
 /// that batch is dropped instead of committed.
 #[derive(Debug)]
 pub struct Store {
-    published: Arc<Published>,
+    published: Arc<PlacementReader>,
     changed: bool,
     /// Brokers that changed since the last `take_nodes`, with their new status.
     nodes: Vec<(NodeKey, Option<BrokerStatus>)>,
@@ -40,7 +40,7 @@ impl Store {
     /// When the state cannot be read or is corrupt.
     pub fn open<R: Read>(reader: &R) -> Result<Store> {
         Ok(Store {
-            published: Arc::new(Published::new(load(reader)?)),
+            published: Arc::new(PlacementReader::new(load(reader)?)),
             changed: false,
             nodes: Vec::new(),
             deleted: None,
@@ -48,7 +48,7 @@ impl Store {
     }
 
     /// Returns the handle for readers.
-    pub fn published(&self) -> Arc<Published> {
+    pub fn published(&self) -> Arc<PlacementReader> {
         Arc::clone(&self.published)
     }
 

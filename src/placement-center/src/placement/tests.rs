@@ -8,7 +8,7 @@ use super::*;
 use consensus::ApplyContext;
 use scheduler::entity::*;
 use scheduler::{
-    Command, GroupChange, Key, NewGroup, NewPlan, Refusal, Registration, Session, State,
+    Command, GroupChange, Key, NewGroup, NewPlan, Registration, Rejection, Session, State,
 };
 use storage::{Applied, Order, Read, Stores};
 
@@ -147,7 +147,7 @@ fn rejected_command_stores_nothing_and_does_not_notify() {
     let before = rig.state();
     let subscriber = rig.store.published().subscribe();
     let placed = rig.apply(&Command::CreateGroup(group("orders", 1)));
-    let rejection = Refusal::NameTaken("orders".to_owned());
+    let rejection = Rejection::NameTaken("orders".to_owned());
     assert_eq!(placed.reply, Reply::Refused(rejection));
     assert_eq!(placed.revision, before.revision());
     assert_eq!(rig.stored(), before);
@@ -167,7 +167,7 @@ fn revise_group_rejects_stale_shard_count() {
         })
     };
     let stale = rig.apply(&more_than(3)).reply;
-    assert_eq!(stale, Reply::Refused(Refusal::StalePolicy));
+    assert_eq!(stale, Reply::Refused(Rejection::StalePolicy));
     assert_eq!(rig.apply(&more_than(4)).reply, Reply::Done);
     assert_eq!(rig.state().shards(GroupId(1)).len(), 6);
 }

@@ -16,8 +16,8 @@ pub(super) use table::is_read_only;
 
 pub(crate) use crate::auth::Rule;
 
-use super::{Context, Failure};
-use crate::auth::{Asked, Caller, LeaseKeys, Need, Refusal, needs};
+use super::{Context, ServiceError};
+use crate::auth::{AccessRequest, Caller, LeaseKeys, Need, Rejection, needs};
 use crate::lease;
 use crate::machine;
 use bytes::Bytes;
@@ -34,21 +34,21 @@ struct Claimed {
 
 impl Context {
     /// Users and roles.
-    pub(crate) fn auth(&self) -> &crate::auth::Published {
+    pub(crate) fn auth(&self) -> &crate::auth::AuthReader {
         &self.published.auth
     }
 
     /// Returns the access rule of the RPC at `path` on this member.
     pub(super) fn rule(&self, path: &str) -> Rule {
         if self.anonymous_status && path == table::STATUS {
-            return Rule::Anybody;
+            return Rule::Public;
         }
         table::rule(path)
     }
 
     /// Returns the permissions that the current caller needs for `operation`.
-    pub(super) fn claim(&self, operation: Asked<'_>) -> Claim {
-        if !self.auth().is_restricted() {
+    pub(super) fn claim(&self, operation: AccessRequest<'_>) -> Claim {
+        if !self.auth().is_enforced() {
             return Claim(None);
         }
         let mut claimed = Claimed {
@@ -60,20 +60,20 @@ impl Context {
     }
 
     /// Authorizes a read of `view`, against users and roles that are at least as new as the view.
-    pub(super) fn authorize_read(&self, claim: &Claim, view: &View) -> Result<(), Failure> {
+    pub(super) fn authorize_read(&self, claim: &Claim, view: &View) -> Result<(), ServiceError> {
         self.authorize_with(claim, &|id| lease::keys(view, id))
     }
 
-    fn authorize_with(&self, claim: &Claim, keys_of: &LeaseKeys<'_>) -> Result<(), Failure> {
-        if !self.auth().is_restricted() {
+    fn authorize_with(&self, claim: &Claim, keys_of: &LeaseKeys<'_>) -> Result<(), ServiceError> {
+        if !self.auth().is_enforced() {
             return Ok(());
         }
-        let state = self.auth().state().ok_or(Refusal::Loading)?;
+        let state = self.auth().state().ok_or(Rejection::Loading)?;
         if !state.is_enabled() {
             return Ok(());
         }
         // The claim was built while authentication was disabled.
-        let claimed = claim.0.as_ref().ok_or(Refusal::UserEmpty)?;
+        let claimed = claim.0.as_ref().ok_or(Rejection::UserEmpty)?;
         let author = claimed
             .caller
             .as_ref()
@@ -84,8 +84,8 @@ impl Context {
     }
 
     /// Authorizes an operation that does not read from a view.
-    pub(crate) fn allow(&self, operation: Asked<'_>) -> Result<(), Failure> {
-        if !self.auth().is_restricted() {
+    pub(crate) fn authorize(&self, operation: AccessRequest<'_>) -> Result<(), ServiceError> {
+        if !self.auth().is_enforced() {
             return Ok(());
         }
         let keys_of = |id| lease::keys(&self.state.view(), id);
@@ -95,7 +95,7 @@ impl Context {
     /// Attaches the caller to a command as its author, if needed. Commands that are trusted when unsigned always get an
     /// author, even an anonymous one, because this member may not know yet that authentication is enabled.
     pub(super) fn signed(&self, command: Bytes) -> Bytes {
-        if !self.auth().is_restricted() && !machine::is_trusted_unsigned(&command) {
+        if !self.auth().is_enforced() && !machine::is_trusted_unsigned(&command) {
             return command;
         }
         match Caller::current() {

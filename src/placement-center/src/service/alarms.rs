@@ -1,8 +1,8 @@
 //! Lists, activates and clears alarms, and rejects requests on a corrupt member.
 
-use super::{Context, Deadline, Failure};
-use crate::admin::{AdminError, noted};
-use crate::auth::Asked;
+use super::{Context, Deadline, ServiceError};
+use crate::admin::{AdminError, audit_change};
+use crate::auth::AccessRequest;
 use crate::integrity::{self, Alarm, AlarmKind};
 use crate::machine;
 use bytes::Bytes;
@@ -31,10 +31,10 @@ impl Context {
     /// Refuses a request for data on a corrupt member. One atomic load while there is no alarm.
     ///
     /// # Errors
-    /// [`Failure::Corrupt`].
-    pub(crate) fn check_integrity(&self) -> Result<(), Failure> {
+    /// [`ServiceError::Corrupt`].
+    pub(crate) fn check_integrity(&self) -> Result<(), ServiceError> {
         let corruption = self.integrity().corruption(self.identity.node_id);
-        corruption.map_or(Ok(()), |_| Err(Failure::Corrupt))
+        corruption.map_or(Ok(()), |_| Err(ServiceError::Corrupt))
     }
 
     /// Whether writes that grow the store are refused: it is over its quota, or NOSPACE was activated.
@@ -60,7 +60,7 @@ impl Context {
         action: AlarmAction,
         (member_id, kind): (u64, Option<AlarmKind>),
         deadline: Deadline,
-    ) -> Result<Vec<Alarm>, Failure> {
+    ) -> Result<Vec<Alarm>, ServiceError> {
         self.catch_up(deadline).await;
         let mut alarms = self.alarms();
         let is_full = alarms.len() >= ALARMS_MAX;
@@ -68,7 +68,7 @@ impl Context {
         let verb = match action {
             AlarmAction::Get => return Ok(alarms),
             AlarmAction::Activate if is_full => {
-                return Err(Failure::Invalid("too many alarms are active"));
+                return Err(ServiceError::Invalid("too many alarms are active"));
             }
             AlarmAction::Activate => {
                 alarms = Vec::from_iter(kind.map(|kind| Alarm { member_id, kind }));
@@ -82,11 +82,11 @@ impl Context {
         for alarm in &alarms {
             if self.integrity().is_active(*alarm) != (action == AlarmAction::Activate) {
                 let changing = async {
-                    self.allow(Asked::Everything)?;
+                    self.authorize(AccessRequest::AllData)?;
                     self.write_integrity(machine::encode_alarm(action, *alarm), deadline)
                         .await
                 };
-                noted(&format!("{verb} {alarm}"), changing).await?;
+                audit_change(&format!("{verb} {alarm}"), changing).await?;
                 self.catch_up(deadline).await;
             }
         }
@@ -108,7 +108,7 @@ impl Context {
         &self,
         command: Bytes,
         deadline: Deadline,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ServiceError> {
         for (member, status) in self.admin.status_all().await? {
             if status.is_ok_and(|status| status.integrity.is_none()) {
                 let reason = format!(

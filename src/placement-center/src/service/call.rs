@@ -2,7 +2,7 @@
 
 use super::errors::{LEADER_ADDRESS_METADATA, LEADER_METADATA};
 use super::metrics::Rpc;
-use super::{Context, Deadline, Failure};
+use super::{Context, Deadline, ServiceError};
 use http::HeaderName;
 use std::sync::Arc;
 use tonic::metadata::MetadataMap;
@@ -40,7 +40,7 @@ impl Call {
         let is_refused =
             requires_leader(request.metadata()) && context.handle.status().leader.is_none();
         match is_refused {
-            true => Err(call.reject(Failure::NoLeader.into_etcd_status())),
+            true => Err(call.reject(ServiceError::NoLeader.into_etcd_status())),
             false => Ok((call, request.into_inner())),
         }
     }
@@ -81,9 +81,9 @@ impl Call {
                 false => failure.into_etcd_status(),
             }));
         }
-        match context.readmit() {
+        match context.reauthorize() {
             Ok(()) => Ok(call),
-            Err(refusal) => Err(call.reject(Failure::from(refusal).into_etcd_status())),
+            Err(refusal) => Err(call.reject(ServiceError::from(refusal).into_etcd_status())),
         }
     }
 
@@ -91,7 +91,7 @@ impl Call {
     pub(super) fn check_integrity(&self) -> Result<(), Status> {
         self.context
             .check_integrity()
-            .map_err(Failure::into_etcd_status)
+            .map_err(ServiceError::into_etcd_status)
     }
 
     pub(super) fn deadline(&self) -> Deadline {
@@ -99,16 +99,19 @@ impl Call {
     }
 
     /// Ends a call of the etcd services.
-    pub(super) fn finish_etcd<T>(self, result: Result<T, Failure>) -> Result<Response<T>, Status> {
-        self.finish(result.map_err(Failure::into_etcd_status))
+    pub(super) fn finish_etcd<T>(
+        self,
+        result: Result<T, ServiceError>,
+    ) -> Result<Response<T>, Status> {
+        self.finish(result.map_err(ServiceError::into_etcd_status))
     }
 
     /// Ends a call of the native services.
     pub(super) fn finish_native<T>(
         self,
-        result: Result<T, Failure>,
+        result: Result<T, ServiceError>,
     ) -> Result<Response<T>, Status> {
-        self.finish(result.map_err(Failure::into_native_status))
+        self.finish(result.map_err(ServiceError::into_native_status))
     }
 
     /// Ends a call whose error is already a `Status`.

@@ -21,7 +21,7 @@ use super::health::HealthService;
 use super::metrics::{Metrics, Rpc};
 use super::placement::PlacementService;
 use super::unary::FastKv;
-use super::{Context, Deadline, Failure, native, session};
+use super::{Context, Deadline, ServiceError, native, session};
 use crate::auth::Client;
 use axum::Router;
 use futures::FutureExt;
@@ -160,16 +160,16 @@ impl Dispatch {
         let path = request.uri().path();
         let context = Arc::clone(&self.context);
         let client = || Arc::clone(&self.client);
-        let is_restricted = context.auth().is_restricted();
+        let is_enforced = context.auth().is_enforced();
         if path.starts_with(KV_PATH) {
             let kv = self.kv.clone();
-            match is_restricted {
+            match is_enforced {
                 false => Box::pin(call_service(context, kv, request)),
                 true => Box::pin(call_authenticated(context, client(), kv, request)),
             }
         } else if path.starts_with(NATIVE_PATH) {
             let native = self.native.clone();
-            match is_restricted {
+            match is_enforced {
                 false => Box::pin(call_service(context, native, request)),
                 true => Box::pin(call_authenticated(context, client(), native, request)),
             }
@@ -289,13 +289,13 @@ where
     let started = Instant::now();
     let path = request.uri().path();
     let what = Some(path).filter(|path| !access::is_read_only(path));
-    let admission = context.admit((context.rule(path), what), request.headers(), &client);
+    let admission = context.authenticate((context.rule(path), what), request.headers(), &client);
     match admission.await {
         Ok(caller) => {
             let handler = Arc::clone(&caller).serve(call_service(context, service, request));
             CallerBody::wrap(caller, handler.await)
         }
-        Err(Failure::Auth(refusal)) if path == WATCH_PATH => {
+        Err(ServiceError::Auth(refusal)) if path == WATCH_PATH => {
             // Counts as a rejected call, even if the error is delivered inside the stream.
             let failed = reject(&context, path, started, refusal.into());
             let Some(watch) = UnauthenticatedWatch::new(&context, refusal, request.headers())
@@ -328,7 +328,12 @@ where
 }
 
 /// Rejects a call before it reaches its service, and records it in the RPC metrics.
-fn reject(context: &Context, path: &str, started: Instant, failure: Failure) -> Response<Body> {
+fn reject(
+    context: &Context,
+    path: &str,
+    started: Instant,
+    failure: ServiceError,
+) -> Response<Body> {
     let status = failure.into_etcd_status();
     if let Some(rpc) = Rpc::from_path(path) {
         let calls = context.metrics.rpc(rpc);
@@ -339,7 +344,7 @@ fn reject(context: &Context, path: &str, started: Instant, failure: Failure) -> 
 }
 
 /// Waits until this member has applied the request's minimum revision.
-async fn wait_for_min_revision(context: &Context, headers: &HeaderMap) -> Result<(), Failure> {
+async fn wait_for_min_revision(context: &Context, headers: &HeaderMap) -> Result<(), ServiceError> {
     let Some(revision) = session::min_revision(headers)? else {
         return Ok(());
     };
@@ -358,7 +363,7 @@ where
             response
         }
         Some(Err(never)) => match never {},
-        None => Failure::Broken.into_etcd_status().into_http(),
+        None => ServiceError::Internal.into_etcd_status().into_http(),
     }
 }
 

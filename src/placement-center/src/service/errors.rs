@@ -58,13 +58,13 @@ impl Outcome {
 
 /// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub enum ServiceError {
     /// The key-value store rejected the request.
-    Refused(kv::Refusal),
+    Refused(kv::Rejection),
     /// Placement rejected the request.
-    Placement(scheduler::Refusal),
+    Placement(scheduler::Rejection),
     /// The registry rejected the request.
-    Registry(::registry::Refusal),
+    Registry(::registry::Rejection),
     /// The named object does not exist.
     NotFound(String),
     /// A field has an invalid value.
@@ -89,7 +89,7 @@ pub enum Failure {
         leader: Option<u64>,
     },
     /// Authentication or authorization failed, or a change of users and roles was rejected.
-    Auth(auth::Refusal),
+    Auth(auth::Rejection),
     /// An administrative request failed.
     Admin(AdminError),
     /// There is no downgrade to cancel.
@@ -109,7 +109,7 @@ pub enum Failure {
     /// The local store could not be read. The cause is in the log.
     Store,
     /// A bug: consensus returned the wrong kind of reply, or a handler panicked.
-    Broken,
+    Internal,
 }
 
 /// How an error is presented to clients.
@@ -122,7 +122,7 @@ pub struct ErrorInfo {
     /// HTTP status.
     pub status: StatusCode,
     /// Stable error code for HTTP clients.
-    pub word: &'static str,
+    pub error_code: &'static str,
     /// Suggested remedy.
     pub hint: &'static str,
     /// Whether the request took effect.
@@ -136,48 +136,50 @@ const HINT_RETRY: &str = "retry later";
 const HINT_READ_FIRST: &str = "read the key before retrying: the request may have been applied";
 const HINT_FIX: &str = "correct the request";
 
-impl Failure {
+impl ServiceError {
     /// Returns how this error is presented to clients.
-    pub fn row(&self) -> ErrorInfo {
+    pub fn info(&self) -> ErrorInfo {
         use Outcome::{NotApplied, Unknown};
         match self {
-            Failure::Refused(refusal) => refused(*refusal),
-            Failure::Placement(refusal) => placement::refused(refusal),
-            Failure::Registry(refusal) => registry::refused(refusal),
-            Failure::NotFound(message) => placement::not_found(message.clone()),
-            Failure::Invalid(message) => row(
+            ServiceError::Refused(refusal) => refused(*refusal),
+            ServiceError::Placement(refusal) => placement::refused(refusal),
+            ServiceError::Registry(refusal) => registry::refused(refusal),
+            ServiceError::NotFound(message) => placement::not_found(message.clone()),
+            ServiceError::Invalid(message) => row(
                 Code::InvalidArgument,
                 *message,
                 StatusCode::BAD_REQUEST,
                 "invalid_argument",
                 HINT_FIX,
             ),
-            Failure::Unsupported(message) => row(
+            ServiceError::Unsupported(message) => row(
                 Code::Unimplemented,
                 *message,
                 StatusCode::NOT_IMPLEMENTED,
                 "not_supported",
                 "omit the option",
             ),
-            Failure::NoSpace => limits::no_space(),
-            Failure::Corrupt => administration::corrupt(),
-            Failure::TooManyLeases => limits::too_many_leases(),
-            Failure::TooLarge => limits::too_large(),
-            Failure::TooLong => limits::too_long(),
-            Failure::NoLeader => {
+            ServiceError::NoSpace => limits::no_space(),
+            ServiceError::Corrupt => administration::corrupt(),
+            ServiceError::TooManyLeases => limits::too_many_leases(),
+            ServiceError::TooLarge => limits::too_large(),
+            ServiceError::TooLong => limits::too_long(),
+            ServiceError::NoLeader => {
                 unavailable("no leader", "no_leader", NotApplied).with_hint(HINT_RETRY)
             }
-            Failure::Behind { leader } => behind(*leader),
-            Failure::Auth(refusal) => access::access(*refusal),
-            Failure::Admin(error) => administration::administration(error),
-            Failure::NoDowngrade => administration::no_downgrade(),
-            Failure::NotLeading => administration::not_leading(),
-            Failure::Propose(error) => propose(error),
-            Failure::Read(error) => read(error),
-            Failure::TimedOut(outcome) => unavailable("request timed out", "timed_out", *outcome)
-                .with_status(StatusCode::GATEWAY_TIMEOUT),
-            Failure::Stopping(outcome) => unavailable("server stopped", "stopping", *outcome),
-            Failure::SweepPending => row(
+            ServiceError::Behind { leader } => behind(*leader),
+            ServiceError::Auth(refusal) => access::access(*refusal),
+            ServiceError::Admin(error) => administration::administration(error),
+            ServiceError::NoDowngrade => administration::no_downgrade(),
+            ServiceError::NotLeading => administration::not_leading(),
+            ServiceError::Propose(error) => propose(error),
+            ServiceError::Read(error) => read(error),
+            ServiceError::TimedOut(outcome) => {
+                unavailable("request timed out", "timed_out", *outcome)
+                    .with_status(StatusCode::GATEWAY_TIMEOUT)
+            }
+            ServiceError::Stopping(outcome) => unavailable("server stopped", "stopping", *outcome),
+            ServiceError::SweepPending => row(
                 Code::DeadlineExceeded,
                 "compaction is applied, but the compacted versions are still being removed",
                 StatusCode::GATEWAY_TIMEOUT,
@@ -185,14 +187,14 @@ impl Failure {
                 "nothing to do: the removal continues in the background",
             )
             .with_outcome(Outcome::Applied),
-            Failure::Store => row(
+            ServiceError::Store => row(
                 Code::Internal,
                 "the local store could not be read",
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "store_failed",
                 "see the log of this node",
             ),
-            Failure::Broken => row(
+            ServiceError::Internal => row(
                 Code::Internal,
                 "internal error",
                 StatusCode::INTERNAL_SERVER_ERROR,
@@ -205,7 +207,7 @@ impl Failure {
 
     /// Status of the etcd services: etcd's code and exact text.
     pub fn into_etcd_status(self) -> tonic::Status {
-        let row = self.row();
+        let row = self.info();
         tonic::Status::with_metadata(
             row.code,
             format!("{ETCD_PREFIX}{}", row.message),
@@ -215,61 +217,61 @@ impl Failure {
 
     /// Status of the native services.
     pub fn into_native_status(self) -> tonic::Status {
-        let row = self.row();
+        let row = self.info();
         tonic::Status::with_metadata(row.native_code(), row.message.as_ref(), metadata(&row))
     }
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for ServiceError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.row().message)
+        f.write_str(&self.info().message)
     }
 }
 
-impl std::error::Error for Failure {}
+impl std::error::Error for ServiceError {}
 
-impl From<kv::Refusal> for Failure {
-    fn from(refusal: kv::Refusal) -> Self {
-        Failure::Refused(refusal)
+impl From<kv::Rejection> for ServiceError {
+    fn from(refusal: kv::Rejection) -> Self {
+        ServiceError::Refused(refusal)
     }
 }
 
-impl From<scheduler::Refusal> for Failure {
-    fn from(refusal: scheduler::Refusal) -> Self {
-        Failure::Placement(refusal)
+impl From<scheduler::Rejection> for ServiceError {
+    fn from(refusal: scheduler::Rejection) -> Self {
+        ServiceError::Placement(refusal)
     }
 }
 
-impl From<ProposeError> for Failure {
+impl From<ProposeError> for ServiceError {
     fn from(error: ProposeError) -> Self {
-        Failure::Propose(error)
+        ServiceError::Propose(error)
     }
 }
 
-impl From<auth::Refusal> for Failure {
-    fn from(refusal: auth::Refusal) -> Self {
-        Failure::Auth(refusal)
+impl From<auth::Rejection> for ServiceError {
+    fn from(refusal: auth::Rejection) -> Self {
+        ServiceError::Auth(refusal)
     }
 }
 
-impl From<AdminError> for Failure {
+impl From<AdminError> for ServiceError {
     fn from(error: AdminError) -> Self {
-        Failure::Admin(error)
+        ServiceError::Admin(error)
     }
 }
 
-impl From<ReadError> for Failure {
+impl From<ReadError> for ServiceError {
     fn from(error: ReadError) -> Self {
-        Failure::Read(error)
+        ServiceError::Read(error)
     }
 }
 
-impl From<kv::ReadFailure> for Failure {
+impl From<kv::ReadFailure> for ServiceError {
     /// Logs the storage error here, because clients get no details of it.
     fn from(failure: kv::ReadFailure) -> Self {
         match failure {
-            kv::ReadFailure::Refused(refusal) => return Failure::Refused(refusal),
-            kv::ReadFailure::TooLong => return Failure::TooLong,
+            kv::ReadFailure::Refused(refusal) => return ServiceError::Refused(refusal),
+            kv::ReadFailure::TooLong => return ServiceError::TooLong,
             kv::ReadFailure::Storage(_) => {}
         }
         let mut chain = failure.to_string();
@@ -279,7 +281,7 @@ impl From<kv::ReadFailure> for Failure {
             source = error.source();
         }
         log::error!(target: super::server::LOG_TARGET, "a read failed: {chain}");
-        Failure::Store
+        ServiceError::Store
     }
 }
 
@@ -315,21 +317,21 @@ fn row(
     code: Code,
     message: impl Into<Cow<'static, str>>,
     status: StatusCode,
-    word: &'static str,
+    error_code: &'static str,
     hint: &'static str,
 ) -> ErrorInfo {
     ErrorInfo {
         code,
         message: message.into(),
         status,
-        word,
+        error_code,
         hint,
         outcome: Outcome::NotApplied,
         leader: None,
     }
 }
 
-fn unavailable(message: &'static str, word: &'static str, outcome: Outcome) -> ErrorInfo {
+fn unavailable(message: &'static str, error_code: &'static str, outcome: Outcome) -> ErrorInfo {
     let hint = if outcome == Outcome::Unknown {
         HINT_READ_FIRST
     } else {
@@ -339,7 +341,7 @@ fn unavailable(message: &'static str, word: &'static str, outcome: Outcome) -> E
         Code::Unavailable,
         message,
         StatusCode::SERVICE_UNAVAILABLE,
-        word,
+        error_code,
         hint,
     )
     .with_outcome(outcome)
@@ -362,9 +364,9 @@ fn overloaded() -> ErrorInfo {
     )
 }
 
-fn refused(refusal: kv::Refusal) -> ErrorInfo {
-    use kv::Refusal::*;
-    let (code, status, word, hint) = match refusal {
+fn refused(refusal: kv::Rejection) -> ErrorInfo {
+    use kv::Rejection::*;
+    let (code, status, error_code, hint) = match refusal {
         EmptyKey | KeyNotFound | ValueProvided | LeaseProvided | DuplicateKey
         | InvalidSortOption => (
             Code::InvalidArgument,
@@ -414,7 +416,7 @@ fn refused(refusal: kv::Refusal) -> ErrorInfo {
             "fenced",
             "stop leading, and register again",
         ),
-        AnswerTooLong => (
+        ResponseTooLarge => (
             Code::ResourceExhausted,
             StatusCode::PAYLOAD_TOO_LARGE,
             "answer_too_long",
@@ -427,14 +429,14 @@ fn refused(refusal: kv::Refusal) -> ErrorInfo {
             "delete the range in parts",
         ),
     };
-    row(code, refusal.to_string(), status, word, hint)
+    row(code, refusal.to_string(), status, error_code, hint)
 }
 
 fn propose(error: &ProposeError) -> ErrorInfo {
     match error {
         ProposeError::Overloaded => overloaded(),
-        ProposeError::TooLarge { .. } => Failure::TooLarge.row(),
-        ProposeError::NotLeader { leader: None } => Failure::NoLeader.row(),
+        ProposeError::TooLarge { .. } => ServiceError::TooLarge.info(),
+        ProposeError::NotLeader { leader: None } => ServiceError::NoLeader.info(),
         ProposeError::NotLeader { leader } | ProposeError::Superseded { leader } => {
             unavailable("leader changed", "leader_changed", Outcome::NotApplied)
                 .with_hint(HINT_LEADER)
@@ -448,18 +450,18 @@ fn propose(error: &ProposeError) -> ErrorInfo {
         .with_leader(*leader),
         ProposeError::Stopping {
             outcome_unknown: true,
-        } => Failure::Stopping(Outcome::Unknown).row(),
+        } => ServiceError::Stopping(Outcome::Unknown).info(),
         ProposeError::Stopping {
             outcome_unknown: false,
-        } => Failure::Stopping(Outcome::NotApplied).row(),
+        } => ServiceError::Stopping(Outcome::NotApplied).info(),
     }
 }
 
 fn read(error: &ReadError) -> ErrorInfo {
     match error {
-        ReadError::NoLeader => Failure::NoLeader.row(),
+        ReadError::NoLeader => ServiceError::NoLeader.info(),
         ReadError::Overloaded => overloaded(),
-        ReadError::Stopping => Failure::Stopping(Outcome::NotApplied).row(),
+        ReadError::Stopping => ServiceError::Stopping(Outcome::NotApplied).info(),
         ReadError::LeaderChanged => {
             unavailable("leader changed", "leader_changed", Outcome::NotApplied)
                 .with_hint(HINT_RETRY)

@@ -3,8 +3,8 @@
 
 use super::access::Claim;
 use super::deadline::Interrupted;
-use super::{Context, Deadline, Failure, Outcome};
-use crate::auth::Asked;
+use super::{Context, Deadline, Outcome, ServiceError};
+use crate::auth::AccessRequest;
 use crate::kv;
 use crate::machine::{self, Reply};
 use bytes::Bytes;
@@ -24,18 +24,18 @@ impl Context {
     /// Writes one key.
     ///
     /// # Errors
-    /// [`Failure::row`] gives the outcome of each error.
+    /// [`ServiceError::info`] gives the outcome of each error.
     /// Dropping the future abandons the reply but not the write; this holds for every write here.
     pub async fn put(
         &self,
         request: PutRequest,
         deadline: Deadline,
-    ) -> Result<PutResponse, Failure> {
+    ) -> Result<PutResponse, ServiceError> {
         self.check_quota()?;
         kv::check_put(&request)?;
         match self.write(machine::encode_put(request), deadline).await? {
             Reply::Put(reply) => Ok(reply?),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 
@@ -47,14 +47,14 @@ impl Context {
         &self,
         request: DeleteRangeRequest,
         deadline: Deadline,
-    ) -> Result<DeleteRangeResponse, Failure> {
+    ) -> Result<DeleteRangeResponse, ServiceError> {
         kv::check_delete_range(&request)?;
         match self
             .write(machine::encode_delete_range(request), deadline)
             .await?
         {
             Reply::DeleteRange(reply) => Ok(reply?),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 
@@ -66,7 +66,7 @@ impl Context {
         self: &Arc<Self>,
         mut request: TxnRequest,
         deadline: Deadline,
-    ) -> Result<TxnResponse, Failure> {
+    ) -> Result<TxnResponse, ServiceError> {
         if kv::grows(&request) {
             self.check_quota()?;
         }
@@ -76,7 +76,7 @@ impl Context {
                 self.read_barrier(deadline).await?;
             }
             self.published.kv.skipped().mark_reads(&mut request);
-            let claim = self.claim(Asked::Txn(&request));
+            let claim = self.claim(AccessRequest::Txn(&request));
             let is_long = may_be_long_txn(&request);
             let bytes_max = self.limits.range_bytes_max;
             let read = move |view: &View| kv::txn_read(view, &request, bytes_max);
@@ -85,32 +85,32 @@ impl Context {
         self.published.kv.skipped().mark_reads(&mut request);
         match self.write(machine::encode_txn(request), deadline).await? {
             Reply::Txn(reply) => Ok(reply?),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 
     /// Compacts history. With `physical`, waits until the old versions are removed from the store.
     ///
     /// # Errors
-    /// As for [`Context::put`], and [`Failure::SweepPending`].
+    /// As for [`Context::put`], and [`ServiceError::SweepPending`].
     pub async fn compact(
         &self,
         request: CompactionRequest,
         deadline: Deadline,
-    ) -> Result<CompactionResponse, Failure> {
+    ) -> Result<CompactionResponse, ServiceError> {
         let reply = match self
             .write(machine::encode_compact(request), deadline)
             .await?
         {
             Reply::Compact(reply) => reply?,
-            _ => return Err(Failure::Broken),
+            _ => return Err(ServiceError::Internal),
         };
         if request.physical {
             // The compaction is applied, so no error from here on may say otherwise.
             let swept = deadline
                 .within(&self.abort, self.published.kv.swept(request.revision))
                 .await;
-            swept.map_err(|_| Failure::SweepPending)?;
+            swept.map_err(|_| ServiceError::SweepPending)?;
         }
         Ok(reply)
     }
@@ -118,18 +118,18 @@ impl Context {
     /// Reads one key or a range of keys, linearizably unless the request says otherwise.
     ///
     /// # Errors
-    /// See [`Failure::row`].
+    /// See [`ServiceError::info`].
     pub async fn range(
         self: &Arc<Self>,
         request: RangeRequest,
         deadline: Deadline,
-    ) -> Result<RangeResponse, Failure> {
+    ) -> Result<RangeResponse, ServiceError> {
         self.check_integrity()?;
         kv::check_range(&request)?;
         if !request.serializable {
             self.read_barrier(deadline).await?;
         }
-        let claim = self.claim(Asked::Range(&request.key, &request.range_end));
+        let claim = self.claim(AccessRequest::Range(&request.key, &request.range_end));
         let is_long = may_be_long(&request);
         let bytes_max = self.limits.range_bytes_max;
         let read = move |view: &View| kv::range(view, &request, bytes_max);
@@ -140,7 +140,7 @@ impl Context {
     ///
     /// # Errors
     /// There is no leader, or the barrier does not complete in time.
-    pub async fn read_barrier(&self, deadline: Deadline) -> Result<(), Failure> {
+    pub async fn read_barrier(&self, deadline: Deadline) -> Result<(), ServiceError> {
         match deadline
             .within(&self.abort, self.handle.read_barrier())
             .await
@@ -151,18 +151,18 @@ impl Context {
     }
 
     /// Refuses to grow a store that is over its quota.
-    pub(super) fn check_quota(&self) -> Result<(), Failure> {
+    pub(super) fn check_quota(&self) -> Result<(), ServiceError> {
         if self.is_out_of_space() {
-            Err(Failure::NoSpace)
+            Err(ServiceError::NoSpace)
         } else {
             Ok(())
         }
     }
 
     /// Rejects a command that exceeds the request size limit.
-    pub(super) fn check_size(&self, command: &Bytes) -> Result<(), Failure> {
+    pub(super) fn check_size(&self, command: &Bytes) -> Result<(), ServiceError> {
         if command.len() > self.limits.request_bytes_max {
-            Err(Failure::TooLarge)
+            Err(ServiceError::TooLarge)
         } else {
             Ok(())
         }
@@ -175,7 +175,7 @@ impl Context {
         is_long: bool,
         deadline: Deadline,
         read: F,
-    ) -> Result<T, Failure>
+    ) -> Result<T, ServiceError>
     where
         T: Send + 'static,
         F: FnOnce(&View) -> Result<T, kv::ReadFailure> + Send + 'static,
@@ -189,28 +189,28 @@ impl Context {
         let permit = permit
             .await
             .map_err(not_applied)?
-            .map_err(|_| Failure::Broken)?;
+            .map_err(|_| ServiceError::Internal)?;
         let context = Arc::clone(self);
         let reading = tokio::task::spawn_blocking(move || {
             // The read runs to completion even if its client is gone, so it keeps the permit.
             let _permit = permit;
             let view = context.state.view();
             context.authorize_read(&claim, &view)?;
-            Ok::<T, Failure>(read(&view)?)
+            Ok::<T, ServiceError>(read(&view)?)
         });
         let result = deadline
             .within(&self.abort, reading)
             .await
             .map_err(not_applied)?;
-        result.map_err(|_| Failure::Broken)?
+        result.map_err(|_| ServiceError::Internal)?
     }
 }
 
 /// The error for a wait that was interrupted before anything was proposed.
-pub(super) fn not_applied(interrupted: Interrupted) -> Failure {
+pub(super) fn not_applied(interrupted: Interrupted) -> ServiceError {
     match interrupted {
-        Interrupted::TimedOut => Failure::TimedOut(Outcome::NotApplied),
-        Interrupted::Stopping => Failure::Stopping(Outcome::NotApplied),
+        Interrupted::TimedOut => ServiceError::TimedOut(Outcome::NotApplied),
+        Interrupted::Stopping => ServiceError::Stopping(Outcome::NotApplied),
     }
 }
 

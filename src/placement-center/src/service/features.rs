@@ -1,6 +1,6 @@
 //! Keeps commands out of the log until every member can apply them.
 
-use super::{Context, Deadline, Failure};
+use super::{Context, Deadline, ServiceError};
 use crate::admin::AdminError;
 
 impl Context {
@@ -12,17 +12,17 @@ impl Context {
         &self,
         feature: &str,
         deadline: Deadline,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ServiceError> {
         // The member list must be current.
         self.read_barrier(deadline).await?;
-        for (member, status) in self.admin.status_all().await.map_err(Failure::Admin)? {
+        for (member, status) in self.admin.status_all().await.map_err(ServiceError::Admin)? {
             let problem = match status {
                 Ok(status) if status.features.iter().any(|it| it == feature) => continue,
                 Ok(_) => "runs an older version".to_owned(),
                 Err(reason) => format!("does not report its version: {reason}"),
             };
             let text = format!("member {} {problem}", member.id);
-            return Err(Failure::Admin(AdminError::Refused(text)));
+            return Err(ServiceError::Admin(AdminError::Refused(text)));
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 //! when this member loses its leader.
 
 use super::call::Call;
-use super::{Context, Failure, Outcome};
+use super::{Context, Outcome, ServiceError};
 use futures::{Stream, stream};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -59,21 +59,21 @@ async fn next<T: Source>(
 
 impl<T: Source> Watch<T> {
     /// Returns the next message, or the error that ends the stream.
-    async fn message(&mut self) -> Result<T::Message, Failure> {
+    async fn message(&mut self) -> Result<T::Message, ServiceError> {
         let context = &self.context;
         let next_message = async {
             let message = self.source.message().await;
             // Wait for users and roles, which are unavailable while a snapshot is being installed.
             context.auth().known().await;
-            context.readmit()?;
+            context.reauthorize()?;
             context.check_integrity()?;
-            message.ok_or(Failure::Stopping(Outcome::NotApplied))
+            message.ok_or(ServiceError::Stopping(Outcome::NotApplied))
         };
         tokio::select! {
             biased;
-            () = context.draining.cancelled() => Err(Failure::Stopping(Outcome::NotApplied)),
+            () = context.draining.cancelled() => Err(ServiceError::Stopping(Outcome::NotApplied)),
             result = next_message => result,
-            () = context.deserted() => Err(Failure::NoLeader),
+            () = context.leader_lost() => Err(ServiceError::NoLeader),
         }
     }
 }
@@ -81,7 +81,7 @@ impl<T: Source> Watch<T> {
 impl Context {
     /// Resolves once this member has had no leader for longer than an election takes. It may be partitioned and missing
     /// updates.
-    pub(crate) async fn deserted(&self) {
+    pub(crate) async fn leader_lost(&self) {
         loop {
             let changed = timeout(self.leader_wait, self.handle.leader_changed()).await;
             if changed.is_err() && self.handle.status().leader.is_none() {

@@ -1,7 +1,7 @@
 //! Fenced writes, which apply only while the sending broker's session is serving. A broker that was fenced without
 //! noticing then cannot overwrite its successor's data.
 
-use super::Failure;
+use super::ServiceError;
 use http::HeaderMap;
 use protocol::placement::internal::v1::Fence;
 
@@ -11,14 +11,14 @@ pub const SESSION_METADATA: &str = "placement-session";
 /// Returns the session that a write is conditional on, if any.
 ///
 /// # Errors
-/// [`Failure::Invalid`] if the header is malformed.
-pub fn fence(headers: &HeaderMap) -> Result<Option<Fence>, Failure> {
+/// [`ServiceError::Invalid`] if the header is malformed.
+pub fn fence(headers: &HeaderMap) -> Result<Option<Fence>, ServiceError> {
     let Some(value) = headers.get(SESSION_METADATA) else {
         return Ok(None);
     };
     let session = value.to_str().ok().and_then(parse);
     let wanted = "placement-session must be kind/cluster/node/epoch";
-    session.map(Some).ok_or(Failure::Invalid(wanted))
+    session.map(Some).ok_or(ServiceError::Invalid(wanted))
 }
 
 /// Parses from both ends, because a cluster name may contain slashes.
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
     use http::HeaderValue;
 
-    fn parse_header(value: &str) -> Result<Option<Fence>, Failure> {
+    fn parse_header(value: &str) -> Result<Option<Fence>, ServiceError> {
         let mut headers = HeaderMap::new();
         let value = HeaderValue::try_from(value).expect("a header");
         headers.insert(SESSION_METADATA, value);
@@ -59,7 +59,7 @@ mod tests {
         assert_eq!((found.node, found.epoch), (7, 42));
         for wrong in ["", "mqtt", "mqtt/eu/7", "mqtt/eu/7/x", "mqtt/eu/-7/42"] {
             assert!(
-                matches!(parse_header(wrong), Err(Failure::Invalid(_))),
+                matches!(parse_header(wrong), Err(ServiceError::Invalid(_))),
                 "{wrong:?}"
             );
         }

@@ -4,7 +4,7 @@ use super::brokers::{BrokerRequest, BrokerResponse};
 use super::{Deadline, access, fence, leases, session};
 use crate::auth::Tokens;
 use crate::config::ClusterToken;
-use crate::placement::decode_told;
+use crate::placement::decode_peer_message;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use std::time::Duration;
@@ -44,8 +44,8 @@ pub(crate) fn fuzz_headers(bytes: &[u8]) {
 /// Decodes `bytes` as a request or response between members.
 pub(crate) fn fuzz_answers(kind: u8, bytes: Bytes) {
     match kind % 4 {
-        0 => crate::admin::fuzz_words(&bytes),
-        1 => drop(decode_told::<BrokerRequest>(&bytes)),
+        0 => crate::admin::fuzz_admin_messages(&bytes),
+        1 => drop(decode_peer_message::<BrokerRequest>(&bytes)),
         2 => drop(BrokerResponse::decode(&bytes)),
         _ => {
             let count = bytes.first().copied().unwrap_or(0);

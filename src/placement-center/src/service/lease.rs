@@ -2,10 +2,10 @@
 //! forward to it.
 
 use super::leases::{self, Leases};
-use super::{Context, Deadline, Failure, Outcome};
-use crate::auth::{self, Asked, Caller};
-use crate::kv::Refusal;
-use crate::lease::{self, Life};
+use super::{Context, Deadline, Outcome, ServiceError};
+use crate::auth::{self, AccessRequest, Caller};
+use crate::kv::Rejection;
+use crate::lease::{self, TimeToLive};
 use crate::machine::{self, Reply};
 use bytes::Bytes;
 use consensus::ReadError;
@@ -47,18 +47,18 @@ impl Context {
     /// Grants a lease.
     ///
     /// # Errors
-    /// As for [`Context::put`], and [`Failure::TooManyLeases`].
+    /// As for [`Context::put`], and [`ServiceError::TooManyLeases`].
     pub async fn lease_grant(
         &self,
         request: LeaseGrantRequest,
         deadline: Deadline,
-    ) -> Result<LeaseGrantResponse, Failure> {
+    ) -> Result<LeaseGrantResponse, ServiceError> {
         self.check_quota()?;
         if request.ttl > lease::TTL_MAX {
-            return Err(Refusal::LeaseTtlTooLarge.into());
+            return Err(Rejection::LeaseTtlTooLarge.into());
         }
         if self.leases.published().deadlines().len() >= self.limits.leases_max {
-            return Err(Failure::TooManyLeases);
+            return Err(ServiceError::TooManyLeases);
         }
         let ttl = request.ttl.max(self.lease_ttl_min);
         for _ in 0..ID_ATTEMPTS_MAX {
@@ -68,12 +68,12 @@ impl Context {
             };
             let command = machine::encode_lease_grant(LeaseGrantRequest { ttl, id });
             match self.write(command, deadline).await? {
-                Reply::LeaseGrant(Err(Refusal::LeaseExists)) if request.id == 0 => {}
+                Reply::LeaseGrant(Err(Rejection::LeaseExists)) if request.id == 0 => {}
                 Reply::LeaseGrant(reply) => return Ok(reply?),
-                _ => return Err(Failure::Broken),
+                _ => return Err(ServiceError::Internal),
             }
         }
-        Err(Refusal::LeaseExists.into())
+        Err(Rejection::LeaseExists.into())
     }
 
     /// Revokes a lease and deletes its keys.
@@ -84,31 +84,35 @@ impl Context {
         &self,
         id: i64,
         deadline: Deadline,
-    ) -> Result<LeaseRevokeResponse, Failure> {
+    ) -> Result<LeaseRevokeResponse, ServiceError> {
         let command = machine::encode_lease_revoke(LeaseRevokeRequest { id });
         match self.write(command, deadline).await? {
             Reply::LeaseRevoke(reply) => Ok(reply?),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 
-    /// Renews leases. One that has expired but is not revoked yet is [`Life::Expiring`];
-    /// see [`Context::lease_end`].
+    /// Renews leases. One that has expired but is not revoked yet is [`TimeToLive::Expiring`];
+    /// see [`Context::wait_for_lease_expiry`].
     ///
     /// # Errors
     /// Always safe to retry. The leases may have been renewed despite an error.
-    pub async fn keep_alive(&self, ids: &[i64], deadline: Deadline) -> Result<Vec<Life>, Failure> {
+    pub async fn keep_alive(
+        &self,
+        ids: &[i64],
+        deadline: Deadline,
+    ) -> Result<Vec<TimeToLive>, ServiceError> {
         for id in ids {
-            self.allow(Asked::Renewal(*id))?;
+            self.authorize(AccessRequest::Renewal(*id))?;
         }
         self.query_leader(ids, true, deadline).await
     }
 
     /// Whether the caller may renew a lease. A denial is not an error, so that it does not fail the other renewals of a
     /// stream.
-    pub(super) fn may_renew(&self, id: i64) -> Result<bool, Failure> {
-        match self.allow(Asked::Renewal(id)) {
-            Err(Failure::Auth(auth::Refusal::PermissionDenied)) => Ok(false),
+    pub(super) fn may_renew(&self, id: i64) -> Result<bool, ServiceError> {
+        match self.authorize(AccessRequest::Renewal(id)) {
+            Err(ServiceError::Auth(auth::Rejection::PermissionDenied)) => Ok(false),
             result => result.map(|()| true),
         }
     }
@@ -118,12 +122,12 @@ impl Context {
     ///
     /// # Errors
     /// As for [`Context::keep_alive`], or a timeout if the lease is not revoked.
-    pub async fn lease_end(&self, id: i64) -> Result<i64, Failure> {
+    pub async fn wait_for_lease_expiry(&self, id: i64) -> Result<i64, ServiceError> {
         let published = self.leases.published();
         for _ in 0..EXPIRY_POLLS_MAX {
             let mut changes = published.subscribe();
             let gone = async {
-                while published.deadlines().facts(id).is_some() {
+                while published.deadlines().info(id).is_some() {
                     if changes.changed().await.is_err() {
                         return;
                     }
@@ -133,7 +137,7 @@ impl Context {
             match poll_deadline.within(&self.abort, gone).await {
                 Ok(()) => return Ok(0),
                 Err(super::deadline::Interrupted::Stopping) => {
-                    return Err(Failure::Stopping(Outcome::Unknown));
+                    return Err(ServiceError::Stopping(Outcome::Unknown));
                 }
                 Err(super::deadline::Interrupted::TimedOut) => {}
             }
@@ -142,36 +146,36 @@ impl Context {
             }
             let deadline = Deadline::after(self.limits.request_timeout);
             match self.query_leader(&[id], true, deadline).await?.first() {
-                Some(Life::Live { ttl, .. }) => return Ok(*ttl),
-                Some(Life::Missing) | None => return Ok(0),
-                Some(Life::Expiring) => {}
+                Some(TimeToLive::Live { ttl, .. }) => return Ok(*ttl),
+                Some(TimeToLive::Missing) | None => return Ok(0),
+                Some(TimeToLive::Expiring) => {}
             }
         }
-        Err(Failure::TimedOut(Outcome::Unknown))
+        Err(ServiceError::TimedOut(Outcome::Unknown))
     }
 
     /// Returns a lease's remaining time and, optionally, its keys; `None` if it does not exist.
     ///
     /// # Errors
-    /// See [`Failure::row`].
+    /// See [`ServiceError::info`].
     pub async fn lease_view(
         self: &Arc<Self>,
         id: i64,
         with_keys: bool,
         deadline: Deadline,
-    ) -> Result<Option<LeaseView>, Failure> {
+    ) -> Result<Option<LeaseView>, ServiceError> {
         let (ttl, remaining_ms) = match self.query_leader(&[id], false, deadline).await?.first() {
-            None | Some(Life::Missing) => return Ok(None),
-            Some(Life::Live { ttl, remaining_ms }) => (Some(*ttl), *remaining_ms),
-            Some(Life::Expiring) => (None, 0),
+            None | Some(TimeToLive::Missing) => return Ok(None),
+            Some(TimeToLive::Live { ttl, remaining_ms }) => (Some(*ttl), *remaining_ms),
+            Some(TimeToLive::Expiring) => (None, 0),
         };
         // This member may not have reached the state that the leader's response reflects.
         self.read_barrier(deadline).await?;
-        let Some(facts) = self.leases.published().deadlines().facts(id) else {
+        let Some(facts) = self.leases.published().deadlines().info(id) else {
             return Ok(None);
         };
         let keys = if with_keys {
-            let claim = self.claim(Asked::LeaseKeys(id));
+            let claim = self.claim(AccessRequest::LeaseKeys(id));
             let reading = move |view: &View| Ok(lease::keys(view, id)?);
             self.read(claim, true, deadline, reading).await?
         } else {
@@ -195,23 +199,23 @@ impl Context {
     /// because knowing its id is enough to revoke it.
     ///
     /// # Errors
-    /// See [`Failure::row`].
+    /// See [`ServiceError::info`].
     pub async fn visible_lease_ids(
         self: &Arc<Self>,
         deadline: Deadline,
-    ) -> Result<Vec<i64>, Failure> {
+    ) -> Result<Vec<i64>, ServiceError> {
         // A lease granted through the leader may not be applied here yet. Without a leader, use the local state.
         if self.handle.status().leader.is_some() {
             self.read_barrier(deadline).await?;
         }
         let mut ids = self.lease_ids();
-        if !self.auth().is_restricted() || self.allow(Asked::Everything).is_ok() {
+        if !self.auth().is_enforced() || self.authorize(AccessRequest::AllData).is_ok() {
             return Ok(ids);
         }
-        let caller = Caller::current().ok_or(auth::Refusal::UserEmpty)?;
+        let caller = Caller::current().ok_or(auth::Rejection::UserEmpty)?;
         let context = Arc::clone(self);
         let is_visible = move |id: &i64, view: &View| {
-            let claim = context.claim(Asked::LeaseKeys(*id));
+            let claim = context.claim(AccessRequest::LeaseKeys(*id));
             lease::keys(view, *id).is_ok_and(|keys| !keys.is_empty())
                 && context.authorize_read(&claim, view).is_ok()
         };
@@ -219,7 +223,7 @@ impl Context {
             caller.serve_now(|| ids.retain(|id| is_visible(id, view)));
             Ok(ids)
         };
-        let claim = self.claim(Asked::Anything);
+        let claim = self.claim(AccessRequest::AnyUser);
         self.read(claim, true, deadline, filter).await
     }
 
@@ -230,7 +234,7 @@ impl Context {
         ids: &[i64],
         renew: bool,
         deadline: Deadline,
-    ) -> Result<Vec<Life>, Failure> {
+    ) -> Result<Vec<TimeToLive>, ServiceError> {
         let leader_deadline = deadline.no_later_than(self.leader_wait);
         loop {
             let attempt = self.try_query_leader(ids, renew);
@@ -238,22 +242,22 @@ impl Context {
                 Ok(Some(lives)) => return Ok(lives),
                 Ok(None) => {}
                 Err(super::deadline::Interrupted::TimedOut) => {
-                    return Err(Failure::TimedOut(Outcome::Unknown));
+                    return Err(ServiceError::TimedOut(Outcome::Unknown));
                 }
                 Err(super::deadline::Interrupted::Stopping) => {
-                    return Err(Failure::Stopping(Outcome::Unknown));
+                    return Err(ServiceError::Stopping(Outcome::Unknown));
                 }
             }
             let next_leader = timeout(RETRY_PAUSE, self.handle.leader_changed());
             let waited = leader_deadline.within(&self.abort, next_leader).await;
             if waited.is_err() {
-                return Err(Failure::NoLeader);
+                return Err(ServiceError::NoLeader);
             }
         }
     }
 
     /// Makes one attempt; `None` if there is no leader or it failed.
-    async fn try_query_leader(&self, ids: &[i64], renew: bool) -> Option<Vec<Life>> {
+    async fn try_query_leader(&self, ids: &[i64], renew: bool) -> Option<Vec<TimeToLive>> {
         match self.handle.status().leader {
             None => None,
             Some(leader) if leader == self.identity.node_id => {
@@ -269,7 +273,7 @@ impl Context {
             }
             Some(leader) => {
                 let request = leases::encode_request(ids, renew);
-                let response = self.forward.ask_leases(leader, request).await;
+                let response = self.forward.forward_lease_request(leader, request).await;
                 leases::decode_response(response.ok()?.ok()?, ids.len())
             }
         }
@@ -277,11 +281,11 @@ impl Context {
 }
 
 /// Returns an unpredictable positive id.
-fn random_id() -> Result<i64, Failure> {
+fn random_id() -> Result<i64, ServiceError> {
     let random: Result<[u8; 8], _> = crate::peer::random();
     let random = random.map_err(|error| {
         log::error!("cannot generate a lease id: {error}");
-        Failure::Broken
+        ServiceError::Internal
     })?;
     let id = i64::from_be_bytes(random) & i64::MAX;
     Ok(id.max(1))

@@ -28,25 +28,25 @@ pub mod native;
 mod placement;
 mod placement_state;
 mod queue;
+pub mod registry_controller;
 pub mod server;
 pub mod session;
 mod skip;
 mod unary;
-pub mod upkeep;
 mod users;
 mod write;
 
 pub(crate) use access::Rule;
 pub use brokers::Brokers;
 pub use deadline::Deadline;
-pub use errors::{Failure, Outcome};
+pub use errors::{Outcome, ServiceError};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use fuzzing::{fuzz_answers, fuzz_headers};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use gateway::fuzz_gateway;
 pub use lease::LeaseView;
 pub use leases::Leases;
-pub(crate) use placement::{Lapses, accepted_loss};
+pub(crate) use placement::{ExpiredLeases, accepted_loss};
 pub use skip::SKIP_METADATA;
 pub use write::{Forward, Forwarded, NoPeers};
 
@@ -215,7 +215,7 @@ impl Context {
     }
 
     /// The key-value store's revision and statistics.
-    pub fn published(&self) -> &kv::Published {
+    pub fn published(&self) -> &kv::KvReader {
         &self.published.kv
     }
 

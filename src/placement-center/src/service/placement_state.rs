@@ -1,9 +1,9 @@
 //! Access to the placement state for all APIs. Commands go through the leader like other writes; reads use this
 //! member's state.
 
-use super::{Brokers, Context, Deadline, Failure};
+use super::{Brokers, Context, Deadline, ServiceError};
 use crate::machine::{self, Reply};
-use crate::placement::{Placed, Published};
+use crate::placement::{Placed, PlacementReader};
 use scheduler::entity::ShardId;
 use scheduler::{Command, State};
 use std::time::Duration;
@@ -13,7 +13,7 @@ const HANDOVER_WAIT: Duration = Duration::from_secs(1);
 
 impl Context {
     /// The placement state as of the latest entry that this member has applied.
-    pub fn placement(&self) -> &Published {
+    pub fn placement(&self) -> &PlacementReader {
         &self.published.placement
     }
 
@@ -32,9 +32,13 @@ impl Context {
     /// it yet.
     ///
     /// # Errors
-    /// [`Failure::Placement`] if the command is rejected, which changes nothing;
+    /// [`ServiceError::Placement`] if the command is rejected, which changes nothing;
     /// otherwise as for [`Context::put`].
-    pub async fn place(&self, command: &Command, deadline: Deadline) -> Result<Placed, Failure> {
+    pub async fn propose_placement(
+        &self,
+        command: &Command,
+        deadline: Deadline,
+    ) -> Result<Placed, ServiceError> {
         let encoded = machine::encode_placement(command);
         match self.write(encoded, deadline).await? {
             Reply::Placed(Placed {
@@ -42,7 +46,7 @@ impl Context {
                 ..
             }) => Err(refusal.into()),
             Reply::Placed(placed) => Ok(placed),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 
@@ -50,14 +54,14 @@ impl Context {
     /// step down first.
     ///
     /// # Errors
-    /// As for [`Context::place`].
-    pub async fn place_leader(
+    /// As for [`Context::propose_placement`].
+    pub async fn propose_leader_change(
         &self,
         id: ShardId,
         command: &Command,
         deadline: Deadline,
-    ) -> Result<Placed, Failure> {
-        let placed = self.place(command, deadline).await?;
+    ) -> Result<Placed, ServiceError> {
+        let placed = self.propose_placement(command, deadline).await?;
         let placement = self.placement();
         let mut changes = placement.subscribe();
         let is_handing_over = |state: &State| {
@@ -85,15 +89,15 @@ impl Context {
         }))
     }
 
-    /// Reads the placement state linearizably. See [`Published::read`] for the restrictions on `read`.
+    /// Reads the placement state linearizably. See [`PlacementReader::read`] for the restrictions on `read`.
     ///
     /// # Errors
     /// The read barrier does not complete in time.
-    pub async fn consult<T>(
+    pub async fn read_placement<T>(
         &self,
         deadline: Deadline,
         read: impl FnOnce(&State) -> T,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, ServiceError> {
         self.read_barrier(deadline).await?;
         Ok(self.placement().read(read))
     }

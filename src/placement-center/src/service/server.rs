@@ -4,8 +4,8 @@ use super::connection::{self, Ended, RequestExecutor, WRITE_TIME};
 use super::dispatch::{Dispatch, ServicesError};
 use super::{Context, Deadline};
 use crate::auth::Client;
-use crate::guests::Guests;
-use crate::tls::{Door, Entered, Refused};
+use crate::guests::ConnectionLimiter;
+use crate::tls::{AcceptedClient, ClientAcceptor, Refused};
 use axum::Router;
 use replica::{accept_failed, prepare};
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ const CLOSE_TIME: Duration = Duration::from_millis(500);
 /// The services cannot be built. Nothing has been served then.
 pub async fn serve(
     listener: TcpListener,
-    door: Door,
+    door: ClientAcceptor,
     context: Arc<Context>,
     pages: Router,
     shutdown: impl Future<Output = ()>,
@@ -44,7 +44,7 @@ pub async fn serve(
         requests: requests.clone(),
         running: JoinSet::new(),
         permits: Arc::new(Semaphore::new(context.limits.connections_max)),
-        guests: Guests::new(
+        guests: ConnectionLimiter::new(
             context.limits.connections_max,
             context.limits.connections_per_address_max,
         ),
@@ -117,13 +117,13 @@ async fn accept(
 }
 
 struct Connections {
-    door: Door,
+    door: ClientAcceptor,
     context: Arc<Context>,
     dispatch: Dispatch,
     requests: TaskTracker,
     running: JoinSet<Ended>,
     permits: Arc<Semaphore>,
-    guests: Arc<Guests>,
+    guests: Arc<ConnectionLimiter>,
 }
 
 impl Connections {
@@ -155,7 +155,7 @@ impl Connections {
                 () = context.draining.cancelled() => return Ended::Closed,
             };
             match entered {
-                Ok(Entered {
+                Ok(AcceptedClient {
                     socket,
                     name,
                     mut standing,

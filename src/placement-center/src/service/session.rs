@@ -2,7 +2,7 @@
 //! revision of the client's last write gives read-your-writes; that of its last read gives monotonic reads.
 
 use super::deadline::Interrupted;
-use super::{Context, Deadline, Failure};
+use super::{Context, Deadline, ServiceError};
 use http::{HeaderMap, HeaderName};
 
 /// Metadata key and HTTP header: the highest revision the client has seen.
@@ -11,15 +11,15 @@ pub const MIN_REVISION_METADATA: HeaderName = HeaderName::from_static("min-revis
 /// Returns the minimum revision that a request requires, if any.
 ///
 /// # Errors
-/// [`Failure::Invalid`] if the value is not a revision.
-pub fn min_revision(headers: &HeaderMap) -> Result<Option<i64>, Failure> {
+/// [`ServiceError::Invalid`] if the value is not a revision.
+pub fn min_revision(headers: &HeaderMap) -> Result<Option<i64>, ServiceError> {
     let Some(value) = headers.get(MIN_REVISION_METADATA) else {
         return Ok(None);
     };
     let revision = value.to_str().ok().and_then(|text| text.parse().ok());
     match revision {
         Some(revision) if revision >= 0 => Ok(Some(revision)),
-        _ => Err(Failure::Invalid(
+        _ => Err(ServiceError::Invalid(
             "min-revision must be a revision, 0 or more",
         )),
     }
@@ -29,15 +29,15 @@ impl Context {
     /// Returns once this member has applied `revision`.
     ///
     /// # Errors
-    /// [`Failure::Behind`] at the deadline; the request had no effect.
-    pub async fn reached(&self, revision: i64, deadline: Deadline) -> Result<(), Failure> {
+    /// [`ServiceError::Behind`] at the deadline; the request had no effect.
+    pub async fn reached(&self, revision: i64, deadline: Deadline) -> Result<(), ServiceError> {
         let reached = self.published.kv.reached(revision);
         match deadline.within(&self.abort, reached).await {
             Ok(()) => Ok(()),
-            Err(Interrupted::TimedOut) => Err(Failure::Behind {
+            Err(Interrupted::TimedOut) => Err(ServiceError::Behind {
                 leader: self.handle.status().leader,
             }),
-            Err(Interrupted::Stopping) => Err(Failure::Stopping(super::Outcome::NotApplied)),
+            Err(Interrupted::Stopping) => Err(ServiceError::Stopping(super::Outcome::NotApplied)),
         }
     }
 }
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
     use http::HeaderValue;
 
-    fn parse_header(value: &str) -> Result<Option<i64>, Failure> {
+    fn parse_header(value: &str) -> Result<Option<i64>, ServiceError> {
         let mut headers = HeaderMap::new();
         let value = HeaderValue::try_from(value).expect("a header");
         headers.insert(MIN_REVISION_METADATA, value);
@@ -61,7 +61,7 @@ mod tests {
         assert_eq!(parse_header("9223372036854775807"), Ok(Some(i64::MAX)));
         for wrong in ["", "-1", "9223372036854775808", "1.5", "seven", "1 "] {
             assert!(
-                matches!(parse_header(wrong), Err(Failure::Invalid(_))),
+                matches!(parse_header(wrong), Err(ServiceError::Invalid(_))),
                 "{wrong:?}"
             );
         }

@@ -1,8 +1,8 @@
 //! Moves the key revision forward on a running cluster, for `placement-ctl import etcd`. The request is etcd's
 //! `Compact` with the target revision in its metadata.
 
-use super::{Context, Deadline, Failure};
-use crate::auth::Asked;
+use super::{Context, Deadline, ServiceError};
+use crate::auth::AccessRequest;
 use crate::machine::{self, Reply};
 use protocol::etcdserverpb::CompactionResponse;
 use tonic::metadata::AsciiMetadataValue;
@@ -16,19 +16,19 @@ impl Context {
         &self,
         target: &AsciiMetadataValue,
         deadline: Deadline,
-    ) -> Result<CompactionResponse, Failure> {
+    ) -> Result<CompactionResponse, ServiceError> {
         let target = target.to_str().ok().and_then(|text| text.parse().ok());
         let target = target
             .filter(|target| (1..=crate::kv::REVISION_MAX).contains(target))
-            .ok_or(Failure::Invalid(
+            .ok_or(ServiceError::Invalid(
                 "placement-skip-to must be a revision from 1 to 2^62",
             ))?;
-        self.allow(Asked::Everything)?;
+        self.authorize(AccessRequest::AllData)?;
         self.require_feature(machine::SKIP_FEATURE, deadline)
             .await?;
         match self.write(machine::encode_skip(target), deadline).await? {
             Reply::Compact(reply) => Ok(reply?),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 }

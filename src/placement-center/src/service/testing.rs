@@ -1,9 +1,9 @@
 //! An in-process member for the service tests: storage in a temporary directory, a single-member Raft group, and the
 //! gRPC listener on a free port.
 
-use super::brokers::steer;
-use super::leases::{end_expired, write_checkpoints};
-use super::upkeep::look_after;
+use super::brokers::run_controller;
+use super::leases::{run_lease_expiry, write_checkpoints};
+use super::registry_controller::run_registry_controller;
 use super::{Brokers, Context, Identity, Leases, NoPeers, Parts, server};
 use crate::admin::Cluster;
 use crate::auth::Jwt;
@@ -12,7 +12,7 @@ use crate::http::FacadeLevel;
 use crate::machine::{self, Machine};
 use crate::node::peers::Requester;
 use crate::origin::Origins;
-use crate::tls::Door;
+use crate::tls::ClientAcceptor;
 use crate::watch;
 use axum::routing::get;
 use axum::{Json, Router};
@@ -62,7 +62,7 @@ pub(super) struct Options {
     pub(super) placement: PlacementConfig,
     pub(super) jwt: Option<Jwt>,
     pub(super) origins: Origins,
-    pub(super) door: Door,
+    pub(super) door: ClientAcceptor,
 }
 
 impl Default for Options {
@@ -78,7 +78,7 @@ impl Default for Options {
             placement: PlacementConfig::default(),
             jwt: None,
             origins: Origins::default(),
-            door: Door::default(),
+            door: ClientAcceptor::default(),
         }
     }
 }
@@ -174,12 +174,13 @@ impl Fixture {
             stop.clone().cancelled_owned(),
         );
         server.spawn(async move { serving.await.unwrap() });
-        let registry_controller = look_after(context.upkeep(), stop.child_token());
+        let registry_controller =
+            run_registry_controller(context.registry_controller(), stop.child_token());
         server.spawn(async move { registry_controller.await.unwrap() });
-        let controller = steer(brokers, stop.child_token());
+        let controller = run_controller(brokers, stop.child_token());
         server.spawn(async move { controller.await.unwrap() });
         let (ending, writing) = (stop.child_token(), stop.child_token());
-        let ending = end_expired(Arc::clone(&leases), ending);
+        let ending = run_lease_expiry(Arc::clone(&leases), ending);
         server.spawn(async move { ending.await.unwrap() });
         let writing = write_checkpoints(Arc::clone(&leases), writing);
         server.spawn(async move { writing.await.unwrap() });

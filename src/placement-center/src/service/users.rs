@@ -1,8 +1,8 @@
 //! User and role operations shared by all APIs: login, reads and changes. The rules for changes are in `auth`.
 
-use super::{Context, Deadline, Failure};
-use crate::admin::{note, noted};
-use crate::auth::{Author, NAME_BYTES_MAX, Password, PasswordsError, Refusal, State, Token};
+use super::{Context, Deadline, ServiceError};
+use crate::admin::{audit_change, audit_result};
+use crate::auth::{Author, NAME_BYTES_MAX, Password, PasswordsError, Rejection, State, Token};
 use crate::machine::{self, Reply};
 use protocol::placement::internal::v1::auth_change::Change;
 use protocol::placement::internal::v1::{Login, UserRecord};
@@ -15,21 +15,21 @@ impl Context {
     /// Exchanges a name and password for a token that every member accepts.
     ///
     /// # Errors
-    /// [`Refusal::NotEnabled`], [`Refusal::AuthenticationFailed`], and as for [`Context::put`].
+    /// [`Rejection::NotEnabled`], [`Rejection::AuthenticationFailed`], and as for [`Context::put`].
     pub async fn login(
         &self,
         name: String,
         password: Password,
         deadline: Deadline,
-    ) -> Result<Token, Failure> {
+    ) -> Result<Token, ServiceError> {
         // The password may have just been set through another member.
-        if !self.users_now(deadline).await?.is_enabled() {
-            return Err(Refusal::NotEnabled.into());
+        if !self.read_users(deadline).await?.is_enabled() {
+            return Err(Rejection::NotEnabled.into());
         }
         if name.len() > NAME_BYTES_MAX {
             // No user has such a name, and it is too long for the audit log.
-            let refusal = Refusal::AuthenticationFailed;
-            note(&"log in by a name that is too long", Err::<(), _>(refusal));
+            let refusal = Rejection::AuthenticationFailed;
+            audit_result(&"log in by a name that is too long", Err::<(), _>(refusal));
             return Err(refusal.into());
         }
         let what = format!("log in as {name:?}");
@@ -37,16 +37,16 @@ impl Context {
             .within(&self.abort, self.verify_password(name, password))
             .await
             .map_err(super::execute::not_applied)?;
-        note(&what, author.as_ref());
+        audit_result(&what, author.as_ref());
         let author = author?;
         if let Some(jwt) = &self.jwt {
-            return jwt.sign(&author).ok_or(Failure::Unsupported(
+            return jwt.sign(&author).ok_or(ServiceError::Unsupported(
                 "this member signs no tokens: log in at another one",
             ));
         }
         let token = Token::random().map_err(|error| {
             log::error!("cannot generate a token: {error}");
-            Failure::Broken
+            ServiceError::Internal
         })?;
         let time_ms = self.handle.wall_ms();
         let login = Login {
@@ -66,7 +66,7 @@ impl Context {
         &self,
         name: String,
         password: Password,
-    ) -> Result<Author, Failure> {
+    ) -> Result<Author, ServiceError> {
         let state = self.users()?;
         let hash = state.user(&name).and_then(|user| user.password_hash());
         match self.passwords.check(password, hash).await? {
@@ -75,23 +75,23 @@ impl Context {
                 // The revision from before the check, so that a concurrent password change invalidates this login.
                 auth_revision: state.revision(),
             }),
-            false => Err(Refusal::AuthenticationFailed.into()),
+            false => Err(Rejection::AuthenticationFailed.into()),
         }
     }
 
     /// Users and roles as this member knows them.
     ///
     /// # Errors
-    /// [`Refusal::Loading`].
-    pub fn users(&self) -> Result<Arc<State>, Failure> {
-        Ok(self.auth().state().ok_or(Refusal::Loading)?)
+    /// [`Rejection::Loading`].
+    pub fn users(&self) -> Result<Arc<State>, ServiceError> {
+        Ok(self.auth().state().ok_or(Rejection::Loading)?)
     }
 
     /// Users and roles as of all changes that were acknowledged.
     ///
     /// # Errors
-    /// As for [`Context::read_barrier`], and [`Refusal::Loading`].
-    pub async fn users_now(&self, deadline: Deadline) -> Result<Arc<State>, Failure> {
+    /// As for [`Context::read_barrier`], and [`Rejection::Loading`].
+    pub async fn read_users(&self, deadline: Deadline) -> Result<Arc<State>, ServiceError> {
         self.read_barrier(deadline).await?;
         self.users()
     }
@@ -105,7 +105,7 @@ impl Context {
         name: String,
         password: Password,
         deadline: Deadline,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ServiceError> {
         let what = format!("add user {name:?}");
         let user = self.user_record(name, password, deadline).await?;
         self.change_users(&what, Change::AddUser(user), deadline)
@@ -121,7 +121,7 @@ impl Context {
         name: String,
         password: Password,
         deadline: Deadline,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ServiceError> {
         let what = format!("set the password of user {name:?}");
         let user = self.user_record(name, password, deadline).await?;
         self.change_users(&what, Change::SetPassword(user), deadline)
@@ -134,7 +134,7 @@ impl Context {
         name: String,
         password: Password,
         deadline: Deadline,
-    ) -> Result<UserRecord, Failure> {
+    ) -> Result<UserRecord, ServiceError> {
         let password_hash = match password.is_empty() {
             true => String::new(),
             false => deadline
@@ -152,29 +152,29 @@ impl Context {
     /// Changes users or roles, and records `what` in the audit log.
     ///
     /// # Errors
-    /// [`Failure::Auth`], and as for [`Context::put`].
+    /// [`ServiceError::Auth`], and as for [`Context::put`].
     pub async fn change_users(
         &self,
         what: &str,
         change: Change,
         deadline: Deadline,
-    ) -> Result<(), Failure> {
-        noted(&what, self.write_change(change, deadline)).await
+    ) -> Result<(), ServiceError> {
+        audit_change(&what, self.write_change(change, deadline)).await
     }
 
-    async fn write_change(&self, change: Change, deadline: Deadline) -> Result<(), Failure> {
+    async fn write_change(&self, change: Change, deadline: Deadline) -> Result<(), ServiceError> {
         match self.write(machine::encode_auth(change), deadline).await? {
             Reply::Auth(Ok(())) => Ok(()),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 }
 
-impl From<PasswordsError> for Failure {
-    fn from(error: PasswordsError) -> Failure {
+impl From<PasswordsError> for ServiceError {
+    fn from(error: PasswordsError) -> ServiceError {
         match error {
             PasswordsError::Busy => consensus::ProposeError::Overloaded.into(),
-            PasswordsError::Broken => Failure::Broken,
+            PasswordsError::Broken => ServiceError::Internal,
         }
     }
 }

@@ -2,7 +2,7 @@
 //! of a leader change is retried with the next leader.
 
 use super::deadline::Interrupted;
-use super::{Context, Deadline, Failure, Outcome};
+use super::{Context, Deadline, Outcome, ServiceError};
 use crate::machine::{self, Reply};
 use crate::peer::RequestError;
 use bytes::Bytes;
@@ -24,10 +24,10 @@ pub trait Forward: Send + Sync + 'static {
     fn forward(&self, to: u64, command: Bytes) -> Forwarded;
 
     /// Sends a lease request to member `to`, without blocking.
-    fn ask_leases(&self, to: u64, request: Bytes) -> Forwarded;
+    fn forward_lease_request(&self, to: u64, request: Bytes) -> Forwarded;
 
     /// Sends a broker request to member `to`, without blocking.
-    fn ask_brokers(&self, to: u64, request: Bytes) -> Forwarded;
+    fn forward_broker_request(&self, to: u64, request: Bytes) -> Forwarded;
 }
 
 /// A [`Forward`] without peers: every request fails as not sent.
@@ -42,11 +42,11 @@ impl Forward for NoPeers {
         reply_rx
     }
 
-    fn ask_leases(&self, to: u64, request: Bytes) -> Forwarded {
+    fn forward_lease_request(&self, to: u64, request: Bytes) -> Forwarded {
         self.forward(to, request)
     }
 
-    fn ask_brokers(&self, to: u64, request: Bytes) -> Forwarded {
+    fn forward_broker_request(&self, to: u64, request: Bytes) -> Forwarded {
         self.forward(to, request)
     }
 }
@@ -103,12 +103,16 @@ impl Context {
     }
 
     /// Proposes a command and waits for its reply.
-    pub(crate) async fn write(&self, command: Bytes, deadline: Deadline) -> Result<Reply, Failure> {
+    pub(crate) async fn write(
+        &self,
+        command: Bytes,
+        deadline: Deadline,
+    ) -> Result<Reply, ServiceError> {
         self.check_size(&command)?;
         let leader_deadline = deadline.no_later_than(self.leader_wait);
         loop {
             let refused = match self.attempt(command.clone(), deadline).await {
-                Err(Failure::Propose(error)) if is_between_leaders(&error) => error,
+                Err(ServiceError::Propose(error)) if is_between_leaders(&error) => error,
                 result => return result,
             };
             // The leader may also be unchanged, with its link reconnecting.
@@ -122,11 +126,11 @@ impl Context {
 
     /// Sends a command to each other member in turn, for a member that knows no leader because none can reach it. The
     /// leader accepts it and the others reject it. It may be applied more than once.
-    pub(crate) async fn write_by_any(
+    pub(crate) async fn write_via_any_member(
         &self,
         command: &Bytes,
         time: Duration,
-    ) -> Result<Reply, Failure> {
+    ) -> Result<Reply, ServiceError> {
         let mut result = Err(ProposeError::NotLeader { leader: None }.into());
         for link in self.admin.links() {
             let route = Route::Forwarded {
@@ -141,23 +145,27 @@ impl Context {
         result
     }
 
-    async fn attempt(&self, command: Bytes, deadline: Deadline) -> Result<Reply, Failure> {
+    async fn attempt(&self, command: Bytes, deadline: Deadline) -> Result<Reply, ServiceError> {
         let pending = self.submit(command)?;
         self.reply(pending, deadline).await
     }
 
-    async fn reply(&self, pending: PendingWrite, deadline: Deadline) -> Result<Reply, Failure> {
+    async fn reply(
+        &self,
+        pending: PendingWrite,
+        deadline: Deadline,
+    ) -> Result<Reply, ServiceError> {
         match deadline.within(&self.abort, pending).await {
             Ok(reply) => reply?.permitted(),
-            Err(Interrupted::TimedOut) => Err(Failure::TimedOut(Outcome::Unknown)),
-            Err(Interrupted::Stopping) => Err(Failure::Stopping(Outcome::Unknown)),
+            Err(Interrupted::TimedOut) => Err(ServiceError::TimedOut(Outcome::Unknown)),
+            Err(Interrupted::Stopping) => Err(ServiceError::Stopping(Outcome::Unknown)),
         }
     }
 }
 
 impl Reply {
     /// Turns an authorization failure in the reply into an error.
-    pub(super) fn permitted(self) -> Result<Reply, Failure> {
+    pub(super) fn permitted(self) -> Result<Reply, ServiceError> {
         match self {
             Reply::Auth(Err(refusal)) => Err(refusal.into()),
             reply => Ok(reply),

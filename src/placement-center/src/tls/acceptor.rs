@@ -75,7 +75,7 @@ impl From<Evicted> for Refused {
 
 /// An accepted connection.
 #[derive(Debug)]
-pub struct Entered {
+pub struct AcceptedClient {
     /// The connection.
     pub socket: Socket,
     /// The name in the client's certificate, if it presented one.
@@ -86,7 +86,7 @@ pub struct Entered {
 
 /// Accepts client connections; cheap to clone. The default uses no TLS.
 #[derive(Clone, Debug, Default)]
-pub struct Door(Option<TlsState>);
+pub struct ClientAcceptor(Option<TlsState>);
 
 #[derive(Clone, Debug)]
 pub(super) struct TlsState {
@@ -97,9 +97,9 @@ pub(super) struct TlsState {
     pub(super) figures: Arc<TlsMetrics>,
 }
 
-impl Door {
-    pub(super) fn with_tls(guard: TlsState) -> Door {
-        Door(Some(guard))
+impl ClientAcceptor {
+    pub(super) fn with_tls(guard: TlsState) -> ClientAcceptor {
+        ClientAcceptor(Some(guard))
     }
 
     /// Whether TLS is disabled.
@@ -111,9 +111,9 @@ impl Door {
     ///
     /// # Errors
     /// If the handshake fails.
-    pub async fn enter(&self, stream: TcpStream) -> Result<Entered, Refused> {
+    pub async fn enter(&self, stream: TcpStream) -> Result<AcceptedClient, Refused> {
         let Some(guard) = &self.0 else {
-            return Ok(Entered {
+            return Ok(AcceptedClient {
                 socket: Socket::Plain(stream),
                 name: None,
                 standing: RevocationWatch::default(),
@@ -142,7 +142,7 @@ impl Door {
             log::warn!(target: LOG_TARGET, "the TLS handshake with client {address} failed: {text}");
         }
         let socket = Socket::Tls(ended?);
-        Ok(Entered {
+        Ok(AcceptedClient {
             name: socket.certificate().and_then(ClientName::of),
             standing: RevocationWatch::new(socket.certificates(), verifier),
             socket,

@@ -16,7 +16,7 @@ mod validity;
 mod waiting;
 mod warnings;
 
-pub use acceptor::{Door, Entered, Refused};
+pub use acceptor::{AcceptedClient, ClientAcceptor, Refused};
 pub use error::Error;
 pub use names::ClientName;
 pub(crate) use names::MemberNames;
@@ -97,20 +97,20 @@ impl Tls {
     }
 
     /// The acceptor for the gRPC port, which speaks HTTP/1.1 and HTTP/2.
-    pub fn grpc_door(&self) -> Door {
+    pub fn grpc_acceptor(&self) -> ClientAcceptor {
         self.door(Port::Grpc)
     }
 
     /// The acceptor for the HTTP port.
-    pub fn http_door(&self) -> Door {
+    pub fn http_acceptor(&self) -> ClientAcceptor {
         self.door(Port::Http)
     }
 
-    fn door(&self, port: Port) -> Door {
+    fn door(&self, port: Port) -> ClientAcceptor {
         let Some(clients) = &self.clients else {
-            return Door::default();
+            return ClientAcceptor::default();
         };
-        Door::with_tls(TlsState {
+        ClientAcceptor::with_tls(TlsState {
             clients: Arc::clone(clients),
             port,
             waiting: Arc::clone(&self.waiting),

@@ -62,7 +62,7 @@ async fn pair() -> (TcpStream, TcpStream) {
 
 /// Connects a client and exchanges one byte each way. Returns the client's name as the server sees it.
 async fn visit(
-    door: &Door,
+    door: &ClientAcceptor,
     authority: &Authority,
     client: Option<&Issued>,
 ) -> Result<Option<ClientName>, String> {
@@ -81,7 +81,7 @@ async fn visit(
         read.map(drop).map_err(|error| error.to_string())
     };
     let letting_in = async {
-        let Entered {
+        let AcceptedClient {
             mut socket, name, ..
         } = door
             .enter(far)
@@ -114,7 +114,7 @@ async fn client_needs_a_valid_certificate() {
     let foreign = Authority::new("others").issue("alice", &[]);
     fixture.revoke(&[&lost]);
     let tls = fixture.open();
-    for door in [tls.grpc_door(), tls.http_door()] {
+    for door in [tls.grpc_acceptor(), tls.http_acceptor()] {
         let authority = &fixture.authority;
         let entered = visit(&door, authority, Some(&alice)).await;
         assert_eq!(entered.expect("let in").expect("a name").as_str(), "alice");
@@ -141,10 +141,13 @@ async fn client_needs_a_valid_certificate() {
 async fn clients_are_anonymous_without_client_ca() {
     let mut fixture = fixture();
     fixture.config.client.ca = None;
-    let door = fixture.open().grpc_door();
+    let door = fixture.open().grpc_acceptor();
     assert_eq!(visit(&door, &fixture.authority, None).await, Ok(None));
     let (near, far) = pair().await;
-    let entered = Door::default().enter(far).await.expect("it is open");
+    let entered = ClientAcceptor::default()
+        .enter(far)
+        .await
+        .expect("it is open");
     assert!(matches!(entered.socket, Socket::Plain(_)) && entered.name.is_none());
     drop(near);
 }
@@ -159,10 +162,10 @@ async fn idle_handshakes_are_evicted() {
     for _ in 0..50 {
         let (near, far) = pair().await;
         silent.push(near);
-        let door = tls.grpc_door();
+        let door = tls.grpc_acceptor();
         entering.spawn(async move { door.enter(far).await.map(drop) });
     }
-    let entered = visit(&tls.grpc_door(), &fixture.authority, Some(&alice)).await;
+    let entered = visit(&tls.grpc_acceptor(), &fixture.authority, Some(&alice)).await;
     assert!(entered.is_ok(), "{entered:?}");
     let mut next = async || {
         timeout(TIMEOUT, entering.join_next())
@@ -183,7 +186,7 @@ async fn reload_applies_valid_files_and_ignores_broken_ones() {
     let alice = fixture.authority.issue("alice", &[]);
     fixture.revoke(&[]);
     let tls = fixture.open();
-    let door = tls.grpc_door();
+    let door = tls.grpc_acceptor();
     let files = fixture.config.client.clone();
     let path = |path: &Option<std::path::PathBuf>| path.clone().expect("configured");
     let (cert, crl) = (path(&files.cert), path(&files.crl));
@@ -219,7 +222,7 @@ async fn revocation_reaches_open_connections() {
     let mut standings = Vec::new();
     for client in [&alice, &mallory] {
         let (near, far) = pair().await;
-        let door = tls.grpc_door();
+        let door = tls.grpc_acceptor();
         let connecting = connect(near, &fixture.authority, Some(client));
         let (_, entered) = tokio::join!(connecting, door.enter(far));
         standings.push(entered.expect("let in").standing);

@@ -132,7 +132,7 @@ fn from_store(
             let is_decided = interest == Interest::WithPrevious;
             #[cfg(feature = "mutants")]
             let is_decided = is_decided
-                && !crate::mutation::is_planted(crate::mutation::Mutation::PreviousOfLast);
+                && !crate::mutation::is_mutant_active(crate::mutation::Mutation::PreviousOfLast);
             if spec.matches_kind(is_delete) && !is_decided {
                 interest = match spec.previous {
                     true => Interest::WithPrevious,

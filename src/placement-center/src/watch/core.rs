@@ -12,10 +12,10 @@ mod list;
 mod progress;
 pub(super) mod register;
 
-pub use list::{SurveyRequest, WatcherList, WatcherView};
+pub use list::{ListRequest, WatcherList, WatcherView};
 
 use super::index::Index;
-use super::metrics::{Figures, decrement, increment};
+use super::metrics::{WatchMetrics, decrement, increment};
 use super::outbox::{End, Outbox};
 use super::spec::Spec;
 use super::tuning::Tuning;
@@ -64,7 +64,7 @@ impl Limits {
 pub(super) struct Core {
     limits: Limits,
     tuning: Tuning,
-    figures: Arc<Figures>,
+    metrics: Arc<WatchMetrics>,
     streams: BTreeMap<StreamId, Stream>,
     watchers: HashMap<WatcherId, Watcher>,
     index: Index,
@@ -120,11 +120,11 @@ enum SyncState {
 }
 
 impl Core {
-    pub(super) fn new(limits: Limits, tuning: Tuning, figures: Arc<Figures>) -> Core {
+    pub(super) fn new(limits: Limits, tuning: Tuning, metrics: Arc<WatchMetrics>) -> Core {
         Core {
             limits,
             tuning,
-            figures,
+            metrics,
             streams: BTreeMap::new(),
             watchers: HashMap::new(),
             index: Index::default(),
@@ -174,7 +174,7 @@ impl Core {
             needs_leader,
         };
         self.streams.insert(id, stream);
-        increment(&self.figures.streams);
+        increment(&self.metrics.streams);
     }
 
     /// Removes a stream and its watchers.
@@ -188,7 +188,7 @@ impl Core {
         }
         self.progress.forget(id);
         self.streams.remove(&id);
-        decrement(&self.figures.streams, 1);
+        decrement(&self.metrics.streams, 1);
     }
 
     /// Ends the streams that require a leader.
@@ -230,7 +230,7 @@ impl Core {
             self.behind.insert(ticket, id);
         }
         if state != SyncState::Synced {
-            increment(&self.figures.slow);
+            increment(&self.metrics.slow);
         }
         if let Some(stream) = self.streams.get_mut(&stream) {
             stream.unsynced += usize::from(state != SyncState::Synced);
@@ -246,7 +246,7 @@ impl Core {
             self.behind.remove(&ticket);
         }
         if state != SyncState::Synced {
-            decrement(&self.figures.slow, 1);
+            decrement(&self.metrics.slow, 1);
         }
         if let Some(stream) = self.streams.get_mut(&stream) {
             stream.unsynced -= usize::from(state != SyncState::Synced);
@@ -273,6 +273,6 @@ impl Core {
             stream.watchers.remove(&watcher.watch_id);
         }
         self.progress.invalidate(watcher.stream);
-        decrement(&self.figures.watchers, 1);
+        decrement(&self.metrics.watchers, 1);
     }
 }

@@ -5,8 +5,8 @@ use super::catch_up::{Source, Step, StepResult};
 use super::core::Core;
 use super::core::register::CreateRequest;
 use super::hub::{Command, Parts};
-use super::metrics::Figures;
-use super::recent::{Next, Recent};
+use super::metrics::WatchMetrics;
+use super::recent::{Next, RevisionBuffer};
 use super::signals::Signals;
 use crate::kv;
 use std::sync::Arc;
@@ -28,8 +28,8 @@ pub(super) struct Dispatcher {
 /// The hub's event sources.
 struct Sources {
     store: StateStore,
-    published: Arc<kv::Published>,
-    recent: Arc<Recent>,
+    published: Arc<kv::KvReader>,
+    recent: Arc<RevisionBuffer>,
 }
 
 impl std::fmt::Debug for Sources {
@@ -48,9 +48,13 @@ pub(super) struct PendingWork {
 }
 
 impl Dispatcher {
-    pub(super) fn new(parts: Parts, signals: Arc<Signals>, figures: Arc<Figures>) -> Dispatcher {
+    pub(super) fn new(
+        parts: Parts,
+        signals: Arc<Signals>,
+        metrics: Arc<WatchMetrics>,
+    ) -> Dispatcher {
         Dispatcher {
-            core: Core::new(parts.limits, parts.tuning, figures),
+            core: Core::new(parts.limits, parts.tuning, metrics),
             sources: Sources {
                 store: parts.state,
                 published: parts.published,
@@ -67,7 +71,7 @@ impl Dispatcher {
     }
 
     /// The buffer of new revisions.
-    pub(super) fn recent(&self) -> &Recent {
+    pub(super) fn recent(&self) -> &RevisionBuffer {
         &self.sources.recent
     }
 
@@ -200,13 +204,13 @@ impl Dispatcher {
             }
             Command::AskProgress { stream } => {
                 self.observe_latest();
-                self.core.ask_progress(stream);
+                self.core.request_progress(stream);
             }
             Command::EndLeaderless => self.core.end_leaderless(),
             Command::WatcherList { request, reply_tx } => {
                 self.observe_latest();
                 // The caller may have gone away.
-                let _ = reply_tx.send(self.core.survey(request));
+                let _ = reply_tx.send(self.core.list_watchers(request));
             }
         }
     }

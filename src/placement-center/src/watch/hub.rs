@@ -1,13 +1,13 @@
 //! The hub's public handle: opens streams and forwards their requests to the task that owns the watchers.
 
-use super::core::{Limits, StreamId, SurveyRequest, WatcherList};
+use super::core::{Limits, ListRequest, StreamId, WatcherList};
 use super::dispatcher::Dispatcher;
-use super::metrics::Figures;
+use super::metrics::WatchMetrics;
 use super::outbox::{End, Notice, Outbox};
-use super::recent::Recent;
+use super::recent::RevisionBuffer;
 use super::run::Runner;
 use super::signals::Signals;
-use super::spec::{Refusal, Spec};
+use super::spec::{Rejection, Spec};
 use super::tuning::Tuning;
 use crate::kv;
 use futures::future::poll_fn;
@@ -27,9 +27,9 @@ pub struct Parts {
     /// The read side of the state.
     pub state: StateStore,
     /// Counters of the key-value store.
-    pub published: Arc<kv::Published>,
+    pub published: Arc<kv::KvReader>,
     /// The buffer that the apply thread writes events to.
-    pub recent: Arc<Recent>,
+    pub recent: Arc<RevisionBuffer>,
     /// Configurable limits.
     pub limits: Limits,
     /// Internal limits.
@@ -46,7 +46,7 @@ pub struct Hub {
 struct Shared {
     commands_tx: mpsc::Sender<Command>,
     signals: Arc<Signals>,
-    figures: Arc<Figures>,
+    metrics: Arc<WatchMetrics>,
     tuning: Tuning,
     last_stream: AtomicU64,
 }
@@ -62,7 +62,7 @@ pub(super) enum Command {
     Create {
         stream: StreamId,
         watch_id: Option<i64>,
-        spec: Result<Spec, Refusal>,
+        spec: Result<Spec, Rejection>,
     },
     Cancel {
         stream: StreamId,
@@ -73,7 +73,7 @@ pub(super) enum Command {
     },
     EndLeaderless,
     WatcherList {
-        request: SurveyRequest,
+        request: ListRequest,
         reply_tx: oneshot::Sender<WatcherList>,
     },
 }
@@ -88,29 +88,32 @@ impl Hub {
     /// Creates a hub, its dispatcher and the dispatcher's request queue.
     pub(super) fn with_dispatcher(parts: Parts) -> (Hub, Dispatcher, mpsc::Receiver<Command>) {
         let (commands_tx, commands_rx) = mpsc::channel(COMMANDS_MAX);
-        let (signals, figures) = (Arc::new(Signals::default()), Arc::new(Figures::default()));
+        let (signals, metrics) = (
+            Arc::new(Signals::default()),
+            Arc::new(WatchMetrics::default()),
+        );
         let shared = Shared {
             commands_tx,
             signals: Arc::clone(&signals),
-            figures: Arc::clone(&figures),
+            metrics: Arc::clone(&metrics),
             tuning: parts.tuning,
             last_stream: AtomicU64::new(0),
         };
-        let dispatcher = Dispatcher::new(parts, signals, figures);
+        let dispatcher = Dispatcher::new(parts, signals, metrics);
         let shared = Arc::new(shared);
         (Hub { shared }, dispatcher, commands_rx)
     }
 
     /// Metrics of all watches.
-    pub fn figures(&self) -> &Figures {
-        &self.shared.figures
+    pub fn metrics(&self) -> &WatchMetrics {
+        &self.shared.metrics
     }
 
     /// Opens a stream. With `needs_leader`, it ends when this member has had no leader for some time.
     pub fn open(&self, needs_leader: bool) -> Subscription {
         let stream = StreamId(self.shared.last_stream.fetch_add(1, Relaxed) + 1);
         let shared = &self.shared;
-        let sinks = (Arc::clone(&shared.figures), Arc::clone(&shared.signals));
+        let sinks = (Arc::clone(&shared.metrics), Arc::clone(&shared.signals));
         let outbox = Arc::new(Outbox::new(stream, &shared.tuning, sinks));
         let opening = Command::Open {
             stream,
@@ -126,7 +129,7 @@ impl Hub {
     }
 
     /// Lists watchers; `None` if the hub has stopped. The caller must bound the wait.
-    pub async fn survey(&self, request: SurveyRequest) -> Option<WatcherList> {
+    pub async fn list_watchers(&self, request: ListRequest) -> Option<WatcherList> {
         let (reply_tx, reply_rx) = oneshot::channel();
         let command = Command::WatcherList { request, reply_tx };
         self.shared.commands_tx.send(command).await.ok()?;
@@ -171,7 +174,7 @@ impl Subscription {
     ///
     /// # Panics
     /// When the previous request has not been sent.
-    pub fn create(&mut self, watch_id: Option<i64>, spec: Result<Spec, Refusal>) {
+    pub fn create(&mut self, watch_id: Option<i64>, spec: Result<Spec, Rejection>) {
         let stream = self.stream;
         self.enqueue(Command::Create {
             stream,
@@ -193,7 +196,7 @@ impl Subscription {
     ///
     /// # Panics
     /// As [`Subscription::create`].
-    pub fn ask_progress(&mut self) {
+    pub fn request_progress(&mut self) {
         let stream = self.stream;
         self.enqueue(Command::AskProgress { stream });
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Metrics of all watches on this member.
 #[derive(Debug, Default)]
-pub struct Figures {
+pub struct WatchMetrics {
     /// Open streams, including in-process ones.
     pub streams: AtomicU64,
     /// Current watchers.

@@ -1,9 +1,9 @@
 //! The outgoing queue of one stream. The hub fills it without blocking; the stream drains it.
 
 use super::core::StreamId;
-use super::metrics::{Figures, decrement, increment};
+use super::metrics::{WatchMetrics, decrement, increment};
 use super::signals::Signals;
-use super::spec::{Refusal, Spec};
+use super::spec::{Rejection, Spec};
 use super::tuning::Tuning;
 use crate::kv::{Event, Revision};
 use parking_lot::Mutex;
@@ -27,7 +27,7 @@ pub enum Notice {
         /// The latest revision.
         revision: i64,
         /// The reason.
-        refusal: Refusal,
+        refusal: Rejection,
     },
     /// Events.
     Events(Batch),
@@ -51,7 +51,7 @@ pub enum Notice {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// The client cancelled it.
-    Asked {
+    Requested {
         /// The latest revision.
         revision: i64,
     },
@@ -120,9 +120,9 @@ impl Batch {
         let matches = |event: &&Event| self.spec.matches(event);
         #[cfg(feature = "mutants")]
         let matches = move |event: &&Event| {
-            use crate::mutation::{Mutation, is_planted};
+            use crate::mutation::{Mutation, is_mutant_active};
             let is_of_keys = self.spec.keys.contain(event.key());
-            matches(event) || (is_of_keys && is_planted(Mutation::KindForgotten))
+            matches(event) || (is_of_keys && is_mutant_active(Mutation::KindForgotten))
         };
         undelivered
             .flat_map(|revision| revision.events())
@@ -141,7 +141,7 @@ pub(super) struct Outbox {
     stream: StreamId,
     batches_max: usize,
     bytes_max: usize,
-    figures: Arc<Figures>,
+    metrics: Arc<WatchMetrics>,
     signals: Arc<Signals>,
     inner: Mutex<Inner>,
 }
@@ -168,13 +168,13 @@ impl Outbox {
     pub(super) fn new(
         stream: StreamId,
         tuning: &Tuning,
-        (figures, signals): (Arc<Figures>, Arc<Signals>),
+        (metrics, signals): (Arc<WatchMetrics>, Arc<Signals>),
     ) -> Outbox {
         Outbox {
             stream,
             batches_max: tuning.outbox_batches_max,
             bytes_max: tuning.outbox_bytes_max,
-            figures,
+            metrics,
             signals,
             inner: Mutex::default(),
         }
@@ -204,7 +204,7 @@ impl Outbox {
         }
         inner.batches += 1;
         inner.bytes += more;
-        increment(&self.figures.batches);
+        increment(&self.metrics.batches);
         self.add(inner, Notice::Events(batch));
         Ok(())
     }
@@ -218,7 +218,7 @@ impl Outbox {
         if inner.is_abandoned || inner.end.is_some() {
             return;
         }
-        increment(&self.figures.pending);
+        increment(&self.metrics.pending);
         inner.notices.push_back(notice);
         if let Some(waker) = inner.waker.take() {
             waker.wake();
@@ -265,7 +265,7 @@ impl Outbox {
     pub(super) fn poll(&self, task: &mut Context<'_>) -> Poll<Result<Notice, End>> {
         let mut inner = self.inner.lock();
         #[cfg(feature = "mutants")]
-        if crate::mutation::is_planted(crate::mutation::Mutation::NewestFirst) {
+        if crate::mutation::is_mutant_active(crate::mutation::Mutation::NewestFirst) {
             reorder(&mut inner.notices);
         }
         let Some(notice) = inner.notices.pop_front() else {
@@ -278,7 +278,7 @@ impl Outbox {
             }
             return Poll::Pending;
         };
-        decrement(&self.figures.pending, 1);
+        decrement(&self.metrics.pending, 1);
         if let Notice::Events(batch) = &notice {
             inner.batches -= 1;
             inner.bytes -= batch.bytes;
@@ -303,14 +303,14 @@ impl Outbox {
     }
 
     fn clear(&self, inner: &mut Inner) {
-        decrement(&self.figures.pending, inner.notices.len() as u64);
+        decrement(&self.metrics.pending, inner.notices.len() as u64);
         inner.notices.clear();
         (inner.batches, inner.bytes) = (0, 0);
     }
 
     /// Adds delivered events to the metrics.
     pub(super) fn count_events(&self, events: u64) {
-        self.figures.events.fetch_add(events, Relaxed);
+        self.metrics.events.fetch_add(events, Relaxed);
     }
 }
 

@@ -2,14 +2,14 @@
 
 use super::hub::{Hub, Subscription};
 use super::outbox::{Batch, Cause, End, Notice};
-use super::spec::{Refusal, Spec};
+use super::spec::{Rejection, Spec};
 
 /// Why a watch failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchError {
     /// The watch was rejected at creation.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] Rejection),
     /// Undelivered revisions were compacted. Holds the lowest remaining revision.
     #[error("required revision has been compacted: the lowest remaining is {0}")]
     Compacted(i64),
@@ -82,7 +82,7 @@ fn canceled(cause: Cause) -> WatchError {
     match cause {
         Cause::Compacted { revision } => WatchError::Compacted(revision),
         Cause::Unreadable => WatchError::Unreadable,
-        Cause::Asked { .. } => WatchError::Stopping,
+        Cause::Requested { .. } => WatchError::Stopping,
     }
 }
 

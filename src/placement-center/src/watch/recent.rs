@@ -11,7 +11,7 @@ use tokio::sync::futures::Notified;
 
 /// A bounded buffer of the latest revisions. Writing never waits for readers to catch up.
 #[derive(Debug)]
-pub struct Recent {
+pub struct RevisionBuffer {
     revisions_max: usize,
     bytes_max: usize,
     is_watched: AtomicBool,
@@ -39,10 +39,10 @@ pub(super) enum Next {
     Missing(i64),
 }
 
-impl Recent {
+impl RevisionBuffer {
     /// Creates an empty buffer.
-    pub fn new(tuning: &Tuning) -> Recent {
-        Recent {
+    pub fn new(tuning: &Tuning) -> RevisionBuffer {
+        RevisionBuffer {
             revisions_max: tuning.recent_revisions_max,
             bytes_max: tuning.recent_bytes_max,
             is_watched: AtomicBool::new(false),

@@ -25,8 +25,8 @@ impl Keys {
     /// Parses the wire form. Unlike other requests, a watch may omit the key, which then defaults to the lowest key.
     ///
     /// # Errors
-    /// [`Refusal::EmptyRange`].
-    pub fn new(key: Bytes, range_end: Bytes) -> Result<Keys, Refusal> {
+    /// [`Rejection::EmptyRange`].
+    pub fn new(key: Bytes, range_end: Bytes) -> Result<Keys, Rejection> {
         let start = match key.is_empty() {
             true => Bytes::from_static(LOWEST),
             false => key,
@@ -34,7 +34,7 @@ impl Keys {
         match &range_end[..] {
             [] => Ok(Keys::One(start)),
             [0] => Ok(Keys::Range { start, end: None }),
-            end if start[..] >= *end => Err(Refusal::EmptyRange),
+            end if start[..] >= *end => Err(Rejection::EmptyRange),
             _ => Ok(Keys::Range {
                 start,
                 end: Some(range_end),
@@ -109,7 +109,7 @@ impl Spec {
 
 /// Why a watcher was not created. The first three use etcd's messages, which clients match on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum Rejection {
     /// The range end is not after its start.
     #[error("mvcc: watcher range is empty")]
     EmptyRange,
@@ -127,18 +127,18 @@ pub enum Refusal {
     NodeFull(usize),
     /// The user lacks, or has lost, read access. The text is how etcd's Go client formats the status.
     #[error("rpc error: code = {} desc = etcdserver: {}", code_name(*.0), .0)]
-    Denied(auth::Refusal),
+    Denied(auth::Rejection),
     /// The key and range end exceed the size limit.
     #[error("key and range end of a watcher are too long: limits.watch_key_bytes_max is {0}")]
     KeyTooLong(usize),
 }
 
 /// The gRPC code name of an auth error.
-fn code_name(rejection: auth::Refusal) -> &'static str {
+fn code_name(rejection: auth::Rejection) -> &'static str {
     match rejection {
-        auth::Refusal::UserEmpty | auth::Refusal::OldRevision => "InvalidArgument",
-        auth::Refusal::InvalidToken => "Unauthenticated",
-        auth::Refusal::Loading => "Unavailable",
+        auth::Rejection::UserEmpty | auth::Rejection::OldRevision => "InvalidArgument",
+        auth::Rejection::InvalidToken => "Unauthenticated",
+        auth::Rejection::Loading => "Unavailable",
         _ => "PermissionDenied",
     }
 }

@@ -3,7 +3,7 @@
 use super::{ApplyResult, Edit, check_length, check_name};
 use crate::entity::*;
 use crate::mutation::mutant;
-use crate::reply::{Refusal, Reply};
+use crate::reply::{Rejection, Reply};
 
 /// Maximum payload size in bytes. The payload is sent to watchers again with every acknowledgement.
 const PAYLOAD_MAX: usize = 16 * 1024;
@@ -19,70 +19,75 @@ impl Edit<'_> {
         cluster: ClusterId,
         subject: String,
         payload: String,
-        patience: Millis,
+        timeout: Millis,
     ) -> ApplyResult {
         check_name(&subject)?;
         check_length("a payload", &payload, PAYLOAD_MAX)?;
-        check_timeout(patience)?;
+        check_timeout(timeout)?;
         self.check_quota(cluster, payload.len())?;
         let nodes = self.state.presences(cluster);
         let nodes = nodes.filter(|(_, presence)| !presence.hidden);
-        let receipts = nodes.map(|(node, _)| Receipt { node, word: None });
+        let receipts = nodes.map(|(node, _)| Receipt { node, ack: None });
         let receipts: Vec<Receipt> = receipts.collect();
         let broadcast = Broadcast {
             subject,
             payload,
             published: self.now,
-            until: self.now.saturating_add(patience),
+            until: self.now.saturating_add(timeout),
             closed: receipts.is_empty(),
             receipts,
         };
         let key = Key::Broadcast(self.revision);
-        self.put(&Place { cluster, key }, Entry::Broadcast(broadcast));
+        self.put(&EntryKey { cluster, key }, Entry::Broadcast(broadcast));
         self.evict_oldest(cluster, RETAINED, |key| matches!(key, Key::Broadcast(_)));
-        Ok(Reply::Made(self.revision))
+        Ok(Reply::Created(self.revision))
     }
 
-    pub(super) fn acknowledge(&mut self, place: &Place, node: NodeId, word: Word) -> ApplyResult {
-        if let Word::Failed(error) = &word {
+    pub(super) fn acknowledge(
+        &mut self,
+        entry_key: &EntryKey,
+        node: NodeId,
+        ack: Ack,
+    ) -> ApplyResult {
+        if let Ack::Failed(error) = &ack {
             check_length("an error", error, ERROR_MAX)?;
         }
-        let Some(Entry::Broadcast(mut broadcast)) = self.entry(place) else {
-            return Err(Refusal::Unknown("such broadcast".to_owned()));
+        let Some(Entry::Broadcast(mut broadcast)) = self.entry(entry_key) else {
+            return Err(Rejection::Unknown("such broadcast".to_owned()));
         };
         let mut receipts = broadcast.receipts.iter_mut();
         let Some(receipt) = receipts.find(|receipt| receipt.node == node) else {
-            return Err(Refusal::Unknown(format!("receipt for node {node}")));
+            return Err(Rejection::Unknown(format!("receipt for node {node}")));
         };
-        if receipt.word.is_some() {
+        if receipt.ack.is_some() {
             return Ok(Reply::Done);
         }
         if broadcast.closed && !mutant!(LateAnswers) {
-            return Err(Refusal::Ended);
+            return Err(Rejection::Ended);
         }
-        receipt.word = Some(word);
+        receipt.ack = Some(ack);
         broadcast.closed |= broadcast
             .receipts
             .iter()
-            .all(|receipt| receipt.word.is_some());
-        self.put(place, Entry::Broadcast(broadcast));
+            .all(|receipt| receipt.ack.is_some());
+        self.put(entry_key, Entry::Broadcast(broadcast));
         Ok(Reply::Done)
     }
 
     /// Closes a broadcast whose deadline has passed.
-    pub(super) fn close(&mut self, place: &Place, broadcast: Broadcast) {
+    pub(super) fn close(&mut self, entry_key: &EntryKey, broadcast: Broadcast) {
         let closed = Broadcast {
             closed: true,
             ..broadcast
         };
-        self.put(place, Entry::Broadcast(closed));
+        self.put(entry_key, Entry::Broadcast(closed));
     }
 }
 
-pub(super) fn check_timeout(patience: Millis) -> Result<(), Refusal> {
-    if (1..=TIMEOUT_MAX).contains(&patience) {
+pub(super) fn check_timeout(timeout: Millis) -> Result<(), Rejection> {
+    if (1..=TIMEOUT_MAX).contains(&timeout) {
         return Ok(());
     }
     let message = format!("a timeout must be from 1 to {TIMEOUT_MAX} milliseconds");
-    Err(Refusal::Invalid(message))
+    Err(Rejection::Invalid(message))
 }

@@ -1,10 +1,10 @@
 //! Acquiring and releasing claims, and passing them to the next waiter.
 
 use super::{ADDRESS_MAX, ApplyResult, Edit, check_length, check_name};
-use crate::command::Bid;
+use crate::command::ClaimRequest;
 use crate::entity::*;
 use crate::mutation::mutant;
-use crate::reply::{Refusal, Reply};
+use crate::reply::{Rejection, Reply};
 use std::collections::BTreeMap;
 
 /// Maximum length of a holder id, in bytes.
@@ -17,8 +17,8 @@ const WAITING_MAX: usize = 1_000;
 const CLAIM_MAX: usize = 512 * 1024;
 
 impl Edit<'_> {
-    pub(super) fn acquire(&mut self, bid: Bid) -> ApplyResult {
-        let Bid {
+    pub(super) fn acquire(&mut self, bid: ClaimRequest) -> ApplyResult {
+        let ClaimRequest {
             cluster,
             purpose,
             name,
@@ -31,19 +31,19 @@ impl Edit<'_> {
         check_length("a value", &holder.value, VALUE_MAX)?;
         check_length("an address", &holder.identity.address, ADDRESS_MAX)?;
         if hold == Some(0) {
-            return Err(Refusal::Invalid(
+            return Err(Rejection::Invalid(
                 "the hold time must be greater than 0".to_owned(),
             ));
         }
         let key = Key::Claim(purpose, name);
-        let place = Place { cluster, key };
+        let entry_key = EntryKey { cluster, key };
         let waiter = Waiter { holder, hold };
-        let claim = match self.claim(&place).cloned() {
+        let claim = match self.claim(&entry_key).cloned() {
             Some(claim) if claim.holder.is(&waiter.holder) => self.reacquired(claim, &waiter),
             Some(claim) => queued(claim, &waiter, waits)?,
             None => self.granted(waiter.clone(), Vec::new()),
         };
-        let known = self.claim(&place);
+        let known = self.claim(&entry_key);
         // Leaving the queue must succeed even when the quota is exhausted.
         let more = claim
             .size()
@@ -52,7 +52,7 @@ impl Edit<'_> {
             self.check_quota(cluster, more)?;
         }
         if known != Some(&claim) {
-            self.put(&place, Entry::Claim(claim.clone()));
+            self.put(&entry_key, Entry::Claim(claim.clone()));
         }
         Ok(Reply::Claim {
             acquired: claim.holder.is(&waiter.holder),
@@ -60,8 +60,8 @@ impl Edit<'_> {
         })
     }
 
-    fn claim(&self, place: &Place) -> Option<&Claim> {
-        match &**self.state.get(place)? {
+    fn claim(&self, entry_key: &EntryKey) -> Option<&Claim> {
+        match &**self.state.get(entry_key)? {
             Entry::Claim(claim) => Some(claim),
             _ => None,
         }
@@ -74,7 +74,7 @@ impl Edit<'_> {
         let mut holder = by.holder.clone();
         let (reported, known) = (&holder.identity, &claim.holder.identity);
         // A request without an incarnation does not erase the recorded identity.
-        if !reported.is_said() || reported.incarnation == 0 && known.incarnation != 0 {
+        if !reported.is_reported() || reported.incarnation == 0 && known.incarnation != 0 {
             holder.identity = claim.holder.identity;
         }
         Claim {
@@ -90,11 +90,11 @@ impl Edit<'_> {
 
     pub(super) fn release(
         &mut self,
-        place: &Place,
+        entry_key: &EntryKey,
         holder: &Holder,
         token: Option<u64>,
     ) -> ApplyResult {
-        let Some(Entry::Claim(mut claim)) = self.entry(place) else {
+        let Some(Entry::Claim(mut claim)) = self.entry(entry_key) else {
             return Ok(Reply::Released(false));
         };
         // A superseded process cannot release its successor's claim.
@@ -102,7 +102,7 @@ impl Edit<'_> {
         if claim.holder.is(holder) {
             let is_meant = is_own(&claim.holder) && token.is_none_or(|token| token == claim.token);
             if is_meant {
-                self.pass_to_next(place, claim);
+                self.pass_to_next(entry_key, claim);
             }
             return Ok(Reply::Released(is_meant));
         }
@@ -110,15 +110,15 @@ impl Edit<'_> {
         claim.waiting.retain(|waiter| !is_own(&waiter.holder));
         let has_waited = claim.waiting.len() < before;
         if has_waited {
-            self.put(place, Entry::Claim(claim));
+            self.put(entry_key, Entry::Claim(claim));
         }
         Ok(Reply::Released(has_waited))
     }
 
     /// Passes the claim to the next waiter, or removes it if there is none.
-    pub(super) fn pass_to_next(&mut self, place: &Place, mut claim: Claim) {
+    pub(super) fn pass_to_next(&mut self, entry_key: &EntryKey, mut claim: Claim) {
         if claim.waiting.is_empty() {
-            self.remove(place);
+            self.remove(entry_key);
             return;
         }
         let next = match mutant!(LastComesFirst) {
@@ -130,13 +130,13 @@ impl Edit<'_> {
         if mutant!(TokenKept) {
             passed.token = claim.token;
         }
-        self.put(place, Entry::Claim(passed));
+        self.put(entry_key, Entry::Claim(passed));
     }
 
     /// Removes ended owners from a claim. `ends` gives the revision at which each one ended.
     pub(super) fn remove_owners(
         &mut self,
-        place: &Place,
+        entry_key: &EntryKey,
         mut claim: Claim,
         ends: &BTreeMap<Owner, u64>,
     ) {
@@ -148,7 +148,7 @@ impl Edit<'_> {
             // Skip waiters that had ended by then. One that ends later holds the claim until it does.
             let next = waiting.find(|waiter| end(waiter).is_none_or(|end| end > *ended));
             let Some(next) = next else {
-                self.remove(place);
+                self.remove(entry_key);
                 return;
             };
             claim = Claim {
@@ -158,7 +158,7 @@ impl Edit<'_> {
         }
         let waiting = waiting.filter(|waiter| end(waiter).is_none() || mutant!(DeadWait));
         claim.waiting = waiting.collect();
-        self.put(place, Entry::Claim(claim));
+        self.put(entry_key, Entry::Claim(claim));
     }
 
     fn granted(&self, to: Waiter, waiting: Vec<Waiter>) -> Claim {
@@ -176,7 +176,7 @@ impl Edit<'_> {
 }
 
 /// Adds a waiter to the queue of a claim, or removes it. A superseded process cannot remove its successor.
-fn queued(mut claim: Claim, waiter: &Waiter, waits: bool) -> Result<Claim, Refusal> {
+fn queued(mut claim: Claim, waiter: &Waiter, waits: bool) -> Result<Claim, Rejection> {
     let mut queue = claim.waiting.iter();
     let at = queue.position(|known| known.holder.is(&waiter.holder));
     match (waits, at) {
@@ -189,7 +189,7 @@ fn queued(mut claim: Claim, waiter: &Waiter, waits: bool) -> Result<Claim, Refus
     }
     if waits && (claim.waiting.len() > WAITING_MAX || claim.size() > CLAIM_MAX) {
         let limit = format!("{WAITING_MAX} waiters or {CLAIM_MAX} bytes per claim");
-        return Err(Refusal::Limit(limit));
+        return Err(Rejection::Limit(limit));
     }
     Ok(claim)
 }

@@ -11,7 +11,7 @@ pub(crate) use service::FLAPS_MAX;
 
 use crate::command::Command;
 use crate::entity::*;
-use crate::reply::{Event, Outcome, Refusal, Reply};
+use crate::reply::{Event, Outcome, Rejection, Reply};
 use crate::state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,11 +25,11 @@ const QUOTA: usize = 64 * 1024 * 1024;
 /// Maximum expirations per command. The leader proposes `Expire` again while more are due.
 const DUE_MAX: usize = 1_000;
 
-type ApplyResult = Result<Reply, Refusal>;
+type ApplyResult = Result<Reply, Rejection>;
 
 /// The log position and time of a command, and the external state that it depends on.
 #[derive(Clone, Copy)]
-pub struct Turn<'a> {
+pub struct CommandContext<'a> {
     /// Log index of the command.
     pub index: u64,
     /// Timestamp set by the Raft leader. If it goes backwards, registry time stands still.
@@ -40,7 +40,7 @@ pub struct Turn<'a> {
 
 impl State {
     /// Expires everything that is due, then applies the command.
-    pub fn apply(&mut self, context: &Turn<'_>, command: Command) -> Outcome {
+    pub fn apply(&mut self, context: &CommandContext<'_>, command: Command) -> Outcome {
         // Expiry gets its own revision, so a claim that changes holder twice gets two tokens.
         let ((), mut events) = self.edit(context, |edit| edit.expire());
         let run = |edit: &mut Edit<'_>| {
@@ -59,34 +59,42 @@ impl State {
 
     /// Records that a broker registered, started serving, was fenced or was removed. Call it while applying the log
     /// entry that caused the change.
-    pub fn see_node(
+    pub fn update_presence(
         &mut self,
-        context: &Turn<'_>,
+        context: &CommandContext<'_>,
         cluster: ClusterId,
         node: NodeId,
         presence: Option<Presence>,
     ) -> Vec<Event> {
-        self.edit(context, |edit| edit.see_node(cluster, node, presence))
-            .1
+        self.edit(context, |edit| {
+            edit.update_presence(cluster, node, presence)
+        })
+        .1
     }
 
     /// Releases what the given leases owned, in order. Call it while applying the log entry that ended them.
-    pub fn end_leases(&mut self, context: &Turn<'_>, leases: &[i64]) -> Vec<Event> {
+    pub fn end_leases(&mut self, context: &CommandContext<'_>, leases: &[i64]) -> Vec<Event> {
         let owners = leases.iter().copied().map(Owner::Lease);
         self.edit(context, |edit| edit.end_owners(None, owners)).1
     }
 
     /// Removes all entries of a deleted cluster. Call it while applying the log entry that deleted it.
-    pub fn remove_cluster(&mut self, context: &Turn<'_>, cluster: ClusterId) -> Vec<Event> {
+    pub fn remove_cluster(
+        &mut self,
+        context: &CommandContext<'_>,
+        cluster: ClusterId,
+    ) -> Vec<Event> {
         let entries = self.entries_from(cluster, std::ops::Bound::Unbounded);
-        let places: Vec<Place> = entries.map(|(place, _)| place.clone()).collect();
-        self.edit(context, |edit| places.iter().for_each(|it| edit.remove(it)))
-            .1
+        let entry_keys: Vec<EntryKey> = entries.map(|(entry_key, _)| entry_key.clone()).collect();
+        self.edit(context, |edit| {
+            entry_keys.iter().for_each(|it| edit.remove(it))
+        })
+        .1
     }
 
     fn edit<T>(
         &mut self,
-        context: &Turn<'_>,
+        context: &CommandContext<'_>,
         work: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> (T, Vec<Event>) {
         let mut edit = Edit {
@@ -106,7 +114,7 @@ struct Edit<'a> {
     /// Revision that the changes get, if there are any.
     revision: u64,
     now: Millis,
-    touched: BTreeMap<Place, Option<Arc<Entry>>>,
+    touched: BTreeMap<EntryKey, Option<Arc<Entry>>>,
 }
 
 impl Edit<'_> {
@@ -121,7 +129,7 @@ impl Edit<'_> {
                 token,
             } => {
                 let key = Key::Claim(purpose, name);
-                self.release(&Place { cluster, key }, &holder, token)
+                self.release(&EntryKey { cluster, key }, &holder, token)
             }
             Command::Register(registration) => self.register(registration),
             Command::Unregister {
@@ -131,7 +139,7 @@ impl Edit<'_> {
                 epoch,
             } => {
                 let key = Key::Instance(service, id);
-                self.unregister(&Place { cluster, key }, epoch)
+                self.unregister(&EntryKey { cluster, key }, epoch)
             }
             Command::SetService {
                 cluster,
@@ -139,7 +147,7 @@ impl Edit<'_> {
                 check,
                 protect,
             } => self.set_service(cluster, name, check, protect),
-            Command::Examined(finding) => self.report_health(finding),
+            Command::ReportHealth(finding) => self.report_health(finding),
             Command::Add {
                 cluster,
                 name,
@@ -150,23 +158,23 @@ impl Edit<'_> {
                 cluster,
                 subject,
                 payload,
-                patience,
-            } => self.publish(cluster, subject, payload, patience),
+                timeout,
+            } => self.publish(cluster, subject, payload, timeout),
             Command::Acknowledge {
                 cluster,
                 node,
                 broadcast,
-                word,
+                ack,
                 ..
             } => {
                 let key = Key::Broadcast(broadcast);
-                self.acknowledge(&Place { cluster, key }, node, word)
+                self.acknowledge(&EntryKey { cluster, key }, node, ack)
             }
             Command::StartRestart {
                 cluster,
                 nodes,
-                patience,
-            } => self.start_restart(cluster, nodes, patience),
+                timeout,
+            } => self.start_restart(cluster, nodes, timeout),
             Command::Proceed {
                 cluster,
                 restart,
@@ -183,11 +191,11 @@ impl Edit<'_> {
 
     /// Expires the claims, broadcasts and restarts whose deadline has passed.
     fn expire(&mut self) {
-        for place in self.state.due_by(self.now, DUE_MAX) {
-            match self.entry(&place) {
-                Some(Entry::Claim(claim)) => self.pass_to_next(&place, claim),
-                Some(Entry::Broadcast(broadcast)) => self.close(&place, broadcast),
-                Some(Entry::Restart(restart)) => self.time_out(&place, restart),
+        for entry_key in self.state.due_by(self.now, DUE_MAX) {
+            match self.entry(&entry_key) {
+                Some(Entry::Claim(claim)) => self.pass_to_next(&entry_key, claim),
+                Some(Entry::Broadcast(broadcast)) => self.close(&entry_key, broadcast),
+                Some(Entry::Restart(restart)) => self.time_out(&entry_key, restart),
                 _ => {}
             }
         }
@@ -201,11 +209,11 @@ impl Edit<'_> {
             now,
             touched,
         } = self;
-        let changes = touched.into_iter().filter_map(|(place, before)| {
-            let after = state.get(&place).cloned();
+        let changes = touched.into_iter().filter_map(|(entry_key, before)| {
+            let after = state.get(&entry_key).cloned();
             (before != after).then_some(Event {
                 revision,
-                place,
+                entry_key,
                 before,
                 after,
             })
@@ -218,22 +226,22 @@ impl Edit<'_> {
     }
 
     /// Clones an entry for modification.
-    fn entry(&self, place: &Place) -> Option<Entry> {
-        self.state.get(place).map(|entry| Entry::clone(entry))
+    fn entry(&self, entry_key: &EntryKey) -> Option<Entry> {
+        self.state.get(entry_key).map(|entry| Entry::clone(entry))
     }
 
-    fn put(&mut self, place: &Place, entry: Entry) {
-        self.replace(place, Some(Arc::new(entry)));
+    fn put(&mut self, entry_key: &EntryKey, entry: Entry) {
+        self.replace(entry_key, Some(Arc::new(entry)));
     }
 
-    fn remove(&mut self, place: &Place) {
-        self.replace(place, None);
+    fn remove(&mut self, entry_key: &EntryKey) {
+        self.replace(entry_key, None);
     }
 
-    fn replace(&mut self, place: &Place, entry: Option<Arc<Entry>>) {
-        let before = self.state.replace(place, entry);
-        if !self.touched.contains_key(place) {
-            self.touched.insert(place.clone(), before);
+    fn replace(&mut self, entry_key: &EntryKey, entry: Option<Arc<Entry>>) {
+        let before = self.state.replace(entry_key, entry);
+        if !self.touched.contains_key(entry_key) {
+            self.touched.insert(entry_key.clone(), before);
         }
     }
 
@@ -247,65 +255,66 @@ impl Edit<'_> {
     ) -> ApplyResult {
         check_name(&name)?;
         let key = Key::Counter(name);
-        let place = Place { cluster, key };
-        let value = match self.entry(&place) {
+        let entry_key = EntryKey { cluster, key };
+        let value = match self.entry(&entry_key) {
             Some(Entry::Counter(value)) => value,
             _ => 0,
         };
         if expected.is_some_and(|expected| expected != value) {
-            return Err(Refusal::Unexpected(value));
+            return Err(Rejection::Unexpected(value));
         }
         let Some(sum) = value.checked_add(add) else {
-            return Err(Refusal::Limit(
+            return Err(Rejection::Limit(
                 "the counter would overflow 64 bits".to_owned(),
             ));
         };
         if sum == 0 {
-            self.remove(&place);
+            self.remove(&entry_key);
         } else if sum != value {
             self.check_quota(cluster, 0)?;
-            self.put(&place, Entry::Counter(sum));
+            self.put(&entry_key, Entry::Counter(sum));
         }
         Ok(Reply::Counter(sum))
     }
 
     /// Rejects the command if `bytes` more would exceed the cluster's quota.
-    fn check_quota(&self, cluster: ClusterId, bytes: usize) -> Result<(), Refusal> {
+    fn check_quota(&self, cluster: ClusterId, bytes: usize) -> Result<(), Rejection> {
         if self.state.size(cluster) + bytes <= QUOTA {
             return Ok(());
         }
         let limit = format!("{QUOTA} bytes in the registry of a cluster");
-        Err(Refusal::Limit(limit))
+        Err(Rejection::Limit(limit))
     }
 
     /// Removes the oldest entries that match `is_one`, keeping the newest `kept`.
     fn evict_oldest(&mut self, cluster: ClusterId, kept: usize, is_one: fn(&Key) -> bool) {
         let first = std::ops::Bound::Included(Key::Broadcast(0));
         let entries = self.state.entries_from(cluster, first);
-        let places = entries.filter(|(place, _)| is_one(&place.key));
-        let places: Vec<Place> = places.map(|(place, _)| place.clone()).collect();
-        let surplus = places.len().saturating_sub(kept);
-        for place in &places[..surplus] {
-            self.remove(place);
+        let entry_keys = entries.filter(|(entry_key, _)| is_one(&entry_key.key));
+        let entry_keys: Vec<EntryKey> =
+            entry_keys.map(|(entry_key, _)| entry_key.clone()).collect();
+        let surplus = entry_keys.len().saturating_sub(kept);
+        for entry_key in &entry_keys[..surplus] {
+            self.remove(entry_key);
         }
     }
 }
 
 /// Checks that a name is non-empty, short and printable.
-fn check_name(name: &str) -> Result<(), Refusal> {
+fn check_name(name: &str) -> Result<(), Rejection> {
     let printable = name.chars().all(|character| !character.is_control());
     if name.is_empty() || name.len() > NAME_MAX || !printable {
         let message = format!("a name must be 1 to {NAME_MAX} bytes without control characters");
-        return Err(Refusal::Invalid(message));
+        return Err(Rejection::Invalid(message));
     }
     Ok(())
 }
 
 /// Rejects a text longer than `bytes_max`.
-fn check_length(what: &str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
+fn check_length(what: &str, text: &str, bytes_max: usize) -> Result<(), Rejection> {
     if text.len() <= bytes_max {
         return Ok(());
     }
     let message = format!("{what} must be at most {bytes_max} bytes");
-    Err(Refusal::Invalid(message))
+    Err(Rejection::Invalid(message))
 }

@@ -1,9 +1,9 @@
 //! Validates owners, and releases their claims and instances when they end.
 
-use super::{Edit, Turn};
+use super::{CommandContext, Edit};
 use crate::entity::*;
 use crate::mutation::mutant;
-use crate::reply::Refusal;
+use crate::reply::Rejection;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Edit<'_> {
@@ -12,29 +12,29 @@ impl Edit<'_> {
         &self,
         cluster: ClusterId,
         owner: Owner,
-        context: &Turn<'_>,
-    ) -> Result<(), Refusal> {
+        context: &CommandContext<'_>,
+    ) -> Result<(), Rejection> {
         let (node, epoch) = match owner {
             Owner::Node(node, epoch) => (node, epoch),
             Owner::Lease(lease) if (context.lease_lives)(lease) => return Ok(()),
-            Owner::Lease(lease) => return Err(Refusal::Unknown(format!("lease {lease}"))),
+            Owner::Lease(lease) => return Err(Rejection::Unknown(format!("lease {lease}"))),
         };
         let presence = self.state.presence(cluster, node);
-        let presence = presence.ok_or_else(|| Refusal::Unknown(format!("node {node}")))?;
+        let presence = presence.ok_or_else(|| Rejection::Unknown(format!("node {node}")))?;
         if presence.hidden {
-            return Err(Refusal::Hidden(node));
+            return Err(Rejection::Hidden(node));
         }
         if presence.epoch != epoch && !mutant!(StaleOwnerAccepted) {
             let current = presence.epoch;
-            return Err(Refusal::StaleNode { node, current });
+            return Err(Rejection::StaleNode { node, current });
         }
         if !presence.up && !mutant!(FencedOwnerAccepted) {
-            return Err(Refusal::NotServing(node));
+            return Err(Rejection::NotServing(node));
         }
         Ok(())
     }
 
-    pub(super) fn see_node(
+    pub(super) fn update_presence(
         &mut self,
         cluster: ClusterId,
         node: NodeId,
@@ -42,10 +42,10 @@ impl Edit<'_> {
     ) {
         let old = self.state.presence(cluster, node);
         let key = Key::Node(node);
-        let place = Place { cluster, key };
+        let entry_key = EntryKey { cluster, key };
         match presence {
-            Some(presence) => self.put(&place, Entry::Presence(presence)),
-            None => self.remove(&place),
+            Some(presence) => self.put(&entry_key, Entry::Presence(presence)),
+            None => self.remove(&entry_key),
         }
         let Some(old) = old.filter(|old| old.up && presence != Some(*old)) else {
             return;
@@ -61,7 +61,7 @@ impl Edit<'_> {
         cluster: Option<ClusterId>,
         owners: impl IntoIterator<Item = Owner>,
     ) {
-        let (mut ends, mut places) = (BTreeMap::new(), BTreeSet::new());
+        let (mut ends, mut entry_keys) = (BTreeMap::new(), BTreeSet::new());
         for owner in owners {
             let owned = self.state.owned_by(cluster, owner);
             if owned.is_empty() || ends.contains_key(&owner) {
@@ -69,12 +69,12 @@ impl Edit<'_> {
             }
             self.revision += u64::from(!ends.is_empty());
             ends.insert(owner, self.revision);
-            places.extend(owned);
+            entry_keys.extend(owned);
         }
-        for place in places {
-            match self.entry(&place) {
-                Some(Entry::Claim(claim)) => self.remove_owners(&place, claim, &ends),
-                Some(Entry::Instance(_)) => self.remove_instance(&place),
+        for entry_key in entry_keys {
+            match self.entry(&entry_key) {
+                Some(Entry::Claim(claim)) => self.remove_owners(&entry_key, claim, &ends),
+                Some(Entry::Instance(_)) => self.remove_instance(&entry_key),
                 _ => {}
             }
         }

@@ -5,7 +5,7 @@ use super::broadcast::check_timeout;
 use super::{ApplyResult, Edit, check_length};
 use crate::entity::*;
 use crate::mutation::mutant;
-use crate::reply::{Refusal, Reply};
+use crate::reply::{Rejection, Reply};
 use std::collections::BTreeSet;
 
 const REASON_MAX: usize = 1_024;
@@ -17,11 +17,11 @@ impl Edit<'_> {
         &mut self,
         cluster: ClusterId,
         nodes: Vec<NodeId>,
-        patience: Millis,
+        timeout: Millis,
     ) -> ApplyResult {
-        check_timeout(patience)?;
+        check_timeout(timeout)?;
         if let Some((running, _)) = self.state.running(cluster) {
-            return Err(Refusal::Busy(running));
+            return Err(Rejection::Busy(running));
         }
         let serving = self
             .state
@@ -29,28 +29,28 @@ impl Edit<'_> {
             .filter(|(_, presence)| presence.up);
         let serving: BTreeSet<NodeId> = serving.map(|(node, _)| node).collect();
         if let Some(node) = nodes.iter().find(|node| !serving.contains(node)) {
-            return Err(Refusal::NotServing(*node));
+            return Err(Rejection::NotServing(*node));
         }
         if nodes.iter().collect::<BTreeSet<_>>().len() < nodes.len() {
-            return Err(Refusal::Invalid("a broker is listed twice".to_owned()));
+            return Err(Rejection::Invalid("a broker is listed twice".to_owned()));
         }
         let waiting = match nodes.is_empty() {
             true => serving.into_iter().collect(),
             false => nodes,
         };
         if waiting.is_empty() {
-            return Err(Refusal::Unknown("serving broker".to_owned()));
+            return Err(Rejection::Unknown("serving broker".to_owned()));
         }
         let restart = Restart {
-            course: Course::Done,
+            state: RestartState::Done,
             done: Vec::new(),
             waiting,
-            patience,
+            timeout,
         };
         let key = Key::Restart(self.revision);
-        self.advance_restart(&Place { cluster, key }, restart);
+        self.advance_restart(&EntryKey { cluster, key }, restart);
         self.evict_oldest(cluster, RETAINED, |key| matches!(key, Key::Restart(_)));
-        Ok(Reply::Made(self.revision))
+        Ok(Reply::Created(self.revision))
     }
 
     pub(super) fn proceed(
@@ -59,17 +59,17 @@ impl Edit<'_> {
         restart: u64,
         node: NodeId,
     ) -> ApplyResult {
-        let (place, mut restart) = self.restart(cluster, restart)?;
+        let (entry_key, mut restart) = self.restart(cluster, restart)?;
         let Some((current, epoch)) = restart.turn().filter(|(current, _)| *current == node) else {
-            return Err(Refusal::Ended);
+            return Err(Rejection::Ended);
         };
         let presence = self.state.presence(cluster, current);
         let is_back = presence.is_some_and(|presence| presence.up && presence.epoch > epoch);
         if !is_back && !mutant!(NextBeforeBack) {
-            return Err(Refusal::Waiting(current));
+            return Err(Rejection::Waiting(current));
         }
         restart.done.push(current);
-        self.advance_restart(&place, restart);
+        self.advance_restart(&entry_key, restart);
         Ok(Reply::Done)
     }
 
@@ -80,18 +80,18 @@ impl Edit<'_> {
         reason: String,
     ) -> ApplyResult {
         check_length("a reason", &reason, REASON_MAX)?;
-        let (place, restart) = self.restart(cluster, id)?;
+        let (entry_key, restart) = self.restart(cluster, id)?;
         if restart.turn().is_none() {
-            return Err(Refusal::Ended);
+            return Err(Rejection::Ended);
         }
-        self.stop(&place, restart, reason);
+        self.stop(&entry_key, restart, reason);
         Ok(Reply::Done)
     }
 
     /// Stops a restart whose current broker has timed out.
-    pub(super) fn time_out(&mut self, place: &Place, restart: Restart) {
+    pub(super) fn time_out(&mut self, entry_key: &EntryKey, restart: Restart) {
         if let Some((node, _)) = restart.turn() {
-            self.stop(place, restart, format!("node {node} took too long"));
+            self.stop(entry_key, restart, format!("node {node} took too long"));
         }
     }
 
@@ -107,40 +107,40 @@ impl Edit<'_> {
         if restart.turn().is_some_and(|(current, _)| current != node) && !mutant!(DeathIgnored) {
             let key = Key::Restart(id);
             let reason = format!("node {node} stopped serving, and it was not its turn");
-            self.stop(&Place { cluster, key }, restart, reason);
+            self.stop(&EntryKey { cluster, key }, restart, reason);
         }
     }
 
-    fn stop(&mut self, place: &Place, restart: Restart, reason: String) {
-        let course = Course::Stopped(reason);
-        self.put(place, Entry::Restart(Restart { course, ..restart }));
+    fn stop(&mut self, entry_key: &EntryKey, restart: Restart, reason: String) {
+        let state = RestartState::Stopped(reason);
+        self.put(entry_key, Entry::Restart(Restart { state, ..restart }));
     }
 
     /// Advances to the next broker.
-    fn advance_restart(&mut self, place: &Place, mut restart: Restart) {
-        restart.course = match restart.waiting.first().copied() {
-            None => Course::Done,
-            Some(node) => match self.state.presence(place.cluster, node) {
+    fn advance_restart(&mut self, entry_key: &EntryKey, mut restart: Restart) {
+        restart.state = match restart.waiting.first().copied() {
+            None => RestartState::Done,
+            Some(node) => match self.state.presence(entry_key.cluster, node) {
                 Some(presence) if presence.up => {
                     restart.waiting.remove(0);
-                    Course::Running {
+                    RestartState::Running {
                         node,
                         epoch: presence.epoch,
                         since: self.now,
                     }
                 }
-                _ => Course::Stopped(format!("node {node} does not serve")),
+                _ => RestartState::Stopped(format!("node {node} does not serve")),
             },
         };
-        self.put(place, Entry::Restart(restart));
+        self.put(entry_key, Entry::Restart(restart));
     }
 
-    fn restart(&self, cluster: ClusterId, id: u64) -> Result<(Place, Restart), Refusal> {
+    fn restart(&self, cluster: ClusterId, id: u64) -> Result<(EntryKey, Restart), Rejection> {
         let key = Key::Restart(id);
-        let place = Place { cluster, key };
-        match self.entry(&place) {
-            Some(Entry::Restart(restart)) => Ok((place, restart)),
-            _ => Err(Refusal::Unknown(format!("restart {id}"))),
+        let entry_key = EntryKey { cluster, key };
+        match self.entry(&entry_key) {
+            Some(Entry::Restart(restart)) => Ok((entry_key, restart)),
+            _ => Err(Rejection::Unknown(format!("restart {id}"))),
         }
     }
 }

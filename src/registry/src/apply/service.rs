@@ -1,10 +1,10 @@
 //! Services and their instances.
 
 use super::{ADDRESS_MAX, ApplyResult, Edit, check_length, check_name};
-use crate::command::{Finding, Registration};
+use crate::command::{HealthReport, Registration};
 use crate::entity::*;
 use crate::mutation::mutant;
-use crate::reply::{Refusal, Reply};
+use crate::reply::{Rejection, Reply};
 
 const WEIGHT_MAX: u8 = 100;
 /// Maximum entries and maximum total bytes of an instance's metadata.
@@ -36,14 +36,14 @@ impl Edit<'_> {
             .map(|(name, value)| name.len() + value.len());
         self.check_quota(cluster, texts.sum())?;
         let key = Key::Instance(name.clone(), id.clone());
-        let place = Place { cluster, key };
-        let known = match self.entry(&place) {
+        let entry_key = EntryKey { cluster, key };
+        let known = match self.entry(&entry_key) {
             Some(Entry::Instance(known)) => Some(known),
             _ => None,
         };
         let is_others = known.as_ref().is_some_and(|known| known.owner != owner);
         if is_others && !mutant!(InstanceStolen) {
-            return Err(Refusal::Taken(id));
+            return Err(Rejection::Taken(id));
         }
         let is_same = |known: &Instance| {
             let is_run = known.process == process && known.incarnation == incarnation;
@@ -59,7 +59,7 @@ impl Edit<'_> {
             None => Instance {
                 epoch: self.revision,
                 owner,
-                health: self.service(&place).1.initial_health(&address),
+                health: self.service(&entry_key).1.initial_health(&address),
                 address,
                 weight,
                 metadata,
@@ -71,28 +71,28 @@ impl Edit<'_> {
             },
         };
         let epoch = instance.epoch;
-        self.edit_instance(&place, Some(instance));
-        let (place, mut service) = self.service(&place);
+        self.edit_instance(&entry_key, Some(instance));
+        let (entry_key, mut service) = self.service(&entry_key);
         if gather > 0 && service.instances >= gather && service.gathered == 0 {
             service.gathered = self.revision;
-            self.put(&place, Entry::Service(service));
+            self.put(&entry_key, Entry::Service(service));
         }
         Ok(Reply::Registered(epoch))
     }
 
-    pub(super) fn unregister(&mut self, place: &Place, epoch: Option<u64>) -> ApplyResult {
-        let Some(Entry::Instance(instance)) = self.entry(place) else {
+    pub(super) fn unregister(&mut self, entry_key: &EntryKey, epoch: Option<u64>) -> ApplyResult {
+        let Some(Entry::Instance(instance)) = self.entry(entry_key) else {
             return Ok(Reply::Done);
         };
         if epoch.is_some_and(|epoch| epoch != instance.epoch) {
-            return Err(Refusal::StaleInstance(instance.epoch));
+            return Err(Rejection::StaleInstance(instance.epoch));
         }
-        self.remove_instance(place);
+        self.remove_instance(entry_key);
         Ok(Reply::Done)
     }
 
-    pub(super) fn remove_instance(&mut self, place: &Place) {
-        self.edit_instance(place, None);
+    pub(super) fn remove_instance(&mut self, entry_key: &EntryKey) {
+        self.edit_instance(entry_key, None);
     }
 
     pub(super) fn set_service(
@@ -105,20 +105,20 @@ impl Edit<'_> {
         check_name(&name)?;
         check.as_ref().map_or(Ok(()), check_health_check)?;
         if protect > 100 {
-            return Err(Refusal::Invalid(
+            return Err(Rejection::Invalid(
                 "the protection threshold must be at most 100 percent".to_owned(),
             ));
         }
         self.check_quota(cluster, 0)?;
         let key = Key::Service(name.clone());
-        let place = Place { cluster, key };
-        let known = match self.entry(&place) {
+        let entry_key = EntryKey { cluster, key };
+        let known = match self.entry(&entry_key) {
             Some(Entry::Service(service)) => service,
             _ => Service::default(),
         };
         let is_unchecked = check.is_none();
         self.store_service(
-            &place,
+            &entry_key,
             Service {
                 check,
                 protect,
@@ -127,16 +127,17 @@ impl Edit<'_> {
         );
         if is_unchecked {
             let instances = self.state.instances(cluster, &name);
-            let instances = instances.map(|(place, instance)| (place.clone(), instance.clone()));
-            for (place, instance) in instances.collect::<Vec<_>>() {
-                self.edit_health(&place, instance, Health::Healthy, String::new());
+            let instances =
+                instances.map(|(entry_key, instance)| (entry_key.clone(), instance.clone()));
+            for (entry_key, instance) in instances.collect::<Vec<_>>() {
+                self.edit_health(&entry_key, instance, Health::Healthy, String::new());
             }
         }
         Ok(Reply::Done)
     }
 
-    pub(super) fn report_health(&mut self, finding: Finding) -> ApplyResult {
-        let Finding {
+    pub(super) fn report_health(&mut self, finding: HealthReport) -> ApplyResult {
+        let HealthReport {
             cluster,
             service,
             id,
@@ -145,15 +146,15 @@ impl Edit<'_> {
             mut seen,
         } = finding;
         let key = Key::Instance(service, id);
-        let place = Place { cluster, key };
-        let Some(Entry::Instance(mut instance)) = self.entry(&place) else {
-            return Err(Refusal::Unknown("such instance".to_owned()));
+        let entry_key = EntryKey { cluster, key };
+        let Some(Entry::Instance(mut instance)) = self.entry(&entry_key) else {
+            return Err(Rejection::Unknown("such instance".to_owned()));
         };
         if instance.epoch != epoch {
-            return Err(Refusal::StaleInstance(instance.epoch));
+            return Err(Rejection::StaleInstance(instance.epoch));
         }
-        let Some(check) = self.service(&place).1.check else {
-            return Err(Refusal::Ended);
+        let Some(check) = self.service(&entry_key).1.check else {
+            return Err(Rejection::Ended);
         };
         if instance.health == Health::Healthy && !is_healthy {
             let flap_window = check.interval.saturating_mul(FLAP_INTERVALS);
@@ -167,11 +168,17 @@ impl Edit<'_> {
             false => Health::Unhealthy,
         };
         seen.truncate(seen.floor_char_boundary(OUTPUT_MAX));
-        self.edit_health(&place, instance, health, seen);
+        self.edit_health(&entry_key, instance, health, seen);
         Ok(Reply::Done)
     }
 
-    fn edit_health(&mut self, place: &Place, instance: Instance, health: Health, seen: String) {
+    fn edit_health(
+        &mut self,
+        entry_key: &EntryKey,
+        instance: Instance,
+        health: Health,
+        seen: String,
+    ) {
         if instance.health != health {
             let instance = Instance {
                 health,
@@ -179,17 +186,17 @@ impl Edit<'_> {
                 since: self.now,
                 ..instance
             };
-            self.edit_instance(place, Some(instance));
+            self.edit_instance(entry_key, Some(instance));
         }
     }
 
     /// Stores or removes an instance, and updates the counts of its service.
-    fn edit_instance(&mut self, place: &Place, instance: Option<Instance>) {
-        let old = match self.entry(place) {
+    fn edit_instance(&mut self, entry_key: &EntryKey, instance: Option<Instance>) {
+        let old = match self.entry(entry_key) {
             Some(Entry::Instance(old)) => Some(old),
             _ => None,
         };
-        let (service_place, mut service) = self.service(place);
+        let (service_place, mut service) = self.service(entry_key);
         if let Some(old) = &old {
             service.instances -= 1;
             if let Some(count) = service.health_counter(old.health) {
@@ -206,8 +213,8 @@ impl Edit<'_> {
             }
         }
         match instance {
-            Some(instance) => self.put(place, Entry::Instance(instance)),
-            None => self.remove(place),
+            Some(instance) => self.put(entry_key, Entry::Instance(instance)),
+            None => self.remove(entry_key),
         }
         if service.instances == 0 {
             service.gathered = 0;
@@ -216,33 +223,33 @@ impl Edit<'_> {
     }
 
     /// Stores a service, or removes it if it has neither instances nor settings.
-    fn store_service(&mut self, place: &Place, service: Service) {
+    fn store_service(&mut self, entry_key: &EntryKey, service: Service) {
         if service.instances > 0 || service.is_configured() {
-            self.put(place, Entry::Service(service));
+            self.put(entry_key, Entry::Service(service));
         } else {
-            self.remove(place);
+            self.remove(entry_key);
         }
     }
 
     /// The key and entry of an instance's service.
-    fn service(&self, instance: &Place) -> (Place, Service) {
+    fn service(&self, instance: &EntryKey) -> (EntryKey, Service) {
         let name = match &instance.key {
             Key::Instance(service, _) => service.clone(),
             _ => String::new(),
         };
-        let place = Place {
+        let entry_key = EntryKey {
             cluster: instance.cluster,
             key: Key::Service(name),
         };
-        let service = match self.entry(&place) {
+        let service = match self.entry(&entry_key) {
             Some(Entry::Service(service)) => service,
             _ => Service::default(),
         };
-        (place, service)
+        (entry_key, service)
     }
 }
 
-fn check_registration(registration: &Registration) -> Result<(), Refusal> {
+fn check_registration(registration: &Registration) -> Result<(), Rejection> {
     check_name(&registration.service)?;
     check_name(&registration.id)?;
     let address = &registration.address;
@@ -255,10 +262,12 @@ fn check_registration(registration: &Registration) -> Result<(), Refusal> {
         .chars()
         .any(|character| character.is_control() || character.is_whitespace());
     if !address.is_empty() && (port.is_none() || is_odd) {
-        return Err(Refusal::Invalid("an address must be host:port".to_owned()));
+        return Err(Rejection::Invalid(
+            "an address must be host:port".to_owned(),
+        ));
     }
     if !(1..=WEIGHT_MAX).contains(&registration.weight) {
-        return Err(Refusal::Invalid(format!(
+        return Err(Rejection::Invalid(format!(
             "a weight must be from 1 to {WEIGHT_MAX}"
         )));
     }
@@ -269,13 +278,13 @@ fn check_registration(registration: &Registration) -> Result<(), Refusal> {
         .map(|(name, value)| name.len() + value.len());
     if registration.metadata.len() > entries_max || texts.sum::<usize>() > bytes_max {
         let message = format!("metadata is limited to {entries_max} entries and {bytes_max} bytes");
-        return Err(Refusal::Invalid(message));
+        return Err(Rejection::Invalid(message));
     }
     Ok(())
 }
 
-fn check_health_check(check: &Check) -> Result<(), Refusal> {
-    let refused = |message: &str| Err(Refusal::Invalid(message.to_owned()));
+fn check_health_check(check: &Check) -> Result<(), Rejection> {
+    let refused = |message: &str| Err(Rejection::Invalid(message.to_owned()));
     if !(2_000..=60_000).contains(&check.interval) {
         return refused("the check interval must be from 2000 to 60000 milliseconds");
     }

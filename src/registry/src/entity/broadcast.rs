@@ -26,12 +26,12 @@ pub struct Receipt {
     /// The broker.
     pub node: NodeId,
     /// Its acknowledgement, if it has sent one.
-    pub word: Option<Word>,
+    pub ack: Option<Ack>,
 }
 
 /// A broker's acknowledgement of a broadcast.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Word {
+pub enum Ack {
     /// The broker applied the broadcast.
     Applied,
     /// The broker failed with this error.
@@ -40,8 +40,8 @@ pub enum Word {
 
 impl Broadcast {
     pub(super) fn size(&self) -> usize {
-        let receipts = self.receipts.iter().map(|receipt| match &receipt.word {
-            Some(Word::Failed(error)) => 32 + error.len(),
+        let receipts = self.receipts.iter().map(|receipt| match &receipt.ack {
+            Some(Ack::Failed(error)) => 32 + error.len(),
             _ => 32,
         });
         self.subject.len() + self.payload.len() + receipts.sum::<usize>()

@@ -23,7 +23,7 @@ impl Identity {
     }
 
     /// Whether any field is set.
-    pub fn is_said(&self) -> bool {
+    pub fn is_reported(&self) -> bool {
         *self != Identity::default()
     }
 
@@ -58,7 +58,7 @@ impl From<super::Holder> for StoredHolder {
             value,
             identity,
         } = holder;
-        let owner = match (owner, identity.is_said()) {
+        let owner = match (owner, identity.is_reported()) {
             (Owner::Node(node, epoch), false) => StoredOwner::Node(node, epoch),
             (Owner::Lease(lease), false) => StoredOwner::Lease(lease),
             (Owner::Node(node, epoch), true) => StoredOwner::NodeOf(node, epoch, identity),

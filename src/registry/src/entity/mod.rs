@@ -8,14 +8,14 @@ mod identity;
 mod restart;
 mod service;
 
-pub use broadcast::{Broadcast, Receipt, Word};
+pub use broadcast::{Ack, Broadcast, Receipt};
 pub use claim::{Claim, Holder, Waiter};
 pub use identity::Identity;
-pub use restart::{Course, Restart};
+pub use restart::{Restart, RestartState};
 pub use scheduler::entity::{ClusterId, Incarnation, Millis, NodeEpoch, NodeId};
 pub use service::{Check, Health, Instance, Probe, Process, Service};
 
-use scheduler::entity::{is_default, late};
+use scheduler::entity::{is_default, trailing_optional};
 use serde::{Deserialize, Serialize};
 
 /// The broker session or lease that an entry belongs to and ends with.
@@ -29,14 +29,14 @@ pub enum Owner {
 
 /// The full key of an entry: its cluster and its key within that cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Place {
+pub struct EntryKey {
     /// The cluster.
     pub cluster: ClusterId,
     /// The key within the cluster.
     pub key: Key,
 }
 
-impl Place {
+impl EntryKey {
     /// Total length of the names in the key, in bytes.
     pub fn size(&self) -> usize {
         match &self.key {
@@ -104,7 +104,11 @@ pub struct Presence {
     /// Whether it is serving, and so may own entries.
     pub up: bool,
     /// Whether it is an observer, which only reads and watches and never owns entries.
-    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "trailing_optional",
+        skip_serializing_if = "is_default"
+    )]
     pub hidden: bool,
 }
 

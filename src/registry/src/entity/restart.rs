@@ -7,18 +7,18 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restart {
     /// Its progress.
-    pub course: Course,
+    pub state: RestartState,
     /// Brokers that have restarted.
     pub done: Vec<NodeId>,
     /// Brokers still to restart, in order.
     pub waiting: Vec<NodeId>,
     /// Time allowed per broker.
-    pub patience: Millis,
+    pub timeout: Millis,
 }
 
 /// The progress of a rolling restart.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Course {
+pub enum RestartState {
     /// A broker is restarting.
     Running {
         /// The broker.
@@ -37,16 +37,16 @@ pub enum Course {
 impl Restart {
     /// When the current broker times out.
     pub(super) fn due(&self) -> Option<Millis> {
-        match self.course {
-            Course::Running { since, .. } => Some(since.saturating_add(self.patience)),
+        match self.state {
+            RestartState::Running { since, .. } => Some(since.saturating_add(self.timeout)),
             _ => None,
         }
     }
 
     /// The broker that is restarting, with its epoch before the restart.
     pub fn turn(&self) -> Option<(NodeId, NodeEpoch)> {
-        match self.course {
-            Course::Running { node, epoch, .. } => Some((node, epoch)),
+        match self.state {
+            RestartState::Running { node, epoch, .. } => Some((node, epoch)),
             _ => None,
         }
     }
@@ -57,8 +57,8 @@ impl Restart {
     }
 
     pub(super) fn size(&self) -> usize {
-        let reason = match &self.course {
-            Course::Stopped(reason) => reason.len(),
+        let reason = match &self.state {
+            RestartState::Stopped(reason) => reason.len(),
             _ => 0,
         };
         reason + 4 * (self.done.len() + self.waiting.len())

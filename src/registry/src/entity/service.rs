@@ -1,7 +1,7 @@
 //! Services, their instances and their health checks.
 
 use super::{Incarnation, Millis, Owner};
-use scheduler::entity::{is_default, late};
+use scheduler::entity::{is_default, trailing_optional};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -91,7 +91,11 @@ pub struct Instance {
     /// Consecutive flaps: failures soon after becoming healthy.
     pub flaps: u8,
     /// Chosen at random when the process starts; 0 if not reported.
-    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "trailing_optional",
+        skip_serializing_if = "is_default"
+    )]
     pub incarnation: Incarnation,
 }
 

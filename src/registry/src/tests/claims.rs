@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use crate::entity::*;
-use crate::{Bid, Command, Refusal, Reply};
+use crate::{ClaimRequest, Command, Rejection, Reply};
 
 #[test]
 fn failed_acquire_returns_current_holder() {
@@ -63,12 +63,12 @@ fn claim_is_released_atomically_when_owner_ends() {
     assert_eq!(events.len(), 2, "the broker, and its lock: {events:?}");
     assert_eq!(
         fixture.refused(lock(old, false)),
-        Refusal::NotServing(NodeId(1))
+        Rejection::NotServing(NodeId(1))
     );
     let new = fixture.start(1);
     assert!(matches!(
         fixture.refused(lock(old, false)),
-        Refusal::StaleNode { .. }
+        Rejection::StaleNode { .. }
     ));
     let (acquired, second) = fixture.bid(new, false);
     assert!(
@@ -78,11 +78,11 @@ fn claim_is_released_atomically_when_owner_ends() {
     fixture.see(1, None);
     assert!(matches!(
         fixture.refused(lock(new, false)),
-        Refusal::Unknown(_)
+        Rejection::Unknown(_)
     ));
     assert!(matches!(
         fixture.refused(lock(Owner::Lease(9), false)),
-        Refusal::Unknown(_)
+        Rejection::Unknown(_)
     ));
 }
 
@@ -91,7 +91,7 @@ fn hold_expires_exactly_at_its_deadline() {
     let mut fixture = Fixture::new();
     let (slow, next) = (fixture.node(1), fixture.node(2));
     let bid = |owner, hold| {
-        Command::Acquire(Bid {
+        Command::Acquire(ClaimRequest {
             cluster: CLUSTER,
             purpose: Purpose::Lock,
             name: "a".to_owned(),
@@ -123,7 +123,7 @@ fn hold_expires_exactly_at_its_deadline() {
     );
     assert!(matches!(
         fixture.refused(bid(slow, Some(0))),
-        Refusal::Invalid(_)
+        Rejection::Invalid(_)
     ));
 }
 
@@ -155,10 +155,10 @@ fn counter_add_checks_expected_value_and_overflow() {
         expected,
     };
     assert_eq!(fixture.done(add(5, Some(0))), Reply::Counter(5));
-    assert_eq!(fixture.refused(add(5, Some(0))), Refusal::Unexpected(5));
+    assert_eq!(fixture.refused(add(5, Some(0))), Rejection::Unexpected(5));
     assert!(matches!(
         fixture.refused(add(i64::MAX, None)),
-        Refusal::Limit(_)
+        Rejection::Limit(_)
     ));
     assert_eq!(fixture.done(add(-5, None)), Reply::Counter(0));
     assert_eq!(fixture.entry(Key::Counter("n".to_owned())), None);
@@ -174,7 +174,7 @@ fn names_and_values_have_bounds() {
             bid.name = name.to_owned();
         }
         assert!(
-            matches!(fixture.refused(wrong), Refusal::Invalid(_)),
+            matches!(fixture.refused(wrong), Rejection::Invalid(_)),
             "{name:?}"
         );
     }
@@ -182,5 +182,5 @@ fn names_and_values_have_bounds() {
     if let Command::Acquire(bid) = &mut long {
         bid.holder.value = "x".repeat(4097);
     }
-    assert!(matches!(fixture.refused(long), Refusal::Invalid(_)));
+    assert!(matches!(fixture.refused(long), Rejection::Invalid(_)));
 }

@@ -2,17 +2,17 @@
 
 use super::fixture::*;
 use crate::entity::*;
-use crate::{Command, Counters, Refusal, Reply, State, Turn};
+use crate::{Command, CommandContext, Counters, Rejection, Reply, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-const TURN: Turn<'static> = Turn {
+const TURN: CommandContext<'static> = CommandContext {
     index: 9,
     time: 1_000,
     lease_lives: &|_| true,
 };
 
-fn state(entries: impl IntoIterator<Item = (Place, Entry)>) -> State {
+fn state(entries: impl IntoIterator<Item = (EntryKey, Entry)>) -> State {
     let counters = Counters {
         revision: 5,
         time: 7,
@@ -20,13 +20,13 @@ fn state(entries: impl IntoIterator<Item = (Place, Entry)>) -> State {
     State::restore(counters, entries).expect("each is there once")
 }
 
-fn at(key: Key) -> Place {
+fn at(key: Key) -> EntryKey {
     let cluster = CLUSTER;
-    Place { cluster, key }
+    EntryKey { cluster, key }
 }
 
 /// A lock held by the first lease, with the others waiting.
-fn queue(name: &str, leases: &[i64]) -> (Place, Entry) {
+fn queue(name: &str, leases: &[i64]) -> (EntryKey, Entry) {
     let mut waiting = leases.iter().map(|lease| Waiter {
         holder: holder(Owner::Lease(*lease)),
         hold: (lease % 2 == 0).then_some(50),
@@ -37,8 +37,8 @@ fn queue(name: &str, leases: &[i64]) -> (Place, Entry) {
         until: None,
         waiting: waiting.collect(),
     };
-    let place = at(Key::Claim(Purpose::Lock, name.to_owned()));
-    (place, Entry::Claim(claim))
+    let entry_key = at(Key::Claim(Purpose::Lock, name.to_owned()));
+    (entry_key, Entry::Claim(claim))
 }
 
 #[test]
@@ -64,9 +64,9 @@ fn ending_leases_together_equals_ending_them_in_sequence() {
 
 #[test]
 fn failed_try_lock_does_not_rewrite_the_claim() {
-    let (place, entry) = queue("a", &[1, 2, 3]);
-    let mut state = state([(place.clone(), entry)]);
-    let known = |state: &State| Arc::clone(state.get(&place).expect("it is there"));
+    let (entry_key, entry) = queue("a", &[1, 2, 3]);
+    let mut state = state([(entry_key.clone(), entry)]);
+    let known = |state: &State| Arc::clone(state.get(&entry_key).expect("it is there"));
     let before = known(&state);
     let reply = state.apply(&TURN, lock(Owner::Lease(9), false)).reply;
     assert!(
@@ -89,7 +89,7 @@ fn waiter_can_leave_when_quota_is_exhausted() {
     let mut acquire_as = |lease, waits| state.apply(&TURN, lock(Owner::Lease(lease), waits)).reply;
     let refused = acquire_as(9, true);
     assert!(
-        matches!(refused, Reply::Refused(Refusal::Limit(_))),
+        matches!(refused, Reply::Refused(Rejection::Limit(_))),
         "{refused:?}"
     );
     let Reply::Claim { acquired, claim } = acquire_as(2, false) else {

@@ -2,7 +2,9 @@
 
 use crate::entity::*;
 use crate::invariants::Previous;
-use crate::{Bid, Command, Event, Outcome, Refusal, Registration, Reply, State, Turn};
+use crate::{
+    ClaimRequest, Command, CommandContext, Event, Outcome, Registration, Rejection, Reply, State,
+};
 use std::collections::BTreeSet;
 
 pub const CLUSTER: ClusterId = ClusterId(7);
@@ -33,13 +35,13 @@ impl Fixture {
 
     fn turn<T>(
         &mut self,
-        step: impl FnOnce(&mut State, &Turn<'_>) -> T,
+        step: impl FnOnce(&mut State, &CommandContext<'_>) -> T,
         observed: fn(&T) -> &[Event],
     ) -> T {
         self.index += 1;
         let leases = &self.leases;
         let lease_lives = |lease| leases.contains(&lease);
-        let turn = Turn {
+        let turn = CommandContext {
             index: self.index,
             time: self.now,
             lease_lives: &lease_lives,
@@ -74,7 +76,7 @@ impl Fixture {
     }
 
     /// Applies a command that must be rejected.
-    pub fn refused(&mut self, command: Command) -> Refusal {
+    pub fn refused(&mut self, command: Command) -> Rejection {
         let text = format!("{command:?}");
         match self.apply(command).reply {
             Reply::Refused(rejection) => rejection,
@@ -83,8 +85,8 @@ impl Fixture {
     }
 
     pub fn see(&mut self, node: u32, presence: Option<Presence>) -> Vec<Event> {
-        let see = |state: &mut State, turn: &Turn<'_>| {
-            state.see_node(turn, CLUSTER, NodeId(node), presence)
+        let see = |state: &mut State, turn: &CommandContext<'_>| {
+            state.update_presence(turn, CLUSTER, NodeId(node), presence)
         };
         self.turn(see, |events| events)
     }
@@ -140,7 +142,7 @@ impl Fixture {
 
     pub fn entry(&self, key: Key) -> Option<Entry> {
         let cluster = CLUSTER;
-        let entry = self.state.get(&Place { cluster, key });
+        let entry = self.state.get(&EntryKey { cluster, key });
         entry.map(|entry| Entry::clone(entry))
     }
 }
@@ -164,7 +166,7 @@ pub fn present(epoch: u64) -> Presence {
 }
 
 pub fn lock(owner: Owner, waits: bool) -> Command {
-    Command::Acquire(Bid {
+    Command::Acquire(ClaimRequest {
         cluster: CLUSTER,
         purpose: Purpose::Lock,
         name: "a".to_owned(),

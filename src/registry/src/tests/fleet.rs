@@ -2,18 +2,18 @@
 
 use super::fixture::*;
 use crate::entity::*;
-use crate::{Command, Refusal, Reply};
+use crate::{Command, Rejection, Reply};
 
-fn publish(patience: Millis) -> Command {
+fn publish(timeout: Millis) -> Command {
     Command::Publish {
         cluster: CLUSTER,
         subject: "reload".to_owned(),
         payload: "certificates".to_owned(),
-        patience,
+        timeout,
     }
 }
 
-fn acknowledge(owner: Owner, broadcast: u64, word: Word) -> Command {
+fn acknowledge(owner: Owner, broadcast: u64, ack: Ack) -> Command {
     let Owner::Node(node, epoch) = owner else {
         panic!("only brokers acknowledge");
     };
@@ -22,14 +22,14 @@ fn acknowledge(owner: Owner, broadcast: u64, word: Word) -> Command {
         node,
         epoch,
         broadcast,
-        word,
+        ack,
     }
 }
 
 impl Fixture {
     fn made(&mut self, command: Command) -> u64 {
         match self.done(command) {
-            Reply::Made(id) => id,
+            Reply::Created(id) => id,
             reply => panic!("{reply:?}"),
         }
     }
@@ -41,9 +41,9 @@ impl Fixture {
         }
     }
 
-    fn restart_state(&self, id: u64) -> Course {
+    fn restart_state(&self, id: u64) -> RestartState {
         match self.entry(Key::Restart(id)) {
-            Some(Entry::Restart(restart)) => restart.course,
+            Some(Entry::Restart(restart)) => restart.state,
             other => panic!("{other:?}"),
         }
     }
@@ -52,7 +52,7 @@ impl Fixture {
         self.made(Command::StartRestart {
             cluster: CLUSTER,
             nodes: nodes.iter().copied().map(NodeId).collect(),
-            patience: 1_000,
+            timeout: 1_000,
         })
     }
 
@@ -73,25 +73,25 @@ fn broadcast_shows_missing_acknowledgements_after_deadline() {
     let owners = [fixture.node(1), fixture.node(2), fixture.node(3)];
     fixture.fence(3);
     let id = fixture.made(publish(100));
-    fixture.done(acknowledge(owners[0], id, Word::Applied));
-    let failed = Word::Failed("no such file".to_owned());
+    fixture.done(acknowledge(owners[0], id, Ack::Applied));
+    let failed = Ack::Failed("no such file".to_owned());
     fixture.done(acknowledge(owners[1], id, failed.clone()));
-    fixture.done(acknowledge(owners[1], id, Word::Applied));
+    fixture.done(acknowledge(owners[1], id, Ack::Applied));
     assert!(!fixture.broadcast(id).closed);
     fixture.now += 100;
     let late = fixture.start(3);
     assert_eq!(
-        fixture.refused(acknowledge(late, id, Word::Applied)),
-        Refusal::Ended
+        fixture.refused(acknowledge(late, id, Ack::Applied)),
+        Rejection::Ended
     );
     let words = fixture
         .broadcast(id)
         .receipts
         .into_iter()
-        .map(|receipt| receipt.word);
+        .map(|receipt| receipt.ack);
     assert_eq!(
         words.collect::<Vec<_>>(),
-        [Some(Word::Applied), Some(failed), None]
+        [Some(Ack::Applied), Some(failed), None]
     );
     assert!(fixture.broadcast(id).closed);
 }
@@ -102,14 +102,14 @@ fn broadcast_closes_on_last_ack_and_oldest_is_evicted() {
     let id = fixture.made(publish(100));
     for node in 1..=3 {
         let owner = fixture.node(node);
-        fixture.done(acknowledge(owner, id, Word::Applied));
+        fixture.done(acknowledge(owner, id, Ack::Applied));
     }
     assert!(fixture.broadcast(id).closed);
     for _ in 0..100 {
         fixture.made(publish(100));
     }
     assert_eq!(fixture.entry(Key::Broadcast(id)), None);
-    assert!(matches!(fixture.refused(publish(0)), Refusal::Invalid(_)));
+    assert!(matches!(fixture.refused(publish(0)), Rejection::Invalid(_)));
 }
 
 #[test]
@@ -118,29 +118,29 @@ fn restart_advances_when_broker_returns_with_new_epoch() {
     let id = fixture.restart(&[2, 1]);
     assert_eq!(
         fixture.proceed(id, 2),
-        Reply::Refused(Refusal::Waiting(NodeId(2)))
+        Reply::Refused(Rejection::Waiting(NodeId(2)))
     );
     fixture.fence(2);
     assert_eq!(
         fixture.proceed(id, 2),
-        Reply::Refused(Refusal::Waiting(NodeId(2)))
+        Reply::Refused(Rejection::Waiting(NodeId(2)))
     );
     fixture.start(2);
     assert_eq!(fixture.proceed(id, 2), Reply::Done);
     assert_eq!(
         fixture.proceed(id, 2),
-        Reply::Refused(Refusal::Ended),
+        Reply::Refused(Rejection::Ended),
         "the broker is already done"
     );
     let start = Command::StartRestart {
         cluster: CLUSTER,
         nodes: Vec::new(),
-        patience: 1,
+        timeout: 1,
     };
-    assert_eq!(fixture.refused(start), Refusal::Busy(id));
+    assert_eq!(fixture.refused(start), Rejection::Busy(id));
     fixture.start(1);
     assert_eq!(fixture.proceed(id, 1), Reply::Done);
-    assert_eq!(fixture.restart_state(id), Course::Done);
+    assert_eq!(fixture.restart_state(id), RestartState::Done);
 }
 
 #[test]
@@ -149,19 +149,19 @@ fn restart_stops_on_failure_or_timeout() {
     let id = fixture.restart(&[]);
     fixture.fence(3);
     assert!(
-        matches!(fixture.restart_state(id), Course::Stopped(reason) if reason.contains("node 3"))
+        matches!(fixture.restart_state(id), RestartState::Stopped(reason) if reason.contains("node 3"))
     );
-    assert_eq!(fixture.proceed(id, 1), Reply::Refused(Refusal::Ended));
+    assert_eq!(fixture.proceed(id, 1), Reply::Refused(Rejection::Ended));
     let slow = fixture.restart(&[1, 2]);
     fixture.now += 1_000;
     fixture.done(Command::Expire);
     assert!(
-        matches!(fixture.restart_state(slow), Course::Stopped(reason) if reason.contains("too long"))
+        matches!(fixture.restart_state(slow), RestartState::Stopped(reason) if reason.contains("too long"))
     );
     let dead = Command::StartRestart {
         cluster: CLUSTER,
         nodes: vec![NodeId(3)],
-        patience: 1,
+        timeout: 1,
     };
-    assert_eq!(fixture.refused(dead), Refusal::NotServing(NodeId(3)));
+    assert_eq!(fixture.refused(dead), Rejection::NotServing(NodeId(3)));
 }

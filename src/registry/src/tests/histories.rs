@@ -3,7 +3,7 @@
 use super::fixture::*;
 use crate::entity::*;
 use crate::mutation::{Mutation, plant};
-use crate::{Bid, Command, Finding};
+use crate::{ClaimRequest, Command, HealthReport};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
@@ -89,7 +89,7 @@ fn run(history: &[Step]) {
     for step in history {
         let command = command(&mut fixture, step.clone(), &made);
         let outcome = command.map(|command| fixture.apply(command));
-        if let Some(crate::Reply::Made(id)) = outcome.map(|outcome| outcome.reply) {
+        if let Some(crate::Reply::Created(id)) = outcome.map(|outcome| outcome.reply) {
             match step {
                 Step::Publish => made.broadcast = id,
                 _ => made.restart = id,
@@ -136,7 +136,7 @@ fn command(fixture: &mut Fixture, step: Step, made: &Made) -> Option<Command> {
             Some(Command::Expire)
         }
         Step::Acquire(actor, waits, hold, run) => owner(fixture, actor).map(|owner| {
-            Command::Acquire(Bid {
+            Command::Acquire(ClaimRequest {
                 cluster: CLUSTER,
                 purpose: Purpose::Lock,
                 name: "a".to_owned(),
@@ -166,7 +166,7 @@ fn command(fixture: &mut Fixture, step: Step, made: &Made) -> Option<Command> {
         Step::ReportHealth(id, is_healthy) => {
             let key = Key::Instance("s".to_owned(), id.to_string());
             match fixture.entry(key) {
-                Some(Entry::Instance(instance)) => Some(Command::Examined(Finding {
+                Some(Entry::Instance(instance)) => Some(Command::ReportHealth(HealthReport {
                     cluster: CLUSTER,
                     service: "s".to_owned(),
                     id: id.to_string(),
@@ -187,7 +187,7 @@ fn command(fixture: &mut Fixture, step: Step, made: &Made) -> Option<Command> {
             cluster: CLUSTER,
             subject: "b".to_owned(),
             payload: String::new(),
-            patience: 50,
+            timeout: 50,
         }),
         Step::Acknowledge(actor) => match owner(fixture, actor) {
             Some(Owner::Node(node, epoch)) => Some(Command::Acknowledge {
@@ -195,14 +195,14 @@ fn command(fixture: &mut Fixture, step: Step, made: &Made) -> Option<Command> {
                 node,
                 epoch,
                 broadcast: made.broadcast,
-                word: Word::Applied,
+                ack: Ack::Applied,
             }),
             _ => None,
         },
         Step::StartRestart => Some(Command::StartRestart {
             cluster: CLUSTER,
             nodes: Vec::new(),
-            patience: 500,
+            timeout: 500,
         }),
         Step::Proceed(node) => Some(Command::Proceed {
             cluster: CLUSTER,

@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use crate::entity::*;
-use crate::{Command, Refusal, Reply};
+use crate::{Command, Rejection, Reply};
 
 fn run(incarnation: u128) -> Identity {
     Identity {
@@ -111,7 +111,7 @@ fn hidden_broker_owns_nothing_and_gets_no_receipt() {
     };
     fixture.see(4, Some(presence));
     let owner = Owner::Node(NodeId(4), 9);
-    let refused = Refusal::Hidden(NodeId(4));
+    let refused = Rejection::Hidden(NodeId(4));
     assert_eq!(fixture.refused(lock(owner, true)), refused);
     let member = Command::Register(registration("s", "i", Some(owner)));
     assert_eq!(fixture.refused(member), refused);
@@ -119,9 +119,9 @@ fn hidden_broker_owns_nothing_and_gets_no_receipt() {
         cluster: CLUSTER,
         subject: "b".to_owned(),
         payload: String::new(),
-        patience: 10,
+        timeout: 10,
     };
-    let Reply::Made(id) = fixture.done(publish) else {
+    let Reply::Created(id) = fixture.done(publish) else {
         panic!("it is published");
     };
     let Some(Entry::Broadcast(broadcast)) = fixture.entry(Key::Broadcast(id)) else {

@@ -3,7 +3,7 @@
 use super::fixture::*;
 use crate::entity::*;
 use crate::health::{Streak, successes_needed};
-use crate::{Command, Finding, Refusal, Reply};
+use crate::{Command, HealthReport, Rejection, Reply};
 
 fn set(check: Option<Check>, protect: u8) -> Command {
     Command::SetService {
@@ -38,7 +38,7 @@ impl Fixture {
 
     fn find(&mut self, id: &str, is_healthy: bool) {
         let epoch = self.instance(id).epoch;
-        self.done(Command::Examined(Finding {
+        self.done(Command::ReportHealth(HealthReport {
             cluster: CLUSTER,
             service: "s".to_owned(),
             id: id.to_owned(),
@@ -61,7 +61,7 @@ fn instances_end_with_owner_and_service_with_last_instance() {
         "a retry changes nothing"
     );
     let stolen = Command::Register(registration("s", "i", Some(Owner::Lease(1))));
-    assert_eq!(fixture.refused(stolen), Refusal::Taken("i".to_owned()));
+    assert_eq!(fixture.refused(stolen), Rejection::Taken("i".to_owned()));
     fixture.fence(1);
     assert_eq!(
         (fixture.service().instances, fixture.service().healthy),
@@ -88,7 +88,7 @@ fn new_process_at_same_address_gets_a_new_epoch() {
         id: "i".to_owned(),
         epoch: Some(epoch),
     };
-    assert_eq!(fixture.refused(old), Refusal::StaleInstance(later));
+    assert_eq!(fixture.refused(old), Rejection::StaleInstance(later));
 }
 
 #[test]
@@ -238,16 +238,16 @@ fn invalid_checks_and_addresses_are_rejected() {
         },
     ] {
         let rejection = fixture.refused(set(Some(wrong.clone()), 0));
-        assert!(matches!(rejection, Refusal::Invalid(_)), "{wrong:?}");
+        assert!(matches!(rejection, Rejection::Invalid(_)), "{wrong:?}");
     }
     assert!(matches!(
         fixture.refused(set(None, 101)),
-        Refusal::Invalid(_)
+        Rejection::Invalid(_)
     ));
     for address in ["a", "a:", ":1", "a:0", "a:65536", "a b:1", "a\n:1"] {
         let mut wrong = registration("s", "i", None);
         wrong.address = address.to_owned();
         let rejection = fixture.refused(Command::Register(wrong));
-        assert!(matches!(rejection, Refusal::Invalid(_)), "{address:?}");
+        assert!(matches!(rejection, Rejection::Invalid(_)), "{address:?}");
     }
 }

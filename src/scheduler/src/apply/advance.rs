@@ -4,7 +4,7 @@ use super::{ApplyResult, Edit};
 use crate::command::MoveRequest;
 use crate::constraints::{Spread, Usage};
 use crate::entity::*;
-use crate::reply::{Constraint, Refusal, Reply};
+use crate::reply::{Constraint, Rejection, Reply};
 use crate::state::State;
 use std::collections::BTreeSet;
 
@@ -87,7 +87,7 @@ impl Edit<'_> {
     pub(super) fn advance_plan(&mut self, id: PlanId) -> ApplyResult {
         let mut plan = self.plan(id)?.clone();
         if !plan.is_active() {
-            return Err(Refusal::Ended);
+            return Err(Rejection::Ended);
         }
         let mut moving = self.state.has_running_moves(id);
         let mut usage = Usage::of(self.state, plan.cluster);
@@ -120,14 +120,14 @@ impl Edit<'_> {
         if plan.moves.is_empty() && !moving {
             plan.state = PlanState::Done;
         } else if started == 0 {
-            return Err(Refusal::Waiting("moves are in progress".to_owned()));
+            return Err(Rejection::Waiting("moves are in progress".to_owned()));
         }
         self.put_plan(plan);
         Ok(Reply::Done)
     }
 
     /// Starts a move. A rejection means that the move is obsolete.
-    fn start_plan_move(&mut self, plan_move: Move, plan: PlanId) -> Result<(), Refusal> {
+    fn start_plan_move(&mut self, plan_move: Move, plan: PlanId) -> Result<(), Rejection> {
         let expected = self.shard(plan_move.shard())?.shard_epoch;
         match plan_move {
             Move::Replica { shard, from, to } => {

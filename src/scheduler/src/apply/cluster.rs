@@ -4,7 +4,7 @@ use super::{ApplyResult, Edit};
 use crate::command::ConfigChange;
 use crate::entity::*;
 use crate::record::Key;
-use crate::reply::{Refusal, Reply};
+use crate::reply::{Rejection, Reply};
 
 /// Maximum length of a name, in bytes.
 pub(super) const NAME_MAX: usize = 255;
@@ -16,11 +16,11 @@ const VALUES_MAX: usize = 1_000;
 const SETTINGS_BYTES_MAX: usize = 1024 * 1024;
 
 /// Checks that a name is non-empty, short and printable.
-pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
+pub(super) fn check_name(name: &str) -> Result<(), Rejection> {
     let printable = name.chars().all(|character| !character.is_control());
     if name.is_empty() || name.len() > NAME_MAX || !printable {
         let wanted = format!("a name must be 1 to {NAME_MAX} bytes without control characters");
-        return Err(Refusal::Invalid(wanted));
+        return Err(Rejection::Invalid(wanted));
     }
     Ok(())
 }
@@ -30,10 +30,10 @@ impl Edit<'_> {
         check_name(&name)?;
         check_name(&kind)?;
         if self.state.cluster_named(&kind, &name).is_some() {
-            return Err(Refusal::NameTaken(name));
+            return Err(Rejection::NameTaken(name));
         }
         let Some(number) = self.state.counters.clusters.checked_add(1) else {
-            return Err(Refusal::Limit("no cluster ids are left".to_owned()));
+            return Err(Rejection::Limit("no cluster ids are left".to_owned()));
         };
         self.state.counters.clusters = number;
         let id = ClusterId(number);
@@ -59,7 +59,7 @@ impl Edit<'_> {
         let nodes: Vec<_> = self.state.nodes(id).map(|it| it.id).collect();
         if !force && groups.len() + nodes.len() > 0 {
             let content = format!("{} brokers and {} groups", nodes.len(), groups.len());
-            return Err(Refusal::ClusterNotEmpty(content));
+            return Err(Rejection::ClusterNotEmpty(content));
         }
         // First, so that the groups leave no tombstones.
         self.state.identities.clusters.remove(&id);
@@ -104,7 +104,7 @@ impl Edit<'_> {
         ];
         if counts.contains(&0) || limits.operator_timeout == 0 {
             let wanted = "limits must be at least 1; to stop all moves, cordon the brokers";
-            return Err(Refusal::Invalid(wanted.to_owned()));
+            return Err(Rejection::Invalid(wanted.to_owned()));
         }
         if old.limits != limits {
             self.touched.push(Key::Cluster(id));
@@ -138,7 +138,7 @@ impl Edit<'_> {
         }
         let old = self.state.config(scope).cloned().unwrap_or_default();
         if let Some(claimed) = expected.filter(|version| *version != old.version) {
-            return Err(Refusal::StaleConfig {
+            return Err(Rejection::StaleConfig {
                 claimed,
                 current: old.version,
             });
@@ -148,7 +148,7 @@ impl Edit<'_> {
             check_name(&name)?;
             match value {
                 Some(value) if value.len() > VALUE_MAX => {
-                    return Err(Refusal::Invalid(format!(
+                    return Err(Rejection::Invalid(format!(
                         "a value must be at most {VALUE_MAX} bytes"
                     )));
                 }
@@ -157,12 +157,12 @@ impl Edit<'_> {
             };
         }
         if config.values.len() > VALUES_MAX {
-            return Err(Refusal::Limit(format!("{VALUES_MAX} settings")));
+            return Err(Rejection::Limit(format!("{VALUES_MAX} settings")));
         }
         // A scope that is already over the limit may still shrink.
         if bytes(&config) > SETTINGS_BYTES_MAX.max(bytes(&old)) {
             let limit = format!("{SETTINGS_BYTES_MAX} bytes of settings");
-            return Err(Refusal::Limit(limit));
+            return Err(Rejection::Limit(limit));
         }
         if config != old {
             config.version = self.revision;

@@ -4,7 +4,7 @@
 use super::{ApplyResult, Edit};
 use crate::command::{BATCH_MAX, Cursor, Session};
 use crate::entity::*;
-use crate::reply::{Refusal, Reply};
+use crate::reply::{Rejection, Reply};
 use crate::state::{Evacuation, EvacuationKind};
 
 /// Most shards that one command scans.
@@ -67,7 +67,7 @@ impl Edit<'_> {
 
     pub(super) fn elect(&mut self, shards: &[ShardId]) -> ApplyResult {
         if shards.len() > BATCH_MAX {
-            return Err(Refusal::Invalid(format!("at most {BATCH_MAX} shards")));
+            return Err(Rejection::Invalid(format!("at most {BATCH_MAX} shards")));
         }
         let (mut changed, mut unavailable) = (0, 0);
         for id in shards {

@@ -7,7 +7,7 @@ use crate::constraints::{self, DomainLimit, FailureDomain};
 use crate::entity::*;
 use crate::mutation::mutant;
 use crate::record::Key;
-use crate::reply::{Constraint, Refusal, Reply};
+use crate::reply::{Constraint, Rejection, Reply};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ impl Edit<'_> {
         check_policy(&group.policy)?;
         check_shards(shards)?;
         if self.state.group_named(cluster, &group.name).is_some() {
-            return Err(Refusal::NameTaken(group.name));
+            return Err(Rejection::NameTaken(group.name));
         }
         let assignment = match assignment {
             Some(assignment) => {
@@ -46,7 +46,7 @@ impl Edit<'_> {
         };
         if id.is_none() {
             let next = self.state.counters.groups.checked_add(1);
-            let next = next.ok_or_else(|| Refusal::Limit("no group ids are left".to_owned()))?;
+            let next = next.ok_or_else(|| Rejection::Limit("no group ids are left".to_owned()))?;
             self.state.counters.groups = next;
         }
         let id = id.unwrap_or(GroupId(self.state.counters.groups));
@@ -75,7 +75,7 @@ impl Edit<'_> {
                 more
             }
             None => {
-                return Err(Refusal::Invalid(format!(
+                return Err(Rejection::Invalid(format!(
                     "the group has {has} shards and cannot shrink"
                 )));
             }
@@ -115,7 +115,7 @@ impl Edit<'_> {
         let is_same = self.group(group)?.policy == expected;
         let has = u32::try_from(self.state.shards(group).len()).unwrap_or(u32::MAX);
         if !is_same || expected_shards.is_some_and(|expected| expected != has) {
-            return Err(Refusal::StalePolicy);
+            return Err(Rejection::StalePolicy);
         }
         self.update_group(group, policy, shards)
     }
@@ -204,10 +204,10 @@ impl Edit<'_> {
         group: &Group,
         shards: u32,
         assignment: &[Vec<NodeId>],
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let policy = &group.policy;
         if assignment.len() != usize::try_from(shards).unwrap_or(usize::MAX) {
-            return Err(Refusal::Invalid(format!(
+            return Err(Rejection::Invalid(format!(
                 "{} shards are assigned, not {shards}",
                 assignment.len()
             )));
@@ -221,7 +221,7 @@ impl Edit<'_> {
                     nodes.len(),
                     policy.replicas
                 );
-                return Err(Refusal::Invalid(message));
+                return Err(Rejection::Invalid(message));
             }
             let mut near = BTreeMap::new();
             for (at, node) in nodes.iter().enumerate() {
@@ -230,7 +230,7 @@ impl Edit<'_> {
                     node: *node,
                 };
                 let refuse = |constraint| {
-                    Err(Refusal::Node {
+                    Err(Rejection::Node {
                         node: *node,
                         constraint,
                     })
@@ -244,7 +244,9 @@ impl Edit<'_> {
                 if let Some(constraint) = target.target_constraint() {
                     return refuse(constraint);
                 }
-                let load = loads.entry(*node).or_insert(self.state.tally(key).replicas);
+                let load = loads
+                    .entry(*node)
+                    .or_insert(self.state.node_load(key).replicas);
                 *load += 1;
                 if target.caps.replicas.is_some_and(|cap| *load > cap) {
                     return refuse(Constraint::ReplicaCap);
@@ -262,24 +264,24 @@ impl Edit<'_> {
     }
 }
 
-fn check_policy(policy: &Policy) -> Result<(), Refusal> {
+fn check_policy(policy: &Policy) -> Result<(), Rejection> {
     if !(1..=REPLICAS_MAX).contains(&policy.replicas) {
-        return Err(Refusal::Invalid(format!(
+        return Err(Rejection::Invalid(format!(
             "replicas must be from 1 to {REPLICAS_MAX}"
         )));
     }
     if !(1..=policy.replicas).contains(&policy.min_isr) {
         let message = format!("min_isr must be from 1 to {}", policy.replicas);
-        return Err(Refusal::Invalid(message));
+        return Err(Rejection::Invalid(message));
     }
     Ok(())
 }
 
-fn check_shards(shards: u32) -> Result<(), Refusal> {
+fn check_shards(shards: u32) -> Result<(), Rejection> {
     if (1..=SHARDS_MAX).contains(&shards) {
         return Ok(());
     }
-    Err(Refusal::Invalid(format!(
+    Err(Rejection::Invalid(format!(
         "1 to {SHARDS_MAX} shards can be created at a time"
     )))
 }

@@ -17,11 +17,11 @@ use crate::command::{Command, Session};
 use crate::entity::*;
 use crate::mutation::mutant;
 use crate::record::Key;
-use crate::reply::{Missing, Outcome, Refusal, Reply};
+use crate::reply::{Missing, Outcome, Rejection, Reply};
 use crate::state::State;
 use std::collections::BTreeSet;
 
-type ApplyResult = Result<Reply, Refusal>;
+type ApplyResult = Result<Reply, Rejection>;
 
 impl State {
     /// Applies a command. `index` is its log index and `time` the timestamp set by the Raft leader; neither may be a
@@ -154,7 +154,7 @@ impl Edit<'_> {
     /// Modifies a shard, and bumps its epochs if it changed.
     fn edit_shard(&mut self, id: ShardId, change: impl FnOnce(&mut Shard)) -> Reply {
         let Some(shard) = self.state.shard(id) else {
-            return Reply::Refused(Refusal::Unknown(Missing::Shard(id)));
+            return Reply::Refused(Rejection::Unknown(Missing::Shard(id)));
         };
         let mut shard = shard.clone();
         change(&mut shard);
@@ -238,41 +238,41 @@ impl Edit<'_> {
         }
     }
 
-    fn cluster(&self, id: ClusterId) -> Result<&Cluster, Refusal> {
+    fn cluster(&self, id: ClusterId) -> Result<&Cluster, Rejection> {
         self.state
             .cluster(id)
-            .ok_or(Refusal::Unknown(Missing::Cluster(id)))
+            .ok_or(Rejection::Unknown(Missing::Cluster(id)))
     }
 
-    fn node(&self, key: NodeKey) -> Result<&Node, Refusal> {
+    fn node(&self, key: NodeKey) -> Result<&Node, Rejection> {
         self.state
             .node(key)
-            .ok_or(Refusal::Unknown(Missing::Node(key.node)))
+            .ok_or(Rejection::Unknown(Missing::Node(key.node)))
     }
 
-    fn group(&self, id: GroupId) -> Result<&Group, Refusal> {
+    fn group(&self, id: GroupId) -> Result<&Group, Rejection> {
         self.state
             .group(id)
-            .ok_or(Refusal::Unknown(Missing::Group(id)))
+            .ok_or(Rejection::Unknown(Missing::Group(id)))
     }
 
-    fn shard(&self, id: ShardId) -> Result<&Shard, Refusal> {
+    fn shard(&self, id: ShardId) -> Result<&Shard, Rejection> {
         self.state
             .shard(id)
-            .ok_or(Refusal::Unknown(Missing::Shard(id)))
+            .ok_or(Rejection::Unknown(Missing::Shard(id)))
     }
 
     /// Returns the broker of a session, or rejects the command if the epoch is not current.
-    fn session(&self, session: Session) -> Result<&Node, Refusal> {
+    fn session(&self, session: Session) -> Result<&Node, Rejection> {
         let node = self.node(session.node)?;
         if session.epoch > node.epoch {
-            return Err(Refusal::EpochAhead {
+            return Err(Rejection::EpochAhead {
                 claimed: session.epoch,
                 current: node.epoch,
             });
         }
         if session.epoch < node.epoch && !mutant!(NodeEpochUnchecked) {
-            return Err(Refusal::StaleNodeEpoch {
+            return Err(Rejection::StaleNodeEpoch {
                 node: node.id,
                 current: node.epoch,
             });
@@ -280,14 +280,14 @@ impl Edit<'_> {
         Ok(node)
     }
 
-    fn check_shard_epoch(&self, id: ShardId, claimed: u64) -> Result<&Shard, Refusal> {
+    fn check_shard_epoch(&self, id: ShardId, claimed: u64) -> Result<&Shard, Rejection> {
         let shard = self.shard(id)?;
         let current = shard.shard_epoch;
         if claimed > current {
-            return Err(Refusal::EpochAhead { claimed, current });
+            return Err(Rejection::EpochAhead { claimed, current });
         }
         if claimed < current && !mutant!(ShardEpochUnchecked) {
-            return Err(Refusal::StaleShardEpoch { current });
+            return Err(Rejection::StaleShardEpoch { current });
         }
         Ok(shard)
     }

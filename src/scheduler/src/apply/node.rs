@@ -6,8 +6,8 @@ use crate::command::{Description, Registration, Session};
 use crate::entity::*;
 use crate::mutation::mutant;
 use crate::record::Key;
-use crate::reply::{Refusal, Reply};
-use crate::state::{NodeEntry, Tally};
+use crate::reply::{Rejection, Reply};
+use crate::state::{NodeEntry, NodeLoad};
 use std::collections::BTreeSet;
 
 /// Maximum weight, chosen so that products of weights and loads cannot overflow.
@@ -28,13 +28,13 @@ impl Edit<'_> {
         if let Some(claim) = &claim {
             self.state.check_claim((kind, name), key.node, claim)?;
         }
-        let tally = self.state.tally(key);
+        let node_load = self.state.node_load(key);
         let known = self.state.node(key).cloned();
         let node = match known {
             None => self.new_node(registration),
             Some(node) if node.incarnation == registration.incarnation => {
                 if node.liveness == Liveness::Removed {
-                    return Err(Refusal::NotServing {
+                    return Err(Rejection::NotServing {
                         node: node.id,
                         liveness: node.liveness,
                     });
@@ -54,9 +54,9 @@ impl Edit<'_> {
             }
             Some(node) => {
                 let gone = matches!(node.liveness, Liveness::Fenced | Liveness::Removed);
-                let stopped = node.stopping && tally.leaders == 0 && tally.in_sync == 0;
+                let stopped = node.stopping && node_load.leaders == 0 && node_load.in_sync == 0;
                 if !gone && !stopped && !mutant!(SecondProcessAccepted) {
-                    return Err(Refusal::AlreadyAlive(node.id));
+                    return Err(Rejection::AlreadyAlive(node.id));
                 }
                 let intact = self.is_intact(&node, &registration, claim.as_ref());
                 let new_node = self.new_node(registration);
@@ -78,7 +78,7 @@ impl Edit<'_> {
         };
         let (epoch, liveness) = (node.epoch, node.liveness);
         if self.state.node(key) != Some(&node) {
-            self.state.nodes.insert(key, NodeEntry { node, tally });
+            self.state.nodes.insert(key, NodeEntry { node, node_load });
             self.touched.push(Key::Node(key));
             self.nodes_changed.insert(key.cluster);
         }
@@ -110,22 +110,22 @@ impl Edit<'_> {
     pub(super) fn serve(&mut self, session: Session) -> ApplyResult {
         let node = self.session(session)?;
         if node.run.hidden {
-            return Err(Refusal::Hidden(node.id));
+            return Err(Rejection::Hidden(node.id));
         }
-        let tally = self.state.tally(session.node);
+        let node_load = self.state.node_load(session.node);
         match node.liveness {
             Liveness::Serving => return Ok(Reply::Done),
             Liveness::Removed => {
-                return Err(Refusal::NotServing {
+                return Err(Rejection::NotServing {
                     node: node.id,
                     liveness: node.liveness,
                 });
             }
             Liveness::Registered | Liveness::Fenced => {}
         }
-        let pending = tally.pending_failovers(node.unclean);
+        let pending = node_load.pending_failovers(node.unclean);
         if pending > 0 {
-            return Err(Refusal::ElectionsPending {
+            return Err(Rejection::ElectionsPending {
                 node: node.id,
                 shards: pending,
             });
@@ -147,9 +147,9 @@ impl Edit<'_> {
     pub(super) fn request_shutdown(&mut self, session: Session) -> ApplyResult {
         self.session(session)?;
         self.edit_node(session.node, |node| node.stopping = true);
-        let Tally {
+        let NodeLoad {
             leaders, in_sync, ..
-        } = self.state.tally(session.node);
+        } = self.state.node_load(session.node);
         // Count pending handovers: if the broker stopped now, the new leaders would have to wait out its lease.
         let waiting = self.state.handovers_from(session, u64::MAX).count();
         let leaders = leaders.saturating_add(u32::try_from(waiting).unwrap_or(u32::MAX));
@@ -158,7 +158,7 @@ impl Edit<'_> {
 
     pub(super) fn unregister(&mut self, key: NodeKey, force: bool) -> ApplyResult {
         let epoch = self.node(key)?.epoch;
-        let replicas = self.state.tally(key).replicas;
+        let replicas = self.state.node_load(key).replicas;
         let has_pending_handover = self
             .state
             .has_pending_handover(Session { node: key, epoch });
@@ -167,7 +167,7 @@ impl Edit<'_> {
         } else if force || replicas == 0 {
             self.set_liveness(key, Liveness::Removed);
         } else {
-            return Err(Refusal::NotEmpty {
+            return Err(Rejection::NotEmpty {
                 node: key.node,
                 replicas,
             });
@@ -177,10 +177,10 @@ impl Edit<'_> {
 
     pub(super) fn forget(&mut self, session: Session) -> ApplyResult {
         let node = self.session(session)?;
-        let replicas = self.state.tally(session.node).replicas;
+        let replicas = self.state.node_load(session.node).replicas;
         let has_pending_handover = self.state.has_pending_handover(session);
         if node.liveness != Liveness::Removed || replicas > 0 || has_pending_handover {
-            return Err(Refusal::NotEmpty {
+            return Err(Rejection::NotEmpty {
                 node: node.id,
                 replicas,
             });
@@ -212,7 +212,7 @@ impl Edit<'_> {
     pub(super) fn maintain(&mut self, key: NodeKey, until: Option<Millis>) -> ApplyResult {
         self.node(key)?;
         if until.is_some_and(|end| end <= self.now) {
-            return Err(Refusal::Invalid(
+            return Err(Rejection::Invalid(
                 "the end of the maintenance has passed".to_owned(),
             ));
         }
@@ -221,7 +221,7 @@ impl Edit<'_> {
         let taken = others.next().map(|node| node.id);
         drop(others);
         if let Some(other) = taken.filter(|_| until.is_some()) {
-            return Err(Refusal::MaintenanceTaken(other));
+            return Err(Rejection::MaintenanceTaken(other));
         }
         self.mark(key, |node| node.maintenance = until)
     }
@@ -310,7 +310,7 @@ impl Labels {
     }
 }
 
-impl Tally {
+impl NodeLoad {
     /// Number of shards that must fail over before the broker may serve again.
     pub(crate) fn pending_failovers(self, unclean: bool) -> u32 {
         if mutant!(ServesBeforeElections) {
@@ -321,14 +321,14 @@ impl Tally {
     }
 }
 
-fn check_registration(registration: &Registration) -> Result<(), Refusal> {
+fn check_registration(registration: &Registration) -> Result<(), Rejection> {
     check_weight(registration.weight)?;
     check_labels(&registration.labels)?;
     let addresses = &registration.addresses;
     let fits = |address: &String| !address.is_empty() && address.len() <= ADDRESS_BYTES_MAX;
     if addresses.len() > ADDRESSES_MAX || !addresses.iter().all(fits) {
         let wanted = format!("at most {ADDRESSES_MAX} addresses of 1 to {ADDRESS_BYTES_MAX} bytes");
-        return Err(Refusal::Invalid(wanted));
+        return Err(Rejection::Invalid(wanted));
     }
     if registration.alias.is_empty() {
         Ok(())
@@ -337,18 +337,18 @@ fn check_registration(registration: &Registration) -> Result<(), Refusal> {
     }
 }
 
-fn check_weight(weight: u32) -> Result<(), Refusal> {
+fn check_weight(weight: u32) -> Result<(), Rejection> {
     if (1..=WEIGHT_MAX).contains(&weight) {
         return Ok(());
     }
-    Err(Refusal::Invalid(format!(
+    Err(Rejection::Invalid(format!(
         "a weight must be from 1 to {WEIGHT_MAX}"
     )))
 }
 
-fn check_labels(labels: &Labels) -> Result<(), Refusal> {
+fn check_labels(labels: &Labels) -> Result<(), Rejection> {
     if labels.others.len() > LABELS_MAX {
-        return Err(Refusal::Invalid(format!("at most {LABELS_MAX} labels")));
+        return Err(Rejection::Invalid(format!("at most {LABELS_MAX} labels")));
     }
     let own = [&labels.rack, &labels.zone, &labels.host];
     let others = labels.others.iter().flat_map(|(name, value)| [name, value]);

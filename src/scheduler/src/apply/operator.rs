@@ -7,14 +7,14 @@ use crate::constraints::Usage;
 use crate::entity::*;
 use crate::mutation::mutant;
 use crate::record::Key;
-use crate::reply::{Constraint, Missing, Refusal};
+use crate::reply::{Constraint, Missing, Rejection};
 use crate::state::State;
 
 /// Finished operators retained.
 const ENDED_MAX: usize = 1_000;
 
 impl Edit<'_> {
-    pub(super) fn start(&mut self, request: &MoveRequest) -> Result<OperatorId, Refusal> {
+    pub(super) fn start(&mut self, request: &MoveRequest) -> Result<OperatorId, Rejection> {
         self.check_move(request)?;
         let MoveRequest {
             shard: id,
@@ -60,7 +60,7 @@ impl Edit<'_> {
         Ok(id)
     }
 
-    fn check_move(&self, request: &MoveRequest) -> Result<(), Refusal> {
+    fn check_move(&self, request: &MoveRequest) -> Result<(), Rejection> {
         let MoveRequest {
             shard: id,
             expected,
@@ -71,15 +71,15 @@ impl Edit<'_> {
         let shard = self.check_shard_epoch(id, expected)?;
         let group = self.group(id.group)?;
         if let Some(operator) = self.state.operator_of(id) {
-            return Err(Refusal::Busy(operator.id));
+            return Err(Rejection::Busy(operator.id));
         }
         if shard.leader.is_none() {
-            return Err(Refusal::Waiting(
+            return Err(Rejection::Waiting(
                 "the shard has no leader to copy from".to_owned(),
             ));
         }
         if let Some(node) = from.filter(|node| shard.slot(*node).is_none()) {
-            return Err(Refusal::Node {
+            return Err(Rejection::Node {
                 node,
                 constraint: Constraint::NoReplica,
             });
@@ -92,28 +92,28 @@ impl Edit<'_> {
             (None, None) => false,
         };
         if !sensible {
-            return Err(Refusal::Invalid(format!(
+            return Err(Rejection::Invalid(format!(
                 "the shard has {replicas} replicas and should have {wanted}"
             )));
         }
         if let Some(node) = to
             && let Some(constraint) = self.state.replica_constraint(id, from, node)
         {
-            return Err(Refusal::Node { node, constraint });
+            return Err(Rejection::Node { node, constraint });
         }
         let usage = Usage::of(self.state, group.cluster);
         usage
             .exceeded(self.state, group.cluster, from, to)
-            .map_or(Ok(()), |limit| Err(Refusal::Limit(limit)))
+            .map_or(Ok(()), |limit| Err(Rejection::Limit(limit)))
     }
 
-    fn running(&self, id: OperatorId) -> Result<&Operator, Refusal> {
+    fn running(&self, id: OperatorId) -> Result<&Operator, Rejection> {
         let operator = self
             .state
             .operator(id)
-            .ok_or(Refusal::Unknown(Missing::Operator(id)))?;
+            .ok_or(Rejection::Unknown(Missing::Operator(id)))?;
         if operator.progress != Progress::Running && !mutant!(EndsTwice) {
-            return Err(Refusal::Ended);
+            return Err(Rejection::Ended);
         }
         Ok(operator)
     }
@@ -135,7 +135,7 @@ impl Edit<'_> {
     pub(super) fn expire(&mut self, id: OperatorId) -> ApplyResult {
         let operator = self.running(id)?.clone();
         if self.now < operator.deadline {
-            return Err(Refusal::Waiting("the deadline has not passed".to_owned()));
+            return Err(Rejection::Waiting("the deadline has not passed".to_owned()));
         }
         self.end(operator, Progress::Expired)
     }
@@ -183,9 +183,9 @@ impl Edit<'_> {
 impl State {
     /// Returns the operator and its shard after all remaining steps, or up to a leadership transfer. Fails if one of
     /// those steps has to wait.
-    pub(crate) fn advanced(&self, operator: &Operator) -> Result<(Operator, Shard), Refusal> {
+    pub(crate) fn advanced(&self, operator: &Operator) -> Result<(Operator, Shard), Rejection> {
         let id = operator.shard;
-        let missing = || Refusal::Unknown(Missing::Shard(id));
+        let missing = || Rejection::Unknown(Missing::Shard(id));
         let (group, shard) = self
             .group(id.group)
             .zip(self.shard(id))
@@ -218,8 +218,8 @@ impl State {
         operator: &Operator,
         shard: &mut Shard,
         group: &Group,
-    ) -> Result<(), Refusal> {
-        let waiting = |what: &str| Err(Refusal::Waiting(what.to_owned()));
+    ) -> Result<(), Rejection> {
+        let waiting = |what: &str| Err(Rejection::Waiting(what.to_owned()));
         let in_sync = |node: NodeId| shard.isr().any(|member| member == node);
         match (step, operator.from, operator.to) {
             (Step::CatchUp, _, Some(to)) if !in_sync(to) && !mutant!(RemovesBeforeCaughtUp) => {
@@ -274,7 +274,7 @@ fn steps(from: Option<NodeId>, to: Option<NodeId>) -> Vec<Step> {
 }
 
 /// A replica may be removed only if enough in-sync replicas remain.
-fn check_removal(shard: &Shard, node: NodeId, policy: &Policy) -> Result<(), Refusal> {
+fn check_removal(shard: &Shard, node: NodeId, policy: &Policy) -> Result<(), Rejection> {
     let before = shard.isr().count();
     let left = shard.isr().filter(|member| *member != node).count();
     let needed = before.min(usize::from(policy.min_isr));
@@ -282,7 +282,7 @@ fn check_removal(shard: &Shard, node: NodeId, policy: &Policy) -> Result<(), Ref
         return Ok(());
     }
     let count = |replicas: usize| u32::try_from(replicas).unwrap_or(u32::MAX);
-    Err(Refusal::TooFewInSync {
+    Err(Rejection::TooFewInSync {
         left: count(left),
         needed: count(needed),
     })

@@ -5,16 +5,16 @@ use super::{ApplyResult, Edit};
 use crate::command::{MOVES_MAX, NewPlan};
 use crate::entity::*;
 use crate::record::Key;
-use crate::reply::{Missing, Refusal, Reply};
+use crate::reply::{Missing, Rejection, Reply};
 
 /// Plans retained, in any state.
 const PLANS_MAX: usize = 64;
 
 impl Edit<'_> {
-    pub(super) fn plan(&self, id: PlanId) -> Result<&Plan, Refusal> {
+    pub(super) fn plan(&self, id: PlanId) -> Result<&Plan, Rejection> {
         self.state
             .plan(id)
-            .ok_or(Refusal::Unknown(Missing::Plan(id)))
+            .ok_or(Rejection::Unknown(Missing::Plan(id)))
     }
 
     pub(super) fn put_plan(&mut self, plan: Plan) {
@@ -30,7 +30,7 @@ impl Edit<'_> {
     pub(super) fn rebalance(&mut self, plan: NewPlan) -> ApplyResult {
         if self.state.balance(plan.cluster) == Balance::Manual {
             let manual = "automatic rebalancing is off";
-            return Err(Refusal::Waiting(manual.to_owned()));
+            return Err(Rejection::Waiting(manual.to_owned()));
         }
         self.check_no_active_plan(plan.cluster)?;
         self.add_plan(plan, PlanState::Automatic)
@@ -45,14 +45,14 @@ impl Edit<'_> {
         } = plan;
         self.check_base(cluster, base)?;
         if moves.is_empty() || moves.len() > MOVES_MAX {
-            return Err(Refusal::Invalid(format!(
+            return Err(Rejection::Invalid(format!(
                 "a plan must have 1 to {MOVES_MAX} moves"
             )));
         }
         for plan_move in &moves {
             let shard = plan_move.shard();
             if self.group(shard.group)?.cluster != cluster {
-                return Err(Refusal::Invalid(format!(
+                return Err(Rejection::Invalid(format!(
                     "shard {shard} is in another cluster"
                 )));
             }
@@ -61,7 +61,7 @@ impl Edit<'_> {
         if self.state.plans.len() >= PLANS_MAX {
             let idle = |plan: &&Plan| !plan.is_active();
             let Some(oldest) = self.state.plans().find(idle).map(|plan| plan.id) else {
-                return Err(Refusal::Limit(format!("{PLANS_MAX} active plans")));
+                return Err(Rejection::Limit(format!("{PLANS_MAX} active plans")));
             };
             self.state.plans.remove(&oldest);
             self.touched.push(Key::Plan(oldest));
@@ -83,10 +83,10 @@ impl Edit<'_> {
     }
 
     /// Rejects the command if the cluster already has an active plan.
-    fn check_no_active_plan(&self, cluster: ClusterId) -> Result<(), Refusal> {
+    fn check_no_active_plan(&self, cluster: ClusterId) -> Result<(), Rejection> {
         match self.state.active_plan(cluster) {
             None => Ok(()),
-            Some(plan) => Err(Refusal::Waiting(format!(
+            Some(plan) => Err(Rejection::Waiting(format!(
                 "plan {} is still active in this cluster",
                 plan.id.0
             ))),
@@ -94,12 +94,12 @@ impl Edit<'_> {
     }
 
     /// Rejects a plan that was computed on an older layout.
-    fn check_base(&self, cluster: ClusterId, base: u64) -> Result<(), Refusal> {
+    fn check_base(&self, cluster: ClusterId, base: u64) -> Result<(), Rejection> {
         let layout = self.cluster(cluster)?.layout;
         if base == layout {
             Ok(())
         } else {
-            Err(Refusal::StalePlan { base, layout })
+            Err(Rejection::StalePlan { base, layout })
         }
     }
 
@@ -107,7 +107,7 @@ impl Edit<'_> {
         let plan = self.plan(id)?.clone();
         match plan.state {
             PlanState::Approved | PlanState::Automatic => return Ok(Reply::Done),
-            PlanState::Done | PlanState::Cancelled => return Err(Refusal::Ended),
+            PlanState::Done | PlanState::Cancelled => return Err(Rejection::Ended),
             PlanState::Proposed => {
                 self.check_no_active_plan(plan.cluster)?;
                 self.check_base(plan.cluster, plan.base)?;
@@ -123,9 +123,9 @@ impl Edit<'_> {
     pub(super) fn cancel_plan(&mut self, id: PlanId) -> ApplyResult {
         let plan = self.plan(id)?.clone();
         match plan.state {
-            PlanState::Done | PlanState::Cancelled => return Err(Refusal::Ended),
+            PlanState::Done | PlanState::Cancelled => return Err(Rejection::Ended),
             // The balancer would immediately create another one.
-            PlanState::Automatic => return Err(Refusal::Automatic),
+            PlanState::Automatic => return Err(Rejection::Automatic),
             PlanState::Proposed | PlanState::Approved => {}
         }
         self.put_plan(Plan {

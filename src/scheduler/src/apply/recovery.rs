@@ -5,7 +5,7 @@ use super::{ApplyResult, Edit};
 use crate::command::{LogReport, Recovery};
 use crate::entity::*;
 use crate::mutation::mutant;
-use crate::reply::{Constraint, Missing, Refusal};
+use crate::reply::{Constraint, Missing, Rejection};
 use crate::state::State;
 
 impl Edit<'_> {
@@ -39,7 +39,7 @@ impl State {
             approved: false,
         };
         // Wait for all replicas: the last in-sync one may have lost data, leaving a lagging one the most complete.
-        let all_answered = waited || self.silent_copy(id, reports).is_none();
+        let all_answered = waited || self.unreported_replica(id, reports).is_none();
         let is_due = all_answered && self.choose_unclean_leader(group, shard, &recovery).is_ok();
         is_due.then_some(recovery)
     }
@@ -48,9 +48,9 @@ impl State {
     ///
     /// # Errors
     /// Why the recovery would be refused.
-    pub fn recovery_leader(&self, id: ShardId, reports: &[LogReport]) -> Result<NodeId, Refusal> {
+    pub fn recovery_leader(&self, id: ShardId, reports: &[LogReport]) -> Result<NodeId, Rejection> {
         let found = self.group(id.group).zip(self.shard(id));
-        let (group, shard) = found.ok_or(Refusal::Unknown(Missing::Shard(id)))?;
+        let (group, shard) = found.ok_or(Rejection::Unknown(Missing::Shard(id)))?;
         let recovery = Recovery {
             shard: id,
             expected: shard.shard_epoch,
@@ -71,7 +71,7 @@ impl State {
     }
 
     /// Finds a replica that could lead now but has not reported its log end.
-    pub fn silent_copy(&self, id: ShardId, reports: &[LogReport]) -> Option<NodeId> {
+    pub fn unreported_replica(&self, id: ShardId, reports: &[LogReport]) -> Option<NodeId> {
         let (group, shard) = self.group(id.group).zip(self.shard(id))?;
         let cluster = group.cluster;
         let could_lead = |node: NodeId| {
@@ -98,9 +98,9 @@ impl State {
         group: &Group,
         shard: &Shard,
         recovery: &Recovery,
-    ) -> Result<Leader, Refusal> {
+    ) -> Result<Leader, Rejection> {
         if shard.leader.is_some() || self.after_elr_election(recovery.shard, shard).is_some() {
-            return Err(Refusal::NotLost);
+            return Err(Rejection::NotLost);
         }
         let has_answered =
             |node: &NodeId| recovery.reports.iter().any(|report| report.node == *node);
@@ -112,7 +112,7 @@ impl State {
             Unclean::Allow => true,
         };
         if !allowed {
-            return Err(Refusal::UncleanForbidden(group.policy.unclean));
+            return Err(Rejection::UncleanForbidden(group.policy.unclean));
         }
         for report in &recovery.reports {
             self.check_log(group.cluster, shard, report)?;
@@ -121,7 +121,7 @@ impl State {
             .last_known_isr()
             .find(|node| !has_answered(node) && !recovery.waited)
         {
-            return Err(Refusal::ReportMissing(missing));
+            return Err(Rejection::ReportMissing(missing));
         }
         // Reversed because `max_by_key` returns the last maximum: ties go to the preferred replica.
         let best = shard.slots().iter().rev();
@@ -133,7 +133,7 @@ impl State {
         });
         let winner = best
             .max_by_key(|report| rank(report))
-            .ok_or_else(|| Refusal::Invalid("no replica has reported its log".to_owned()))?;
+            .ok_or_else(|| Rejection::Invalid("no replica has reported its log".to_owned()))?;
         Ok(Leader {
             node: winner.node,
             epoch: winner.node_epoch,
@@ -146,10 +146,10 @@ impl State {
         cluster: ClusterId,
         shard: &Shard,
         report: &LogReport,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let node = report.node;
         let known = self.node(NodeKey { cluster, node });
-        let known = known.ok_or(Refusal::Unknown(Missing::Node(node)))?;
+        let known = known.ok_or(Rejection::Unknown(Missing::Node(node)))?;
         let constraint = if shard
             .slot(node)
             .is_none_or(|slot| slot.role == Role::Learner)
@@ -164,7 +164,7 @@ impl State {
         } else {
             return Ok(());
         };
-        Err(Refusal::Node { node, constraint })
+        Err(Rejection::Node { node, constraint })
     }
 }
 

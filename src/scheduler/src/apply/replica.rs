@@ -4,7 +4,7 @@ use super::{ApplyResult, Edit};
 use crate::command::{IsrReport, ReplicaReport, Session};
 use crate::entity::*;
 use crate::mutation::mutant;
-use crate::reply::{Constraint, Refusal};
+use crate::reply::{Constraint, Rejection};
 
 impl Edit<'_> {
     /// Checks that a session leads a shard in a leader epoch.
@@ -13,34 +13,34 @@ impl Edit<'_> {
         leader: Session,
         id: ShardId,
         leader_epoch: u64,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let node = self.session(leader)?;
         if node.liveness != Liveness::Serving {
-            return Err(Refusal::NotServing {
+            return Err(Rejection::NotServing {
                 node: node.id,
                 liveness: node.liveness,
             });
         }
         let shard = self.shard(id)?;
         if self.group(id.group)?.cluster != leader.node.cluster {
-            return Err(Refusal::NotLeader(node.id));
+            return Err(Rejection::NotLeader(node.id));
         }
         let current = shard.leader_epoch;
         if leader_epoch > current {
-            return Err(Refusal::EpochAhead {
+            return Err(Rejection::EpochAhead {
                 claimed: leader_epoch,
                 current,
             });
         }
         if leader_epoch < current && !mutant!(LeaderEpochUnchecked) {
-            return Err(Refusal::StaleLeaderEpoch { current });
+            return Err(Rejection::StaleLeaderEpoch { current });
         }
         let session = Leader {
             node: node.id,
             epoch: node.epoch,
         };
         if shard.acting_leader() != Some(session) && !mutant!(LeaderEpochUnchecked) {
-            return Err(Refusal::NotLeader(node.id));
+            return Err(Rejection::NotLeader(node.id));
         }
         Ok(())
     }
@@ -59,7 +59,7 @@ impl Edit<'_> {
         };
         for (node, _) in &report.isr {
             let refuse = |constraint| {
-                Err(Refusal::Node {
+                Err(Rejection::Node {
                     node: *node,
                     constraint,
                 })
@@ -71,14 +71,14 @@ impl Edit<'_> {
                 return refuse(Constraint::NoReplica);
             }
             if named(*node) > 1 {
-                return Err(Refusal::Invalid(format!("broker {node} is listed twice")));
+                return Err(Rejection::Invalid(format!("broker {node} is listed twice")));
             }
             if shard.recovering && *node != leader {
                 return refuse(Constraint::Recovering);
             }
         }
         if named(leader) == 0 {
-            return Err(Refusal::Node {
+            return Err(Rejection::Node {
                 node: leader,
                 constraint: Constraint::Leads,
             });
@@ -111,7 +111,7 @@ impl Edit<'_> {
     }
 
     /// Checks that a broker may be in the ISR.
-    fn check_follower(&self, key: NodeKey, epoch: NodeEpoch, joins: bool) -> Result<(), Refusal> {
+    fn check_follower(&self, key: NodeKey, epoch: NodeEpoch, joins: bool) -> Result<(), Rejection> {
         let node = self.node(key)?;
         let constraint = if node.epoch != epoch && !mutant!(NodeEpochUnchecked) {
             Constraint::StaleEpoch
@@ -122,7 +122,7 @@ impl Edit<'_> {
         } else {
             return Ok(());
         };
-        Err(Refusal::Node {
+        Err(Rejection::Node {
             node: key.node,
             constraint,
         })
@@ -140,7 +140,7 @@ impl Edit<'_> {
         self.check_leader(leader, id, leader_epoch)?;
         let cluster = self.group(id.group)?.cluster;
         if self.shard(id)?.slot(replica).is_none() {
-            return Err(Refusal::Node {
+            return Err(Rejection::Node {
                 node: replica,
                 constraint: Constraint::NoReplica,
             });
@@ -183,7 +183,7 @@ impl Edit<'_> {
             node: to,
         };
         if let Some(constraint) = self.state.leader_constraint(shard, key) {
-            return Err(Refusal::Node {
+            return Err(Rejection::Node {
                 node: to,
                 constraint,
             });

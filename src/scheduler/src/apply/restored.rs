@@ -6,7 +6,7 @@ use super::{ApplyResult, Edit};
 use crate::command::{NewGroup, Session};
 use crate::entity::*;
 use crate::record::Key;
-use crate::reply::{Refusal, Reply};
+use crate::reply::{Rejection, Reply};
 
 impl Edit<'_> {
     /// Clusters in which no broker presents a data directory stay as they are: their brokers may not report logs.
@@ -57,7 +57,7 @@ impl Edit<'_> {
 
     pub(super) fn recover_group(&mut self, id: GroupId, wanted: NewGroup) -> ApplyResult {
         let cluster = wanted.cluster;
-        let invalid = |text: String| Err(Refusal::Invalid(text));
+        let invalid = |text: String| Err(Rejection::Invalid(text));
         let identity = self.state.cluster_identity(cluster);
         if identity.is_none_or(|known| known.restored_at == 0) {
             return invalid("the center was not restored, so it has lost no group".to_owned());

@@ -1,7 +1,7 @@
 //! Proposes the failover work that the state still requires, in order of urgency: new leaders for brokers that may not
 //! lead, leaders for leaderless shards, then ISR shrinks.
 
-use super::Soft;
+use super::Observations;
 use crate::apply::election::SCAN_MAX;
 use crate::command::{BATCH_MAX, Command, Cursor};
 use crate::entity::*;
@@ -11,10 +11,14 @@ use crate::state::{Evacuation, EvacuationKind, State};
 /// Most batches per call; the next call proposes the rest.
 const BATCHES_MAX: usize = 256;
 
-pub(super) fn propose_failovers(state: &State, soft: &Soft, commands: &mut Vec<Command>) {
+pub(super) fn propose_failovers(
+    state: &State,
+    observed: &Observations,
+    commands: &mut Vec<Command>,
+) {
     if mutant!(FailoverOnce) {
-        let lapsed = soft.lapsed.iter();
-        commands.extend(lapsed.map(|session| Command::ElectBatch {
+        let expired = observed.expired.iter();
+        commands.extend(expired.map(|session| Command::ElectBatch {
             node: session.node,
             after: None,
         }));
@@ -23,7 +27,7 @@ pub(super) fn propose_failovers(state: &State, soft: &Soft, commands: &mut Vec<C
     let first = commands.len();
     let left = |commands: &Vec<Command>| BATCHES_MAX.saturating_sub(commands.len() - first);
     for (key, entry) in state.nodes.iter() {
-        if entry.tally.leaders > 0 && !entry.node.may_lead() {
+        if entry.node_load.leaders > 0 && !entry.node.may_lead() {
             let starts =
                 batch_starts(state, *key, EvacuationKind::Leaderships).take(left(commands));
             commands.extend(starts.map(|after| Command::ElectBatch { node: *key, after }));
@@ -39,8 +43,8 @@ pub(super) fn propose_failovers(state: &State, soft: &Soft, commands: &mut Vec<C
     }));
     for (key, entry) in state.nodes.iter() {
         // `in_sync` includes the shards that it leads, which the elections above handle; scan only if there are others.
-        let follows = entry.tally.in_sync > entry.tally.leaders && !entry.node.may_follow();
-        if follows || entry.tally.eligible > 0 && entry.node.unclean {
+        let follows = entry.node_load.in_sync > entry.node_load.leaders && !entry.node.may_follow();
+        if follows || entry.node_load.eligible > 0 && entry.node.unclean {
             let starts =
                 batch_starts(state, *key, EvacuationKind::IsrMemberships).take(left(commands));
             commands.extend(starts.map(|after| Command::ShrinkBatch { node: *key, after }));
@@ -49,8 +53,12 @@ pub(super) fn propose_failovers(state: &State, soft: &Soft, commands: &mut Vec<C
 }
 
 /// Finishes the handovers whose deposed leader has stepped down.
-pub(super) fn propose_handovers(state: &State, soft: &Soft, commands: &mut Vec<Command>) {
-    for (from, revision) in &soft.ceased {
+pub(super) fn propose_handovers(
+    state: &State,
+    observed: &Observations,
+    commands: &mut Vec<Command>,
+) {
+    for (from, revision) in &observed.stepped_down {
         let waiting = state
             .handovers_from(*from, *revision)
             .take(BATCHES_MAX * BATCH_MAX)

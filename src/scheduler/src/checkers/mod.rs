@@ -15,13 +15,13 @@ use std::collections::BTreeMap;
 
 /// What the Raft leader has concluded from heartbeats. Not replicated.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct Soft {
+pub struct Observations {
     /// Brokers whose lease has expired.
-    pub lapsed: Vec<Session>,
+    pub expired: Vec<Session>,
     /// Brokers ready to serve: they send heartbeats and have applied their registration or, if fenced, their failover.
     pub caught_up: Vec<Session>,
     /// Deposed leaders, each with the revision up to which it is known to have stepped down.
-    pub ceased: Vec<(Session, u64)>,
+    pub stepped_down: Vec<(Session, u64)>,
     /// How long each broker has been out of service, on the monotonic clock. Log time alone is not enough, because it
     /// runs slow while it is ahead of the clock.
     pub away: BTreeMap<NodeKey, Millis>,
@@ -30,18 +30,19 @@ pub struct Soft {
 /// Returns the commands to propose now, most urgent first. Each is validated again when it is applied, so stale,
 /// duplicate or lost proposals are harmless. Call this on every tick, and again immediately after a result with
 /// elections has been applied. `now` is the current log time.
-pub fn checkers(state: &State, soft: &Soft, now: Millis) -> Vec<Command> {
+pub fn checkers(state: &State, observed: &Observations, now: Millis) -> Vec<Command> {
     let mut commands = Vec::new();
     commands.extend(
-        soft.lapsed
+        observed
+            .expired
             .iter()
             .copied()
             .filter(|session| is_alive(state, *session))
             .map(Command::FenceNode),
     );
-    elections::propose_failovers(state, soft, &mut commands);
-    elections::propose_handovers(state, soft, &mut commands);
-    let served = soft
+    elections::propose_failovers(state, observed, &mut commands);
+    elections::propose_handovers(state, observed, &mut commands);
+    let served = observed
         .caught_up
         .iter()
         .copied()
@@ -49,7 +50,7 @@ pub fn checkers(state: &State, soft: &Soft, now: Millis) -> Vec<Command> {
     commands.extend(served.map(Command::ServeNode));
     routine::propose_due(state, now, &mut commands);
     for cluster in state.clusters() {
-        moves::propose(state, cluster, soft, now, &mut commands);
+        moves::propose(state, cluster, observed, now, &mut commands);
     }
     // Plans come last, so that repairs and drains get the cluster's move budget first.
     routine::propose_plan_steps(state, &mut commands);
@@ -72,6 +73,10 @@ fn may_serve(state: &State, session: Session) -> bool {
         is_out_of_service && !node.run.hidden
     };
     node.is_some_and(|node| {
-        waits(node) && state.tally(session.node).pending_failovers(node.unclean) == 0
+        waits(node)
+            && state
+                .node_load(session.node)
+                .pending_failovers(node.unclean)
+                == 0
     })
 }

@@ -1,6 +1,6 @@
 //! Proposes replica moves within the cluster's limits: repairs first, then drains.
 
-use super::Soft;
+use super::Observations;
 use crate::command::{Command, MoveRequest};
 use crate::constraints::{Usage, spread};
 use crate::entity::*;
@@ -17,14 +17,14 @@ const ROTATION_PERIOD: Millis = 100;
 pub(crate) fn propose(
     state: &State,
     cluster: &Cluster,
-    soft: &Soft,
+    observed: &Observations,
     now: Millis,
     commands: &mut Vec<Command>,
 ) {
     let mut moves = Moves {
         state,
         cluster,
-        soft,
+        observed,
         now,
         usage: Usage::of(state, cluster.id),
         commands,
@@ -36,7 +36,7 @@ pub(crate) fn propose(
 struct Moves<'a> {
     state: &'a State,
     cluster: &'a Cluster,
-    soft: &'a Soft,
+    observed: &'a Observations,
     now: Millis,
     usage: Usage,
     commands: &'a mut Vec<Command>,
@@ -48,11 +48,11 @@ impl Moves<'_> {
         let state = self.state;
         let lost = state
             .node_entries(self.cluster.id)
-            .any(|entry| entry.tally.replicas > 0 && self.is_lost(entry.node.id));
+            .any(|entry| entry.node_load.replicas > 0 && self.is_lost(entry.node.id));
         // While no broker counts as lost, only a wrong replica count needs repair.
-        let all = lost.then(|| state.ailing());
+        let all = lost.then(|| state.unhealthy_shards());
         let urgent = (!lost).then(|| state.urgent());
-        let ailing: Vec<_> = all
+        let unhealthy_shards: Vec<_> = all
             .into_iter()
             .flatten()
             .chain(urgent.into_iter().flatten())
@@ -69,7 +69,7 @@ impl Moves<'_> {
                 ))
             })
             .collect();
-        for (_, _, id, from, adds) in urgent_and_others(ailing, self.now) {
+        for (_, _, id, from, adds) in urgent_and_others(unhealthy_shards, self.now) {
             self.start(id, Kind::Repair, from, adds);
         }
     }
@@ -102,7 +102,7 @@ impl Moves<'_> {
         let Some(node) = self.state.node(key) else {
             return true;
         };
-        let away = self.soft.away.get(&key).copied().unwrap_or_default();
+        let away = self.observed.away.get(&key).copied().unwrap_or_default();
         let away = away.max(self.now.saturating_sub(node.since));
         let waited = away >= self.cluster.limits.replace_after;
         match node.liveness {
@@ -136,7 +136,7 @@ impl Moves<'_> {
                 !suitable,
                 crowd.copied(),
                 !leads,
-                self.state.tally(key).replicas,
+                self.state.node_load(key).replicas,
             )
         };
         shard
@@ -153,7 +153,7 @@ impl Moves<'_> {
             let node = &entry.node;
             node.draining
                 && node.liveness == Liveness::Serving
-                && entry.tally.replicas > 0
+                && entry.node_load.replicas > 0
                 && self.usage.spent(state, cluster, Some(node.id)).is_none()
         };
         let sources = state.node_entries(cluster).filter(gives);

@@ -14,7 +14,7 @@ pub(super) fn propose_due(state: &State, now: Millis, commands: &mut Vec<Command
             node: *key,
             epoch: node.epoch,
         };
-        let is_gone = node.liveness == Liveness::Removed && entry.tally.replicas == 0;
+        let is_gone = node.liveness == Liveness::Removed && entry.node_load.replicas == 0;
         if is_gone && !state.has_pending_handover(session) {
             commands.push(Command::Forget(session));
         }

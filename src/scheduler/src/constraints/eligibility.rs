@@ -33,8 +33,11 @@ impl Node {
 impl NodeEntry {
     /// Why the broker takes no new replicas, including its caps.
     pub(crate) fn target_constraint(&self) -> Option<Constraint> {
-        let NodeEntry { node, tally } = self;
-        let full = node.caps.replicas.is_some_and(|cap| tally.replicas >= cap);
+        let NodeEntry { node, node_load } = self;
+        let full = node
+            .caps
+            .replicas
+            .is_some_and(|cap| node_load.replicas >= cap);
         node.target_constraint()
             .or(full.then_some(Constraint::ReplicaCap))
     }
@@ -61,7 +64,7 @@ impl State {
         let full = node
             .caps
             .leaders
-            .is_some_and(|cap| self.tally(key).leaders >= cap);
+            .is_some_and(|cap| self.node_load(key).leaders >= cap);
         node.state_constraint()
             .or(full.then_some(Constraint::LeaderCap))
     }
@@ -99,7 +102,7 @@ impl State {
         let apart = targets.into_iter().filter(|(near, _)| *near == nearest);
         let fitting = apart.filter(|(_, entry)| fits(&entry.node));
         let best = fitting.min_by(|(_, a), (_, b)| {
-            let load = |entry: &NodeEntry| u64::from(entry.tally.replicas) + 1;
+            let load = |entry: &NodeEntry| u64::from(entry.node_load.replicas) + 1;
             let left = load(a) * u64::from(b.node.weight);
             left.cmp(&(load(b) * u64::from(a.node.weight)))
         });

@@ -2,9 +2,9 @@
 
 use super::{DomainLimit, FailureDomain};
 use crate::entity::*;
-use crate::planner::{self, NewGroup, Seat};
+use crate::planner::{self, Candidate, NewGroup};
 use crate::proposal::{planner_node, racks, racks_of};
-use crate::reply::Refusal;
+use crate::reply::Rejection;
 use crate::state::{NodeEntry, State};
 use std::collections::BTreeMap;
 
@@ -18,18 +18,18 @@ pub fn place(
     policy: &Policy,
     first: u32,
     count: u32,
-) -> Result<Vec<Vec<NodeId>>, Refusal> {
+) -> Result<Vec<Vec<NodeId>>, Rejection> {
     let node_entries = state.node_entries(cluster);
     let targets: Vec<&NodeEntry> = node_entries
         .filter(|entry| entry.node.may_receive())
         .collect();
     let nodes: Vec<&Node> = targets.iter().map(|entry| &entry.node).collect();
     check_domains(state, cluster, policy, &nodes)?;
-    let seats = targets.iter().zip(racks(&nodes, policy.spread));
-    let seats = seats.map(|(target, rack)| Seat {
+    let candidates = targets.iter().zip(racks(&nodes, policy.spread));
+    let candidates = candidates.map(|(target, rack)| Candidate {
         node: planner_node(&target.node, rack, 0, Millis::MAX),
-        replicas: target.tally.replicas,
-        leaders: target.tally.leaders,
+        replicas: target.node_load.replicas,
+        leaders: target.node_load.leaders,
     });
     let group = NewGroup {
         shards: count,
@@ -37,7 +37,7 @@ pub fn place(
         racks: racks_of(policy),
         seed: state.revision(),
     };
-    let placed = planner::place(&seats.collect::<Vec<_>>(), group)
+    let placed = planner::place(&candidates.collect::<Vec<_>>(), group)
         .map_err(|rejection| refuse(rejection, group, first))?;
     let shards = placed.chunks(usize::from(policy.replicas.max(1)));
     let ids = shards.map(|shard| shard.iter().map(|at| nodes[*at as usize].id).collect());
@@ -45,17 +45,17 @@ pub fn place(
 }
 
 /// Converts the planner's error, adding the number of the first shard that does not fit.
-fn refuse(rejection: planner::Refusal, group: NewGroup, first: u32) -> Refusal {
+fn refuse(rejection: planner::Rejection, group: NewGroup, first: u32) -> Rejection {
     match rejection {
-        planner::Refusal::Invalid(invalid) => Refusal::Invalid(invalid.to_string()),
-        planner::Refusal::Nodes { replicas, nodes } => Refusal::TooFewNodes {
+        planner::Rejection::Invalid(invalid) => Rejection::Invalid(invalid.to_string()),
+        planner::Rejection::Nodes { replicas, nodes } => Rejection::TooFewNodes {
             wanted: replicas,
             eligible: nodes,
         },
-        planner::Refusal::Room { lacking, wanted } => {
+        planner::Rejection::Room { lacking, wanted } => {
             let placed = (wanted - lacking) / u64::from(group.replicas);
             let placed = u32::try_from(placed).unwrap_or(u32::MAX);
-            Refusal::CapsReached(first.saturating_add(placed))
+            Rejection::CapsReached(first.saturating_add(placed))
         }
     }
 }
@@ -66,11 +66,11 @@ fn check_domains(
     cluster: ClusterId,
     policy: &Policy,
     nodes: &[&Node],
-) -> Result<(), Refusal> {
+) -> Result<(), Rejection> {
     let wanted = u32::from(policy.replicas);
     let eligible = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
     if eligible < wanted {
-        return Err(Refusal::TooFewNodes { wanted, eligible });
+        return Err(Rejection::TooFewNodes { wanted, eligible });
     }
     let mut sizes = BTreeMap::new();
     for node in nodes {
@@ -84,7 +84,7 @@ fn check_domains(
     } = DomainLimit::of(state, cluster, policy);
     let possible = sizes.values().map(|size| max_replicas.min(*size)).sum();
     if policy.strictness == Strictness::Strict && possible < wanted {
-        return Err(Refusal::TooFewDomains {
+        return Err(Rejection::TooFewDomains {
             wanted,
             possible,
             domains,

@@ -1,6 +1,6 @@
 //! Brokers: identity, labels, caps and liveness.
 
-use super::{Domain, Incarnation, Millis, NodeEpoch, NodeId, is_default, late};
+use super::{Domain, Incarnation, Millis, NodeEpoch, NodeId, is_default, trailing_optional};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -39,7 +39,11 @@ pub struct Node {
     /// Under maintenance until this time: it leads nothing, and its replicas are not replaced.
     pub maintenance: Option<Millis>,
     /// Further details of the process.
-    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "trailing_optional",
+        skip_serializing_if = "is_default"
+    )]
     pub run: Run,
 }
 
@@ -53,7 +57,11 @@ pub struct Run {
     /// Whether it is an observer: it only reads and watches, and never serves, leads, follows or owns anything.
     pub hidden: bool,
     /// The labels that the broker reported, kept if an administrator has overridden some. The others follow the broker.
-    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "trailing_optional",
+        skip_serializing_if = "is_default"
+    )]
     pub labels: Option<Box<Labels>>,
 }
 

@@ -1,6 +1,6 @@
 //! Plans: lists of moves that are computed together and can be reviewed before they run.
 
-use super::{ClusterId, Millis, NodeId, PlanId, ShardId, is_default, late};
+use super::{ClusterId, Millis, NodeId, PlanId, ShardId, is_default, trailing_optional};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -22,7 +22,11 @@ pub struct Plan {
     /// Its state.
     pub state: PlanState,
     /// The moves started so far, in order; needed to revert the plan.
-    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "trailing_optional",
+        skip_serializing_if = "is_default"
+    )]
     pub started: Vec<StartedMove>,
 }
 

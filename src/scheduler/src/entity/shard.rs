@@ -1,7 +1,7 @@
 //! Shards: replicas, ISR and leader. A million shards are held in memory, so a replica takes eight bytes and up to four
 //! are stored inline.
 
-use super::{NodeEpoch, NodeId, is_default, late};
+use super::{NodeEpoch, NodeId, is_default, trailing_optional};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use utoipa::ToSchema;
@@ -22,7 +22,11 @@ pub struct Shard {
     /// The leader came from an unclean election and has not finished truncating its log.
     pub recovering: bool,
     /// The deposed leader that must step down before `leader` starts.
-    #[serde(default, deserialize_with = "late", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "trailing_optional",
+        skip_serializing_if = "is_default"
+    )]
     pub handover: Option<Box<Handover>>,
 }
 

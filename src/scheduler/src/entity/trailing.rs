@@ -10,7 +10,7 @@ use std::marker::PhantomData;
 ///
 /// # Errors
 /// When the field is present but corrupt or truncated.
-pub fn late<'de, D, T>(deserializer: D) -> Result<T, D::Error>
+pub fn trailing_optional<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
     T: Deserialize<'de> + Default,

@@ -3,7 +3,7 @@
 use super::IntentContext;
 use crate::constraints::TargetCheck;
 use crate::entity::*;
-use crate::reply::{Constraint, Refusal};
+use crate::reply::{Constraint, Rejection};
 
 /// A constraint and its remedy.
 pub(super) type Blocker = (String, String);
@@ -62,7 +62,7 @@ impl IntentContext<'_> {
                 .err()
                 .filter(|_| !is_copying)?
             {
-                Refusal::Waiting(reason) => reason,
+                Rejection::Waiting(reason) => reason,
                 rejection => rejection.to_string(),
             };
             let remedy = "start the brokers that are down, or lower the group's --min-isr";

@@ -48,7 +48,7 @@ fn replicas(
         "two replicas on one broker",
     );
     require(Rule::Replicas, !nodes.is_empty(), "no replicas");
-    let pending = state.is_ailing(id);
+    let pending = state.is_unhealthy(id);
     let complete = nodes.len() == usize::from(group.policy.replicas);
     require(
         Rule::Replicas,

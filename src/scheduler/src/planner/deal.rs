@@ -4,15 +4,20 @@
 
 use std::ops::Range;
 
-use super::place::{NewGroup, Seat};
+use super::place::{Candidate, NewGroup};
 use super::run::mix;
 
 /// Returns `replicas` nodes per shard, concatenated. No quota may exceed the number of shards, and the quotas must add
 /// up to the total number of replicas. A rack gets at most `most` replicas of a shard where the quotas allow it.
-pub(super) fn deal(seats: &[Seat], quotas: &[u32], group: NewGroup, most: u32) -> Vec<u32> {
+pub(super) fn deal(
+    candidates: &[Candidate],
+    quotas: &[u32],
+    group: NewGroup,
+    most: u32,
+) -> Vec<u32> {
     let (shards, replicas) = (group.shards as usize, group.replicas as usize);
     let mut deal = Deal {
-        seats,
+        candidates,
         shards,
         replicas,
         most: most as usize,
@@ -36,7 +41,7 @@ pub(super) fn deal(seats: &[Seat], quotas: &[u32], group: NewGroup, most: u32) -
 }
 
 struct Deal<'s> {
-    seats: &'s [Seat],
+    candidates: &'s [Candidate],
     shards: usize,
     replicas: usize,
     most: usize,
@@ -48,7 +53,7 @@ impl Deal<'_> {
     /// Deals round-robin over the shards, node by node and rack by rack, so a node or rack with at most one card per
     /// shard never gets a shard twice. Returns each rack's range of cards.
     fn deal_round_robin(&mut self, quotas: &[u32]) -> Vec<Range<usize>> {
-        let rack = |node: &usize| self.seats[*node].node.rack;
+        let rack = |node: &usize| self.candidates[*node].node.rack;
         let mut order: Vec<usize> = (0..quotas.len()).collect();
         order.sort_by_key(rack);
         let mut racks = Vec::new();
@@ -82,7 +87,7 @@ impl Deal<'_> {
 
     /// Whether `node` may replace the node at this index.
     fn can_replace(&self, place: usize, node: u32) -> bool {
-        let rack = |node: u32| self.seats[node as usize].node.rack;
+        let rack = |node: u32| self.candidates[node as usize].node.rack;
         let first = place - place % self.replicas;
         let others = (first..first + self.replicas).filter(|at| *at != place);
         let mut neighbours = 0;

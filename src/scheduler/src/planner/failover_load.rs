@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 /// The worst-case effect of one node failure, before any replica is moved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Strain {
+pub struct FailoverLoad {
     /// The node whose failure is worst.
     pub lost: u32,
     /// The node that would then lead the most for its weight.
@@ -21,7 +21,7 @@ pub struct Strain {
 /// Simulates the failure of each node, with its shards failing over to their least loaded in-sync replica. Nodes are
 /// identified by index.
 #[derive(Clone, Debug)]
-pub struct Losses {
+pub struct FailoverSimulator {
     nodes: Vec<Loss>,
     shards: u64,
 }
@@ -39,16 +39,16 @@ struct Loss {
     leaderless: u32,
 }
 
-impl Losses {
+impl FailoverSimulator {
     /// Takes each node's weight (0 if it cannot lead) and leader count.
-    pub fn new(nodes: impl Iterator<Item = (u32, u32)>) -> Losses {
+    pub fn new(nodes: impl Iterator<Item = (u32, u32)>) -> FailoverSimulator {
         let loss = |(weight, leads)| Loss {
             weight,
             leads,
             takeovers: BTreeMap::new(),
             leaderless: 0,
         };
-        Losses {
+        FailoverSimulator {
             nodes: nodes.map(loss).collect(),
             shards: 0,
         }
@@ -77,10 +77,10 @@ impl Losses {
     }
 
     /// The effect of the worst single failure.
-    pub fn worst(&self) -> Strain {
+    pub fn worst(&self) -> FailoverLoad {
         let weight: u64 = self.nodes.iter().map(|node| u64::from(node.weight)).sum();
         let busiest = self.busiest();
-        let mut worst = Strain::default();
+        let mut worst = FailoverLoad::default();
         for (lost, loss) in (0..).zip(&self.nodes).filter(|(_, loss)| loss.weight > 0) {
             worst.leaderless = worst.leaderless.max(loss.leaderless);
             let rest = weight - u64::from(loss.weight);
@@ -94,7 +94,7 @@ impl Losses {
                 let leaders = self.nodes[survivor as usize].leads + more;
                 let thousandths = self.thousandths(survivor, leaders, rest);
                 if thousandths > worst.thousandths {
-                    worst = Strain {
+                    worst = FailoverLoad {
                         lost,
                         survivor,
                         leaders,
@@ -132,14 +132,14 @@ mod tests {
 
     #[test]
     fn worst_failure_maximizes_survivor_load() {
-        let mut losses = Losses::new([(1, 4), (1, 1), (1, 1), (0, 0)].into_iter());
+        let mut losses = FailoverSimulator::new([(1, 4), (1, 1), (1, 1), (0, 0)].into_iter());
         for _ in 0..4 {
             // Node 3 has a replica but cannot lead.
             losses.count(Some(0), [0, 1, 3].into_iter());
         }
         losses.count(Some(1), [1, 2].into_iter());
         losses.count(Some(2), [2].into_iter());
-        let expected = Strain {
+        let expected = FailoverLoad {
             lost: 0,
             survivor: 1,
             leaders: 5,
@@ -152,11 +152,14 @@ mod tests {
 
     #[test]
     fn busiest_survivor_may_inherit_nothing() {
-        let mut losses = Losses::new([(1, 1), (1, 8), (1, 0)].into_iter());
+        let mut losses = FailoverSimulator::new([(1, 1), (1, 8), (1, 0)].into_iter());
         losses.count(Some(0), [0, 2].into_iter());
         (0..8).for_each(|_| losses.count(Some(1), [1, 0, 2].into_iter()));
         let worst = losses.worst();
         assert_eq!((worst.lost, worst.survivor, worst.leaders), (0, 1, 8));
-        assert_eq!(Losses::new(std::iter::empty()).worst(), Strain::default());
+        assert_eq!(
+            FailoverSimulator::new(std::iter::empty()).worst(),
+            FailoverLoad::default()
+        );
     }
 }

@@ -1,6 +1,6 @@
 //! What-if forecasts for node failures, rack failures, added nodes and weight changes.
 
-use super::failover_load::{Losses, Strain};
+use super::failover_load::{FailoverLoad, FailoverSimulator};
 use super::plan::{Plan, plan};
 use super::problem::{Invalid, Node, Problem};
 
@@ -39,7 +39,7 @@ pub struct Forecast {
     /// The load of each node after the plan.
     pub loads: Vec<Load>,
     /// The effect of losing one more node after the plan.
-    pub strain: Strain,
+    pub failover_load: FailoverLoad,
 }
 
 /// Applies `events` to a problem and plans for the result.
@@ -57,7 +57,7 @@ pub fn forecast(problem: &Problem, events: &[Event]) -> Result<Forecast, Invalid
         .expect("a plan fits the problem that it was made for");
     Ok(Forecast {
         loads: loads(&done),
-        strain: strain(&done),
+        failover_load: failover_load(&done),
         plan,
     })
 }
@@ -108,10 +108,10 @@ pub fn loads(problem: &Problem) -> Vec<Load> {
 
 /// The worst immediate effect of losing any one node, if each of its shards fails over to the least loaded in-sync
 /// replica. The problem must be valid.
-pub fn strain(problem: &Problem) -> Strain {
+pub fn failover_load(problem: &Problem) -> FailoverLoad {
     let loads = loads(problem);
     let nodes = problem.nodes.iter().zip(&loads);
-    let mut losses = Losses::new(nodes.map(|(node, load)| {
+    let mut losses = FailoverSimulator::new(nodes.map(|(node, load)| {
         let weight = if node.live { node.weight } else { 0 };
         (weight, load.leaders)
     }));

@@ -1,25 +1,25 @@
 //! Chooses the leaders of a new group's shards, as evenly as the replica placement allows.
 
-use super::place::{NewGroup, Seat};
+use super::place::{Candidate, NewGroup};
 use super::run::mix;
 
 /// Balancing stops after this many consecutive nodes that cannot shed a leadership. Each attempt scans all shards.
 const FAILED_MAX: usize = 8;
 
 /// Moves the chosen leader of each shard to the front.
-pub(super) fn choose_leaders(seats: &[Seat], group: NewGroup, placed: &mut [u32]) {
+pub(super) fn choose_leaders(candidates: &[Candidate], group: NewGroup, placed: &mut [u32]) {
     let mut leads = Leads {
-        seats,
+        candidates,
         replicas: group.replicas as usize,
         placed,
-        leads: vec![0; seats.len()],
+        leads: vec![0; candidates.len()],
     };
     leads.choose(group);
     leads.rebalance();
 }
 
 struct Leads<'s> {
-    seats: &'s [Seat],
+    candidates: &'s [Candidate],
     replicas: usize,
     /// The nodes of each shard, the leader first.
     placed: &'s mut [u32],
@@ -33,14 +33,14 @@ impl Leads<'_> {
         for (shard, nodes) in (0_u64..).zip(self.placed.chunks_mut(self.replicas)) {
             let best = (0..nodes.len()).min_by_key(|position| {
                 let at = nodes[*position] as usize;
-                let (seat, more) = (&self.seats[at], self.leads[at] + 1);
-                let all = seat.leaders.saturating_add(more);
+                let (candidate, more) = (&self.candidates[at], self.leads[at] + 1);
+                let all = candidate.leaders.saturating_add(more);
                 let hash = mix(group.seed ^ shard, at as u64);
-                let full = all > seat.node.leaders_max;
+                let full = all > candidate.node.leaders_max;
                 (
                     full,
-                    weighted_load(seat, more),
-                    weighted_load(seat, all),
+                    weighted_load(candidate, more),
+                    weighted_load(candidate, all),
                     hash,
                 )
             });
@@ -55,9 +55,9 @@ impl Leads<'_> {
     fn rebalance(&mut self) {
         let mut failed = Vec::new();
         while failed.len() < FAILED_MAX {
-            let others = (0..self.seats.len()).filter(|node| !failed.contains(node));
+            let others = (0..self.candidates.len()).filter(|node| !failed.contains(node));
             let busiest =
-                others.max_by_key(|node| weighted_load(&self.seats[*node], self.leads[*node]));
+                others.max_by_key(|node| weighted_load(&self.candidates[*node], self.leads[*node]));
             match busiest {
                 Some(node) if self.shed_one(node) => failed.clear(),
                 Some(node) => failed.push(node),
@@ -69,9 +69,9 @@ impl Leads<'_> {
     /// Moves one leadership from `from` to a node that stays less loaded, through intermediate nodes if they share no
     /// shard. Returns whether there was such a node.
     fn shed_one(&mut self, from: usize) -> bool {
-        let bound = weighted_load(&self.seats[from], self.leads[from]);
+        let bound = weighted_load(&self.candidates[from], self.leads[from]);
         // Node -> the shard that it could take over from a node reached earlier.
-        let mut by: Vec<Option<usize>> = vec![None; self.seats.len()];
+        let mut by: Vec<Option<usize>> = vec![None; self.candidates.len()];
         loop {
             let mut grows = false;
             for (shard, nodes) in self.placed.chunks(self.replicas).enumerate() {
@@ -98,9 +98,9 @@ impl Leads<'_> {
     }
 
     fn may_lead_more(&self, node: usize, bound: u64) -> bool {
-        let (seat, more) = (&self.seats[node], self.leads[node] + 1);
-        weighted_load(seat, more) < bound
-            && seat.leaders.saturating_add(more) <= seat.node.leaders_max
+        let (candidate, more) = (&self.candidates[node], self.leads[node] + 1);
+        weighted_load(candidate, more) < bound
+            && candidate.leaders.saturating_add(more) <= candidate.node.leaders_max
     }
 
     /// Transfers the leaderships along the path from `from` to `to`.
@@ -120,6 +120,6 @@ impl Leads<'_> {
 }
 
 /// A leader count relative to the node's weight.
-fn weighted_load(seat: &Seat, leads: u32) -> u64 {
-    u64::from(leads) * 1_000_000 / u64::from(seat.node.weight)
+fn weighted_load(candidate: &Candidate, leads: u32) -> u64 {
+    u64::from(leads) * 1_000_000 / u64::from(candidate.node.weight)
 }

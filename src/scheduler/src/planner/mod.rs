@@ -34,11 +34,11 @@ mod tests;
 pub use blocked::{Blocked, Constraint};
 pub use eligibility::RejectReason;
 pub use explain::Evaluation;
-pub use failover_load::{Losses, Strain};
-pub use forecast::{Event, Forecast, Load, forecast, loads, strain};
+pub use failover_load::{FailoverLoad, FailoverSimulator};
+pub use forecast::{Event, Forecast, Load, failover_load, forecast, loads};
 pub use lookup::shard_of;
 pub use ownership::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of};
-pub use place::{NewGroup, Refusal, Seat, place};
+pub use place::{Candidate, NewGroup, Rejection, place};
 pub use plan::{Change, Move, Plan, Stale, plan};
 pub use problem::{
     Group, Hold, Invalid, NODES_MAX, Node, Policy, Problem, REPLICAS_MAX, Racks, Replica, Shard,

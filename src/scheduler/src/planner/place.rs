@@ -11,7 +11,7 @@ use super::targets::{NodeCapacity, Target, limit, water_fill_racks};
 
 /// A candidate node with its current load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Seat {
+pub struct Candidate {
     /// The node.
     pub node: Node,
     /// Replicas hosted.
@@ -35,7 +35,7 @@ pub struct NewGroup {
 
 /// Why a group cannot be placed.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-pub enum Refusal {
+pub enum Rejection {
     /// The input is invalid.
     #[error(transparent)]
     Invalid(#[from] Invalid),
@@ -63,33 +63,33 @@ pub enum Refusal {
 ///
 /// # Errors
 /// When the request is invalid or the nodes cannot hold the group.
-pub fn place(seats: &[Seat], group: NewGroup) -> Result<Vec<u32>, Refusal> {
-    let nodes: Vec<Node> = seats.iter().map(|seat| seat.node).collect();
+pub fn place(candidates: &[Candidate], group: NewGroup) -> Result<Vec<u32>, Rejection> {
+    let nodes: Vec<Node> = candidates.iter().map(|candidate| candidate.node).collect();
     check_nodes(&nodes)?;
     check_replicas(0, group.replicas)?;
-    let (quotas, most) = quotas(seats, nodes, group)?;
-    let mut placed = deal(seats, &quotas, group, most);
-    choose_leaders(seats, group, &mut placed);
+    let (quotas, most) = quotas(candidates, nodes, group)?;
+    let mut placed = deal(candidates, &quotas, group, most);
+    choose_leaders(candidates, group, &mut placed);
     Ok(placed)
 }
 
 /// Each node's quota of the group's replicas, and the per-rack limit for one shard.
 fn quotas(
-    seats: &[Seat],
+    candidates: &[Candidate],
     mut nodes: Vec<Node>,
     group: NewGroup,
-) -> Result<(Vec<u32>, u32), Refusal> {
-    for (node, seat) in nodes.iter_mut().zip(seats) {
+) -> Result<(Vec<u32>, u32), Rejection> {
+    for (node, candidate) in nodes.iter_mut().zip(candidates) {
         // Treat a node that takes no replicas as having no room.
         node.replicas_max = match node.takes_replicas() {
-            true => node.replicas_max.saturating_sub(seat.replicas),
+            true => node.replicas_max.saturating_sub(candidate.replicas),
             false => 0,
         };
     }
     let limits = RackLimits::new(&nodes, |_| true);
     let (replicas, usable) = (group.replicas, limits.nodes());
     if replicas > usable {
-        return Err(Refusal::Nodes {
+        return Err(Rejection::Nodes {
             replicas,
             nodes: usable,
         });
@@ -98,24 +98,24 @@ fn quotas(
     let capacity = (0..limits.len()).map(|rack| limits.capacity(rack, replicas, shards));
     let wanted = shards * u64::from(replicas);
     let mut shares = Shares {
-        seats,
+        candidates,
         nodes: &nodes,
         shards,
-        quotas: vec![0; seats.len()],
+        quotas: vec![0; candidates.len()],
     };
     let mut lacking = shares.add(wanted, capacity.collect());
     if lacking > 0 && group.racks == Racks::Preferred {
         lacking = shares.add(lacking, vec![u64::MAX; limits.len()]);
     }
     if lacking > 0 {
-        return Err(Refusal::Room { lacking, wanted });
+        return Err(Rejection::Room { lacking, wanted });
     }
     Ok((shares.quotas, limits.most(replicas)))
 }
 
 /// The quotas being computed.
 struct Shares<'s> {
-    seats: &'s [Seat],
+    candidates: &'s [Candidate],
     /// The nodes, with their remaining room as the cap.
     nodes: &'s [Node],
     shards: u64,
@@ -159,9 +159,9 @@ impl Shares<'_> {
             .filter(|node| targets[*node].high > targets[*node].low)
             .collect();
         fractions.sort_by_key(|node| {
-            let seat = &self.seats[*node];
-            let load = u64::from(seat.replicas) + u64::from(self.quotas[*node]) + 1;
-            (load * 1_000_000 / u64::from(seat.node.weight), *node)
+            let candidate = &self.candidates[*node];
+            let load = u64::from(candidate.replicas) + u64::from(self.quotas[*node]) + 1;
+            (load * 1_000_000 / u64::from(candidate.node.weight), *node)
         });
         fractions
     }

@@ -3,7 +3,7 @@
 use super::State;
 use crate::entity::*;
 use crate::record::Record;
-use crate::reply::Refusal;
+use crate::reply::Rejection;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The records of `entity::identity`.
@@ -17,7 +17,7 @@ pub(crate) struct Identities {
 
 /// What to do with a replica that a broker stores but is not assigned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StrayVerdict {
+pub enum StrayAction {
     /// The center removed it, so the broker may delete it.
     Removed,
     /// The shard waits for its logs after a restore, and this one may be the most complete.
@@ -79,13 +79,13 @@ impl State {
     /// Checks that a broker may register with its data as `node` of the cluster `kind:name`, which need not exist.
     ///
     /// # Errors
-    /// [`Refusal::Invalid`] for a malformed claim, else [`Refusal::IdentityMismatch`] with both ids.
+    /// [`Rejection::Invalid`] for a malformed claim, else [`Rejection::IdentityMismatch`] with both ids.
     pub fn check_claim(
         &self,
         (kind, name): (&str, &str),
         node: NodeId,
         claim: &IdentityClaim,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         claim.validate()?;
         let cluster = self.cluster_named(kind, name).map(|cluster| cluster.id);
         let (presented, known) = (&claim.cluster_uuid, cluster.map(|id| self.cluster_uuid(id)));
@@ -95,14 +95,14 @@ impl State {
                 Some("") => "has no UUID in this center".to_owned(),
                 Some(uuid) => format!("is {uuid} in this center"),
             };
-            return Err(Refusal::IdentityMismatch(format!(
+            return Err(Rejection::IdentityMismatch(format!(
                 "the broker's data belongs to cluster {presented}, but {kind}:{name} {found}"
             )));
         }
         let key = cluster.map(|cluster| NodeKey { cluster, node });
         let is_known = key.is_some_and(|key| self.node(key).is_some());
         if presented.is_empty() && claim.has_replicas && !is_known {
-            return Err(Refusal::IdentityMismatch(format!(
+            return Err(Rejection::IdentityMismatch(format!(
                 "the broker has replicas and no cluster UUID, and this center knows no broker {node} in {kind}:{name}"
             )));
         }
@@ -112,7 +112,7 @@ impl State {
         }
     }
 
-    fn check_directory(&self, key: NodeKey, claim: &IdentityClaim) -> Result<(), Refusal> {
+    fn check_directory(&self, key: NodeKey, claim: &IdentityClaim) -> Result<(), Rejection> {
         let (node, presented) = (key.node, &claim.directory);
         let own = self.node_identity(key).map_or("", |known| &known.directory);
         let mut nodes = self.identities.of(key.cluster);
@@ -129,15 +129,15 @@ impl State {
             None if own.is_empty() || own == presented || is_empty || is_newer => return Ok(()),
             None => "does not belong to".to_owned(),
         };
-        Err(Refusal::IdentityMismatch(format!(
+        Err(Rejection::IdentityMismatch(format!(
             "data directory {presented} {mismatch} broker {node}{recorded}"
         )))
     }
 
     /// Classifies a replica that a broker stores. `epoch` is its newest leader epoch known to the broker.
-    pub fn judge_stray(&self, key: NodeKey, id: ShardId, epoch: u64) -> StrayVerdict {
+    pub fn classify_stray(&self, key: NodeKey, id: ShardId, epoch: u64) -> StrayAction {
         if self.was_deleted(key.cluster, id.group) {
-            return StrayVerdict::Removed;
+            return StrayAction::Removed;
         }
         let group = self.group(id.group);
         let shard = group
@@ -147,15 +147,15 @@ impl State {
         let restored_at = identity.map_or(0, |known| known.restored_at);
         // Removing a replica starts a leader epoch, so a removal lies after every epoch that its broker knows.
         match shard.filter(|it| it.slot(key.node).is_none() && it.leader_epoch > epoch) {
-            Some(shard) if shard.is_unverified() => StrayVerdict::Candidate,
-            Some(shard) if shard.leader.is_some() && epoch >= restored_at => StrayVerdict::Removed,
-            _ => StrayVerdict::Keep,
+            Some(shard) if shard.is_unverified() => StrayAction::Candidate,
+            Some(shard) if shard.leader.is_some() && epoch >= restored_at => StrayAction::Removed,
+            _ => StrayAction::Keep,
         }
     }
 }
 
 impl IdentityClaim {
-    fn validate(&self) -> Result<(), Refusal> {
+    fn validate(&self) -> Result<(), Rejection> {
         let is_id = |id: &str| {
             let plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
             id.len() <= 64 && id.bytes().all(plain)
@@ -169,6 +169,6 @@ impl IdentityClaim {
         } else {
             return Ok(());
         };
-        Err(Refusal::Invalid(problem.to_owned()))
+        Err(Rejection::Invalid(problem.to_owned()))
     }
 }

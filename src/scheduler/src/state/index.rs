@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 
 /// The load of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Tally {
+pub struct NodeLoad {
     /// Replicas hosted, including learners.
     pub replicas: u32,
     /// Shards led.
@@ -159,13 +159,13 @@ fn adjust_loads(
         let Some(entry) = nodes.get_mut(&NodeKey { cluster, node }) else {
             continue;
         };
-        let tally = &mut entry.tally;
+        let node_load = &mut entry.node_load;
         let count = |figure: &mut u32, counts: bool| {
             *figure = figure.saturating_add_signed(if counts { sign } else { 0 });
         };
-        count(&mut tally.replicas, true);
-        count(&mut tally.leaders, leads);
-        count(&mut tally.in_sync, sync == InSync::Yes);
-        count(&mut tally.eligible, sync == InSync::Eligible);
+        count(&mut node_load.replicas, true);
+        count(&mut node_load.leaders, leads);
+        count(&mut node_load.in_sync, sync == InSync::Yes);
+        count(&mut node_load.eligible, sync == InSync::Eligible);
     }
 }

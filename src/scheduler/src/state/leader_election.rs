@@ -28,16 +28,16 @@ impl State {
         let slots = shard.slots().iter();
         let fitting = slots.filter(|slot| slot.sync == sync && Some(slot.node) != except);
         let candidates = fitting.filter_map(|slot| {
-            let NodeEntry { node, tally } = self.node_entry(cluster, slot.node)?;
+            let NodeEntry { node, node_load } = self.node_entry(cluster, slot.node)?;
             let alive = node.liveness == Liveness::Serving && !node.stopping;
-            let below = node.caps.leaders.is_none_or(|cap| tally.leaders < cap);
+            let below = node.caps.leaders.is_none_or(|cap| node_load.leaders < cap);
             (alive || mutant!(SuccessorUnchecked)).then_some(Candidate {
                 leader: Leader {
                     node: node.id,
                     epoch: node.epoch,
                 },
                 suitable: node.may_lead() && below && slot.role != Role::Removing,
-                leaders: u64::from(tally.leaders),
+                leaders: u64::from(node_load.leaders),
                 weight: u64::from(node.weight),
             })
         });

@@ -14,8 +14,8 @@ mod walk;
 pub(crate) use evacuation::{Evacuation, EvacuationKind};
 use handovers::Handovers;
 use identities::Identities;
-pub use identities::StrayVerdict;
-pub use index::Tally;
+pub use identities::StrayAction;
+pub use index::NodeLoad;
 use nodes::Nodes;
 pub use restore::RestoreError;
 use unhealthy::UnhealthyShards;
@@ -45,7 +45,7 @@ pub struct State {
     order: BTreeSet<(ClusterId, Reverse<u8>, GroupId)>,
     /// Derived: the running operator of each shard.
     busy: BTreeMap<ShardId, OperatorId>,
-    /// Derived: see [`State::ailing`].
+    /// Derived: see [`State::unhealthy_shards`].
     unhealthy: UnhealthyShards,
     /// Derived: see [`State::deposed_leaders`].
     handovers: Handovers,
@@ -55,7 +55,7 @@ pub struct State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NodeEntry {
     pub(crate) node: Node,
-    pub(crate) tally: Tally,
+    pub(crate) node_load: NodeLoad,
 }
 
 /// A group and its shards by number.
@@ -108,10 +108,10 @@ impl State {
     }
 
     /// The load of a broker; zero if it is unknown.
-    pub fn tally(&self, key: NodeKey) -> Tally {
+    pub fn node_load(&self, key: NodeKey) -> NodeLoad {
         self.nodes
             .get(&key)
-            .map_or(Tally::default(), |entry| entry.tally)
+            .map_or(NodeLoad::default(), |entry| entry.node_load)
     }
 
     /// The groups of all clusters, by id.
@@ -159,7 +159,7 @@ impl State {
 
     /// The unhealthy shards by id: leaderless, recovering, in a handover, or with replicas that are missing, surplus,
     /// out of sync or moving.
-    pub fn ailing(&self) -> impl ExactSizeIterator<Item = ShardId> {
+    pub fn unhealthy_shards(&self) -> impl ExactSizeIterator<Item = ShardId> {
         self.unhealthy.all.iter()
     }
 
@@ -173,8 +173,8 @@ impl State {
         self.unhealthy.urgent.iter()
     }
 
-    /// See [`State::ailing`].
-    pub fn is_ailing(&self, shard: ShardId) -> bool {
+    /// See [`State::unhealthy_shards`].
+    pub fn is_unhealthy(&self, shard: ShardId) -> bool {
         self.unhealthy.all.contains(shard)
     }
 

@@ -1,7 +1,7 @@
 //! Rebuilds the placement state from its records. Inconsistent records are rejected, because continuing with them would
 //! let the members diverge.
 
-use super::{NodeEntry, State, Tally};
+use super::{NodeEntry, NodeLoad, State};
 use crate::entity::*;
 use crate::record::{Key, Record};
 
@@ -52,8 +52,8 @@ impl State {
                     cluster,
                     node: node.id,
                 };
-                let tally = Tally::default();
-                self.nodes.insert(key, NodeEntry { node, tally });
+                let node_load = NodeLoad::default();
+                self.nodes.insert(key, NodeEntry { node, node_load });
             }
             Record::Group(group) => {
                 self.cluster(group.cluster)?;

@@ -6,7 +6,7 @@ use crate::entity::*;
 /// The unhealthy shards.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub(crate) struct UnhealthyShards {
-    /// See `State::ailing`.
+    /// See `State::unhealthy_shards`.
     pub(crate) all: ShardSet,
     /// The subset that is leaderless or has the wrong replica count. It excludes the many shards that only have an
     /// out-of-sync replica after a broker failure, which need no action yet.

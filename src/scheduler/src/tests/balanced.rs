@@ -11,15 +11,15 @@ const STABLE_WAIT: Millis = 60_000;
 
 /// The plan that the center would make now.
 fn planned(fixture: &Fixture) -> Option<NewPlan> {
-    fixture.state.calm(CLUSTER, fixture.now)?;
-    let outlines = fixture.state.outlines(CLUSTER, fixture.now);
-    outlines.iter().find_map(Outline::rebalance)
+    fixture.state.stable_fingerprint(CLUSTER, fixture.now)?;
+    let inputs = fixture.state.planner_inputs(CLUSTER, fixture.now);
+    inputs.iter().find_map(PlannerInput::rebalance)
 }
 
 /// Every leader reports that its followers have caught up.
 fn catch_up_all(fixture: &mut Fixture) {
-    let ailing: Vec<ShardId> = fixture.state.ailing().collect();
-    for id in ailing {
+    let unhealthy_shards: Vec<ShardId> = fixture.state.unhealthy_shards().collect();
+    for id in unhealthy_shards {
         if fixture.shard(id).leader.is_some() {
             catch_up(fixture, id);
         }
@@ -46,9 +46,9 @@ fn replicas_moved(fixture: &Fixture) -> u64 {
 
 fn loads(fixture: &Fixture) -> Vec<(u32, u32)> {
     let nodes = fixture.state.nodes(CLUSTER);
-    let tallies = nodes.map(|node| fixture.state.tally(key(node.id.0)));
+    let tallies = nodes.map(|node| fixture.state.node_load(key(node.id.0)));
     tallies
-        .map(|tally| (tally.replicas, tally.leaders))
+        .map(|node_load| (node_load.replicas, node_load.leaders))
         .collect()
 }
 
@@ -133,13 +133,13 @@ fn only_one_plan_is_active_per_cluster() {
     let Reply::Plan(own) = fixture.done(Command::Rebalance(plan.clone())) else {
         panic!("a plan is carried out");
     };
-    let waits = |rejection| matches!(rejection, Refusal::Waiting(_));
+    let waits = |rejection| matches!(rejection, Rejection::Waiting(_));
     assert!(waits(fixture.refused(Command::Rebalance(plan.clone()))));
     assert!(waits(
         fixture.refused(Command::ApprovePlan { plan: approved })
     ));
     let cancel = Command::CancelPlan { plan: own };
-    assert_eq!(fixture.refused(cancel), Refusal::Automatic);
+    assert_eq!(fixture.refused(cancel), Rejection::Automatic);
     // A drain takes priority over the running plan.
     fixture.settle(1);
     let on = true;
@@ -149,14 +149,14 @@ fn only_one_plan_is_active_per_cluster() {
     fixture.now += STABLE_WAIT;
     assert_eq!(planned(&fixture), None, "the drain goes first");
     run_to_completion(&mut fixture, |_| {});
-    assert_eq!(fixture.state.tally(key(1)).replicas, 0);
+    assert_eq!(fixture.state.node_load(key(1)).replicas, 0);
     fixture.now += STABLE_WAIT;
     while let Some(plan) = planned(&fixture) {
         fixture.done(Command::Rebalance(plan));
         run_to_completion(&mut fixture, |_| {});
         fixture.now += STABLE_WAIT;
     }
-    let least = (2..=8).map(|node| fixture.state.tally(key(node)).replicas);
+    let least = (2..=8).map(|node| fixture.state.node_load(key(node)).replicas);
     assert!(least.min() > Some(330));
     let balance = Balance::Manual;
     let cluster = CLUSTER;
@@ -190,7 +190,7 @@ fn returning_broker_regains_leaders_after_catching_up() {
     assert!(plan.moves.iter().all(leads), "no replica is misplaced");
     fixture.done(Command::Rebalance(plan));
     run_to_completion(&mut fixture, |_| {});
-    assert!(fixture.state.tally(key(2)).leaders.abs_diff(20) <= 1);
+    assert!(fixture.state.node_load(key(2)).leaders.abs_diff(20) <= 1);
 }
 
 /// An event kind, and two numbers that select its targets.
@@ -238,8 +238,8 @@ fn apply_event(fixture: &mut Fixture, (kind, a, b): Event) {
 
 /// A cluster's distance from the ideal placement, most significant component first.
 fn potential(fixture: &Fixture) -> [u64; 4] {
-    let outlines = fixture.state.outlines(CLUSTER, fixture.now);
-    let plan = planner::plan(&outlines[0].problem).expect("it makes sense");
+    let inputs = fixture.state.planner_inputs(CLUSTER, fixture.now);
+    let plan = planner::plan(&inputs[0].problem).expect("it makes sense");
     let score = plan.before;
     [
         score.missing,

@@ -27,7 +27,7 @@ fn create_group(cluster: &mut Fixture, shards: u32, strictness: Strictness) -> G
 fn words(cluster: &Fixture, group: GroupId, number: u32) -> Vec<String> {
     let explained = cluster.state.explain(ShardId { group, number });
     let nodes = explained.expect("the shard exists").nodes.into_iter();
-    nodes.map(|reason| reason.words).collect()
+    nodes.map(|reason| reason.text).collect()
 }
 
 #[test]

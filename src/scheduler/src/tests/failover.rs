@@ -8,20 +8,20 @@ use crate::*;
 fn shards_of_a_fenced_node_get_live_leaders() {
     let mut cluster = Fixture::new(6);
     let group = cluster.group("orders", 3_000, Policy::default());
-    let led = cluster.state.tally(key(1)).leaders;
+    let led = cluster.state.node_load(key(1)).leaders;
     assert!(led > 400, "{led}");
     let session = cluster.session(1);
     cluster.done(Command::FenceNode(session));
     cluster.settle(8);
-    assert_eq!(cluster.state.tally(key(1)).leaders, 0);
-    assert_eq!(cluster.state.tally(key(1)).in_sync, 0);
+    assert_eq!(cluster.state.node_load(key(1)).leaders, 0);
+    assert_eq!(cluster.state.node_load(key(1)).in_sync, 0);
     for shard in cluster.state.shards(group) {
         let leader = shard.leader.expect("two live replicas were in sync");
         assert_ne!(leader.node, NodeId(1));
         assert!(shard.isr().any(|node| node == leader.node));
     }
     // Broker 4 is in the same rack as broker 1, so they share no shard.
-    let leaders = [2, 3, 5, 6].map(|node| cluster.state.tally(key(node)).leaders);
+    let leaders = [2, 3, 5, 6].map(|node| cluster.state.node_load(key(node)).leaders);
     let (least, most) = (leaders.iter().min(), leaders.iter().max());
     assert!(most <= least.map(|least| least + 5).as_ref(), "{leaders:?}");
 }
@@ -39,9 +39,9 @@ fn leaderless_index_matches_a_full_scan() {
     let counts = |cluster: &Fixture| {
         let state = &cluster.state;
         let is_led = |id: &ShardId| cluster.shard(*id).leader.is_some();
-        let leaderless: Vec<ShardId> = state.ailing().filter(|id| !is_led(id)).collect();
+        let leaderless: Vec<ShardId> = state.unhealthy_shards().filter(|id| !is_led(id)).collect();
         assert!(state.leaderless().eq(leaderless));
-        (state.ailing().len(), state.leaderless().len())
+        (state.unhealthy_shards().len(), state.leaderless().len())
     };
     assert_eq!(counts(&cluster), (0, 0));
     let session = cluster.session(1);
@@ -57,12 +57,12 @@ fn leaderless_index_matches_a_full_scan() {
 }
 
 /// Runs the checkers once with the given stepped-down leaders.
-fn run_checkers(cluster: &mut Fixture, ceased: Vec<(Session, u64)>) {
-    let soft = Soft {
-        ceased,
-        ..Soft::default()
+fn run_checkers(cluster: &mut Fixture, stepped_down: Vec<(Session, u64)>) {
+    let observed = Observations {
+        stepped_down,
+        ..Observations::default()
     };
-    for command in checkers(&cluster.state, &soft, cluster.now) {
+    for command in checkers(&cluster.state, &observed, cluster.now) {
         cluster.apply(command);
     }
 }
@@ -87,7 +87,7 @@ fn handover_from_removed_leader_waits_for_lease_expiry() {
     let mut cluster = Fixture::new(4);
     let group = cluster.group("orders", 40, Policy::default());
     let (node, session, force) = (key(1), cluster.session(1), true);
-    let led = cluster.state.tally(node).leaders as usize;
+    let led = cluster.state.node_load(node).leaders as usize;
     cluster.done(Command::Unregister { node, force });
     run_checkers(&mut cluster, Vec::new());
     run_checkers(&mut cluster, Vec::new());
@@ -116,7 +116,10 @@ fn handover_from_live_leader_waits_until_it_steps_down() {
     );
     assert_eq!(cluster.shard(shard).acting_leader(), None);
     let reply = cluster.report(shard, &[others[0]]).reply;
-    assert_eq!(reply, Reply::Refused(Refusal::NotLeader(NodeId(others[0]))));
+    assert_eq!(
+        reply,
+        Reply::Refused(Rejection::NotLeader(NodeId(others[0])))
+    );
     // A second transfer still waits for the first leader.
     cluster.done(transfer(others[1]));
     run_checkers(&mut cluster, vec![(from, deposed - 1)]);
@@ -157,7 +160,7 @@ fn removed_broker_is_kept_until_its_handovers_finish() {
     for _ in 0..3 {
         run_checkers(&mut cluster, Vec::new());
     }
-    assert_eq!(cluster.state.tally(node).replicas, 0);
+    assert_eq!(cluster.state.node_load(node).replicas, 0);
     cluster.done(Command::Unregister { node, force });
     run_checkers(&mut cluster, Vec::new());
     assert!(
@@ -190,11 +193,11 @@ fn shutdown_waits_for_pending_handovers() {
     let mut cluster = Fixture::new(3);
     cluster.group("orders", 2, Policy::default());
     let session = (1..=3).map(|node| cluster.session(node));
-    let leads = |session: &Session| cluster.state.tally(session.node).leaders > 0;
+    let leads = |session: &Session| cluster.state.node_load(session.node).leaders > 0;
     let session = session.into_iter().find(leads).expect("a leader");
     cluster.done(Command::RequestShutdown(session));
-    let mut request_shutdown = |ceased| {
-        run_checkers(&mut cluster, ceased);
+    let mut request_shutdown = |stepped_down| {
+        run_checkers(&mut cluster, stepped_down);
         run_checkers(&mut cluster, Vec::new());
         cluster.done(Command::RequestShutdown(session))
     };
@@ -222,7 +225,7 @@ fn fenced_leader_is_rejected_until_failover_completes() {
     let liveness = Liveness::Fenced;
     assert_eq!(
         reply,
-        Reply::Refused(Refusal::NotServing {
+        Reply::Refused(Rejection::NotServing {
             node: NodeId(leader),
             liveness
         })
@@ -231,7 +234,7 @@ fn fenced_leader_is_rejected_until_failover_completes() {
     let rejection = cluster.refused(Command::ServeNode(session));
     assert_eq!(
         rejection,
-        Refusal::ElectionsPending {
+        Rejection::ElectionsPending {
             node: NodeId(leader),
             shards: 1
         }

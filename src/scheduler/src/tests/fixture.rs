@@ -92,7 +92,7 @@ impl Fixture {
     }
 
     /// Applies a command that must be rejected.
-    pub fn refused(&mut self, command: Command) -> Refusal {
+    pub fn refused(&mut self, command: Command) -> Rejection {
         let text = format!("{command:?}");
         match self.apply(command).reply {
             Reply::Refused(rejection) => rejection,
@@ -133,15 +133,15 @@ impl Fixture {
     pub fn settle(&mut self, rounds: u32) {
         for _ in 0..rounds {
             let before = self.state.revision();
-            let ceased = self
+            let stepped_down = self
                 .state
                 .deposed_leaders()
                 .map(|(from, _)| (from, u64::MAX));
-            let soft = Soft {
-                ceased: ceased.collect(),
-                ..Soft::default()
+            let observed = Observations {
+                stepped_down: stepped_down.collect(),
+                ..Observations::default()
             };
-            for command in checkers(&self.state, &soft, self.now) {
+            for command in checkers(&self.state, &observed, self.now) {
                 self.apply(command);
             }
             if self.state.revision() == before {

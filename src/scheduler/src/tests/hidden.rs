@@ -17,12 +17,12 @@ fn a_hidden_node_never_serves_and_gets_nothing() {
     }));
     let session = fixture.session(4);
     let refused = fixture.refused(Command::ServeNode(session));
-    assert_eq!(refused, Refusal::Hidden(NodeId(4)));
-    let soft = Soft {
+    assert_eq!(refused, Rejection::Hidden(NodeId(4)));
+    let observed = Observations {
         caught_up: vec![session],
-        ..Soft::default()
+        ..Observations::default()
     };
-    assert_eq!(checkers(&fixture.state, &soft, fixture.now), []);
+    assert_eq!(checkers(&fixture.state, &observed, fixture.now), []);
 
     // Strict, one replica per rack: the hidden broker's rack must not count.
     let policy = Policy {
@@ -38,15 +38,15 @@ fn a_hidden_node_never_serves_and_gets_nothing() {
         assignment: Some(vec![vec![NodeId(1), NodeId(2), NodeId(4)]]),
     };
     let refused = fixture.refused(Command::CreateGroup(named));
-    let hidden = Refusal::Node {
+    let hidden = Rejection::Node {
         node: NodeId(4),
         constraint: Constraint::Hidden,
     };
     assert_eq!(refused, hidden);
     fixture.now += 10 * 60 * 60 * 1000;
     fixture.settle(100);
-    assert_eq!(fixture.state.tally(key(4)).replicas, 0);
-    let outlines = fixture.state.outlines(CLUSTER, fixture.now);
-    let plans = outlines.iter().filter_map(Outline::rebalance);
+    assert_eq!(fixture.state.node_load(key(4)).replicas, 0);
+    let inputs = fixture.state.planner_inputs(CLUSTER, fixture.now);
+    let plans = inputs.iter().filter_map(PlannerInput::rebalance);
     assert_eq!(plans.count(), 0, "it gets no share of {group:?}");
 }

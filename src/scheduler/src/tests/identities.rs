@@ -47,7 +47,7 @@ fn a_mismatch_is_refused_with_both_ids() {
         (7, unknown_data.clone(), ["no cluster UUID", "broker 7"]),
         (1, unknown_data, ["d9", "d1"]),
     ] {
-        let Reply::Refused(Refusal::IdentityMismatch(text)) = restart(&mut center, node, claim)
+        let Reply::Refused(Rejection::IdentityMismatch(text)) = restart(&mut center, node, claim)
         else {
             panic!("{named:?} is accepted");
         };
@@ -85,10 +85,10 @@ fn stray_replica_is_deleted_only_after_a_recorded_removal() {
     let shard = center.shard(id).clone();
     let stray = (1..=4).find(|node| shard.slot(NodeId(*node)).is_none());
     let stray = key(stray.expect("one has no replica"));
-    let judge = |center: &Fixture, node, id, epoch| center.state.judge_stray(node, id, epoch);
+    let judge = |center: &Fixture, node, id, epoch| center.state.classify_stray(node, id, epoch);
     assert_eq!(
         judge(&center, stray, id, shard.leader_epoch - 1),
-        StrayVerdict::Removed
+        StrayAction::Removed
     );
     let unknown_group = ShardId {
         group: GroupId(9),
@@ -102,14 +102,14 @@ fn stray_replica_is_deleted_only_after_a_recorded_removal() {
     ] {
         assert_eq!(
             judge(&center, node, id, epoch),
-            StrayVerdict::Keep,
+            StrayAction::Keep,
             "{node:?} {id}"
         );
     }
     center.done(Command::DeleteGroup { group });
     assert_eq!(
         judge(&center, stray, id, shard.leader_epoch),
-        StrayVerdict::Removed
+        StrayAction::Removed
     );
 }
 

@@ -5,14 +5,14 @@ use crate::entity::*;
 use crate::planner::{self, Hold};
 use crate::*;
 
-fn outline(fixture: &Fixture) -> Outline {
-    Outline::new(&fixture.state, CLUSTER, Domain::Rack, fixture.now).unwrap()
+fn input(fixture: &Fixture) -> PlannerInput {
+    PlannerInput::new(&fixture.state, CLUSTER, Domain::Rack, fixture.now).unwrap()
 }
 
 fn replicas(fixture: &Fixture) -> Vec<u32> {
     let nodes = fixture.state.nodes(CLUSTER);
     nodes
-        .map(|node| fixture.state.tally(key(node.id.0)).replicas)
+        .map(|node| fixture.state.node_load(key(node.id.0)).replicas)
         .collect()
 }
 
@@ -38,8 +38,8 @@ fn a_new_group_is_even_and_needs_no_plan() {
     let mut fixture = Fixture::new(6);
     fixture.group("orders", 40, Policy::default());
     assert_eq!(replicas(&fixture), [20; 6]);
-    let outline = outline(&fixture);
-    assert_eq!(planner::plan(&outline.problem).unwrap().copies(), 0);
+    let input = input(&fixture);
+    assert_eq!(planner::plan(&input.problem).unwrap().copies(), 0);
 }
 
 #[test]
@@ -49,10 +49,10 @@ fn a_new_node_gets_its_share_by_an_approved_plan() {
     let (cluster, balance) = (CLUSTER, Balance::Manual);
     fixture.done(Command::SetBalance { cluster, balance });
     fixture.start(7, "a");
-    let outline = outline(&fixture);
-    let plan = planner::plan(&outline.problem).unwrap();
+    let input = input(&fixture);
+    let plan = planner::plan(&input.problem).unwrap();
     assert_eq!((plan.copies(), plan.lower_bound), (23, 23));
-    let proposal = outline.proposal(&plan).unwrap();
+    let proposal = input.proposal(&plan).unwrap();
     assert_eq!(proposal.moves.len(), plan.moves.len());
     let Reply::Plan(id) = fixture.done(Command::StorePlan(proposal)) else {
         panic!("a plan is stored");
@@ -76,7 +76,7 @@ fn a_new_node_gets_its_share_by_an_approved_plan() {
     fixture.done(Command::StorePlan(back));
     assert!(fixture.state.revert(PlanId(9)).is_err());
     assert_eq!(
-        planner::plan(&self::outline(&fixture).problem)
+        planner::plan(&self::input(&fixture).problem)
             .unwrap()
             .copies(),
         0
@@ -142,11 +142,11 @@ fn group_with_another_spread_counts_only_as_load() {
             ..Policy::default()
         },
     );
-    let outline = outline(&fixture);
-    let holds = outline.problem.shards.iter().map(|shard| shard.hold);
+    let input = input(&fixture);
+    let holds = input.problem.shards.iter().map(|shard| shard.hold);
     let free = [Hold::Free; 4].into_iter();
     assert!(holds.eq(free.chain([Hold::Busy; 2])));
-    let missing = Outline::new(&fixture.state, ClusterId(9), Domain::Rack, 0);
+    let missing = PlannerInput::new(&fixture.state, ClusterId(9), Domain::Rack, 0);
     assert!(missing.is_none());
 }
 

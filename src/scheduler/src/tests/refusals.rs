@@ -42,7 +42,7 @@ fn isr_reports_are_validated_in_order() {
         shard_epoch: shard.shard_epoch,
         isr: isr.clone(),
     };
-    let ahead = |claimed, current| Refusal::EpochAhead { claimed, current };
+    let ahead = |claimed, current| Rejection::EpochAhead { claimed, current };
     let (leader_epoch, shard_epoch) = (shard.leader_epoch, shard.shard_epoch);
     let not_leader = Session {
         node: key(outsider.0),
@@ -72,7 +72,7 @@ fn isr_reports_are_validated_in_order() {
                 leader_epoch: leader_epoch - 1,
                 ..report.clone()
             },
-            Refusal::StaleLeaderEpoch {
+            Rejection::StaleLeaderEpoch {
                 current: leader_epoch,
             },
         ),
@@ -81,34 +81,34 @@ fn isr_reports_are_validated_in_order() {
                 leader: not_leader,
                 ..report.clone()
             },
-            Refusal::NotLeader(outsider),
+            Rejection::NotLeader(outsider),
         ),
         (
             IsrReport {
                 shard_epoch: shard_epoch - 1,
                 ..report.clone()
             },
-            Refusal::StaleShardEpoch {
+            Rejection::StaleShardEpoch {
                 current: shard_epoch,
             },
         ),
         (
             with(vec![isr[0], (outsider, 0)]),
-            Refusal::Node {
+            Rejection::Node {
                 node: outsider,
                 constraint: Constraint::NoReplica,
             },
         ),
         (
             with(vec![]),
-            Refusal::Node {
+            Rejection::Node {
                 node: leader.node,
                 constraint: Constraint::Leads,
             },
         ),
         (
             with(vec![(leader.node, leader.epoch + 1)]),
-            Refusal::Node {
+            Rejection::Node {
                 node: leader.node,
                 constraint: Constraint::StaleEpoch,
             },
@@ -153,7 +153,7 @@ fn raising_min_isr_rejects_stale_isr_reports() {
     let current = shard.shard_epoch + 1;
     assert_eq!(
         cluster.refused(Command::ReportIsr(alone.clone())),
-        Refusal::StaleShardEpoch { current }
+        Rejection::StaleShardEpoch { current }
     );
     cluster.done(Command::ReportIsr(IsrReport {
         shard_epoch: current,
@@ -182,7 +182,7 @@ fn unsatisfiable_policies_are_rejected() {
     };
     assert_eq!(
         create(policy(4, 2), 1),
-        Refusal::TooFewNodes {
+        Rejection::TooFewNodes {
             wanted: 4,
             eligible: 3
         }
@@ -195,7 +195,7 @@ fn unsatisfiable_policies_are_rejected() {
         (policy(3, 2), 0),
         (policy(3, 2), SHARDS_MAX + 1),
     ] {
-        assert!(matches!(create(policy, shards), Refusal::Invalid(_)));
+        assert!(matches!(create(policy, shards), Rejection::Invalid(_)));
     }
     let session = cluster.session(2);
     cluster.done(Command::FenceNode(session));
@@ -227,7 +227,7 @@ fn strict_group_needs_enough_racks() {
     let rejection = cluster.refused(new_group(1, strict));
     assert_eq!(
         rejection,
-        Refusal::TooFewDomains {
+        Rejection::TooFewDomains {
             wanted: 3,
             possible: 2,
             domains: 3,
@@ -254,7 +254,7 @@ fn exhausted_caps_are_reported() {
         }));
     }
     let rejection = cluster.refused(new_group(5, Policy::default()));
-    assert_eq!(rejection, Refusal::CapsReached(2));
+    assert_eq!(rejection, Rejection::CapsReached(2));
     let text = "the brokers' caps leave no room for a replica of shard 2";
     assert_eq!(rejection.to_string(), text);
     cluster.done(new_group(2, Policy::default()));
@@ -304,7 +304,7 @@ fn live_broker_cannot_be_replaced() {
     let other = Command::RegisterNode(registration(1, u128::MAX, "a"));
     assert_eq!(
         cluster.refused(other.clone()),
-        Refusal::AlreadyAlive(NodeId(1))
+        Rejection::AlreadyAlive(NodeId(1))
     );
     cluster.done(Command::FenceNode(cluster.session(1)));
     let Reply::Registered {
@@ -329,7 +329,7 @@ fn live_broker_cannot_be_replaced() {
     };
     assert_eq!(
         cluster.refused(Command::ServeNode(old)),
-        Refusal::StaleNodeEpoch {
+        Rejection::StaleNodeEpoch {
             node: NodeId(1),
             current: next
         }
@@ -383,7 +383,7 @@ fn unclean_election_prefers_the_latest_epoch() {
     };
     assert_eq!(
         cluster.refused(Command::ApproveUnclean(unapproved)),
-        Refusal::UncleanForbidden(Unclean::Ask)
+        Rejection::UncleanForbidden(Unclean::Ask)
     );
     let silent = Recovery {
         reports: recovery.reports[..2].to_vec(),
@@ -391,7 +391,7 @@ fn unclean_election_prefers_the_latest_epoch() {
     };
     assert_eq!(
         cluster.refused(Command::ApproveUnclean(silent)),
-        Refusal::ReportMissing(NodeId(3))
+        Rejection::ReportMissing(NodeId(3))
     );
     cluster.done(Command::ApproveUnclean(recovery));
     assert!(cluster.shard(id).is_led_by(NodeId(2)) && cluster.shard(id).recovering);
@@ -477,7 +477,7 @@ fn explanation_names_the_constraint_for_each_broker() {
     let explanation = cluster.state.explain(id).expect("the shard exists");
     assert_eq!(explanation.leader, shard.leader);
     for reason in explanation.nodes {
-        match reason.copy {
+        match reason.replica {
             Some(slot) if shard.is_led_by(slot.node) => {
                 assert_eq!(reason.cannot_lead, Some(Constraint::LeadsAlready));
             }

@@ -42,9 +42,9 @@ fn elect(center: &mut Fixture, world: &World, id: ShardId) -> NodeId {
         let log = world.data[&id].logs.get(&node);
         let last_epoch = log.and_then(|log| log.last()).map_or(0, |entry| entry.0);
         let session = center.session(node.0);
-        match center.state.judge_stray(session.node, id, last_epoch) {
-            StrayVerdict::Removed => panic!("broker {node} may delete its replica of {id}"),
-            StrayVerdict::Candidate if last_epoch > 0 => {
+        match center.state.classify_stray(session.node, id, last_epoch) {
+            StrayAction::Removed => panic!("broker {node} may delete its replica of {id}"),
+            StrayAction::Candidate if last_epoch > 0 => {
                 let shards = vec![id];
                 center.done(Command::ClaimReplicas { session, shards });
             }
@@ -78,7 +78,7 @@ proptest! {
         let mut center = restore(&backup);
         for group in world.state.groups().filter(|it| backup.group(it.id).is_none()) {
             let id = ShardId { group: group.id, number: 0 };
-            prop_assert_eq!(center.state.judge_stray(key(1), id, 1), StrayVerdict::Keep);
+            prop_assert_eq!(center.state.classify_stray(key(1), id, 1), StrayAction::Keep);
             center.done(Command::RecoverGroup(group.id, NewGroup {
                 cluster: CLUSTER,
                 name: format!("recovered-{}", group.id.0),

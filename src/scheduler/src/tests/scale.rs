@@ -68,7 +68,7 @@ fn million_shards_fail_over_in_small_batches() {
     for group in 0..GROUPS {
         large.group(group, Policy::default());
     }
-    let led = large.state.tally(key(7)).leaders;
+    let led = large.state.node_load(key(7)).leaders;
     assert!(led.abs_diff(GROUPS * SHARDS_MAX / 99) < 100, "{led}");
     let fenced = large.apply(Command::FenceNode(large.session(7)));
     assert!(
@@ -77,16 +77,16 @@ fn million_shards_fail_over_in_small_batches() {
     );
     let mut largest = 0;
     for _ in 0..100 {
-        if large.state.tally(key(7)).pending_failovers(false) == 0 {
+        if large.state.node_load(key(7)).pending_failovers(false) == 0 {
             break;
         }
-        let commands = checkers(&large.state, &Soft::default(), 1_000_000);
+        let commands = checkers(&large.state, &Observations::default(), 1_000_000);
         assert!(!commands.is_empty());
         for command in commands {
             largest = largest.max(large.apply(command).changes.len());
         }
     }
-    assert_eq!(large.state.tally(key(7)).pending_failovers(false), 0);
+    assert_eq!(large.state.node_load(key(7)).pending_failovers(false), 0);
     assert!(largest <= BATCH_MAX + 2, "{largest}");
 }
 
@@ -97,7 +97,7 @@ fn placement_scales_to_ten_thousand_brokers() {
     for group in 0..GROUPS {
         large.group(group, Policy::default());
     }
-    let carried = (1..=10_000).map(|node| large.state.tally(key(node)).replicas);
+    let carried = (1..=10_000).map(|node| large.state.node_load(key(node)).replicas);
     let (least, most) = carried.fold((u32::MAX, 0), |(least, most), carried| {
         (least.min(carried), most.max(carried))
     });

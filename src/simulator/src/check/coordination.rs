@@ -5,7 +5,7 @@ use super::Checker;
 use crate::model::cluster_key;
 use crate::queue::Micros;
 use placement_center::coordination::Published;
-use registry::entity::{Check, Health, Holder, Instance, Key, Owner, Place, Purpose};
+use registry::entity::{Check, EntryKey, Health, Holder, Instance, Key, Owner, Purpose};
 use registry::health::successes_needed;
 use std::collections::{BTreeMap, BTreeSet};
 use storage::Applied;
@@ -13,10 +13,10 @@ use storage::Applied;
 /// The claims that processes believe they hold, and the health check streaks.
 #[derive(Debug, Default)]
 pub(super) struct RegistryObservations {
-    holders: BTreeMap<Place, Vec<HeldClaim>>,
+    holders: BTreeMap<EntryKey, Vec<HeldClaim>>,
     /// Leases that their owner has started to revoke.
     revoked: BTreeSet<i64>,
-    streaks: BTreeMap<([u64; 3], Place), Streak>,
+    streaks: BTreeMap<([u64; 3], EntryKey), Streak>,
 }
 
 #[derive(Debug)]
@@ -39,7 +39,7 @@ struct Streak {
 pub(crate) struct HealthCheckResult<'a> {
     /// Node, boot number and controller generation.
     pub(crate) generation: [u64; 3],
-    pub(crate) place: &'a Place,
+    pub(crate) place: &'a EntryKey,
     pub(crate) check: &'a Check,
     /// The instance as the leader knew it.
     pub(crate) instance: &'a Instance,

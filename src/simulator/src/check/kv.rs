@@ -6,7 +6,7 @@ use crate::model::{revision, same};
 use crate::ops::{Op, OpId, OpResult};
 use crate::workload::Freshness;
 use consensus::core::Position;
-use placement_center::kv::Refusal;
+use placement_center::kv::Rejection;
 use placement_center::machine::Reply;
 use protocol::etcdserverpb::{RangeRequest, RangeResponse};
 
@@ -20,7 +20,7 @@ pub(crate) struct ServedRead<'a> {
     pub(crate) read_index: Option<u64>,
     /// Applied index of the state that was read.
     pub(crate) applied: u64,
-    pub(crate) response: &'a Result<RangeResponse, Refusal>,
+    pub(crate) response: &'a Result<RangeResponse, Rejection>,
 }
 
 impl Checker {

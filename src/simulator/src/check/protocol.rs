@@ -152,14 +152,14 @@ impl Checker {
 
     /// Checks a message sent by a node.
     pub(crate) fn sent(&mut self, node: usize, message: &Message) {
-        let glance = simulation::glance(message);
-        let voted = match glance.kind {
+        let summary = simulation::summarize(message);
+        let voted = match summary.kind {
             Kind::Vote => Some(message.from()),
-            Kind::VoteResponse if !glance.reject => Some(message.to()),
+            Kind::VoteResponse if !summary.reject => Some(message.to()),
             _ => None,
         };
         if let Some(candidate) = voted {
-            let vote = (message.from(), glance.term);
+            let vote = (message.from(), summary.term);
             let first = *self.votes.entry(vote).or_insert(candidate);
             self.require(first == candidate, "one vote per term", || {
                 format!(
@@ -167,33 +167,33 @@ impl Checker {
                     vote.0, vote.1
                 )
             });
-            self.nodes[node].term = self.nodes[node].term.max(glance.term);
+            self.nodes[node].term = self.nodes[node].term.max(summary.term);
         }
         if let (Kind::ReadIndexResponse, Some(read_request)) =
-            (glance.kind, &mut self.nodes[node].read_request)
+            (summary.kind, &mut self.nodes[node].read_request)
         {
             read_request.is_answered |= message.to() == read_request.by;
         }
-        if glance.kind == Kind::Append {
+        if summary.kind == Kind::Append {
             self.nodes[node].private.clear();
             // A leader has voted in its term, at least for itself.
-            self.nodes[node].term = self.nodes[node].term.max(glance.term);
+            self.nodes[node].term = self.nodes[node].term.max(summary.term);
         }
-        if glance.kind == Kind::AppendResponse && !glance.reject {
+        if summary.kind == Kind::AppendResponse && !summary.reject {
             // A response to a former leader may refer to entries that were since replaced. The node held them when it
             // accepted them, and did not vote without them.
-            let is_late = glance.term < self.nodes[node].current_term;
-            let entry_term = self.nodes[node].term_at(glance.index);
-            let holds = is_late || self.is_durable(node, glance.index, entry_term);
+            let is_late = summary.term < self.nodes[node].current_term;
+            let entry_term = self.nodes[node].term_at(summary.index);
+            let holds = is_late || self.is_durable(node, summary.index, entry_term);
             self.require(holds, "acknowledged entries are durable", || {
                 format!(
                     "node {} acknowledges entry {} in term {}",
                     message.from(),
-                    glance.index,
-                    glance.term
+                    summary.index,
+                    summary.term
                 )
             });
-            self.nodes[node].term = self.nodes[node].term.max(glance.term);
+            self.nodes[node].term = self.nodes[node].term.max(summary.term);
         }
     }
 

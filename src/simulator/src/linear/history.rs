@@ -13,7 +13,7 @@ pub struct Operation {
     /// The request.
     pub call: Call,
     /// The response; `None` if the outcome is unknown.
-    pub answer: Option<Answer>,
+    pub answer: Option<Response>,
 }
 
 /// A client request.
@@ -51,7 +51,7 @@ pub enum Call {
 
 /// The response to a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Answer {
+pub enum Response {
     /// The write was applied.
     Done,
     /// The value read; `None`: there is no such key.
@@ -126,7 +126,7 @@ impl Partition {
         let mut values = Values::default();
         for (number, operation) in history.iter().enumerate() {
             let unknown = operation.returned.is_none() || operation.answer.is_none();
-            let pointless = operation.answer == Some(Answer::NotApplied)
+            let pointless = operation.answer == Some(Response::NotApplied)
                 || (unknown && !operation.call.writes());
             let Some(first) = operation.call.keys().first().copied() else {
                 continue;
@@ -188,7 +188,7 @@ fn step(
     match &operation.call {
         Call::Read { key } => {
             let value = match &operation.answer {
-                Some(Answer::Value(value)) => values.number(value.as_deref()),
+                Some(Response::Value(value)) => values.number(value.as_deref()),
                 _ => ValueId::MAX,
             };
             Step::Read(slots[key.as_str()], value)
@@ -204,14 +204,14 @@ fn step(
             let expected = values.number(expected.as_deref());
             let value = values.number(value.as_deref());
             let swapped = match operation.answer {
-                Some(Answer::Swapped(swapped)) if !unknown => Some(swapped),
+                Some(Response::Swapped(swapped)) if !unknown => Some(swapped),
                 _ => None,
             };
             Step::Swap(slots[key.as_str()], expected, value, swapped)
         }
         Call::Batch { reads, writes } => {
             let seen = match &operation.answer {
-                Some(Answer::Values(seen)) if !unknown => {
+                Some(Response::Values(seen)) if !unknown => {
                     let pairs = reads.iter().zip(seen);
                     let number = |(key, value): (&String, &Option<String>)| {
                         (slots[key.as_str()], values.number(value.as_deref()))

@@ -2,19 +2,19 @@
 //! revisions. Uses the Wing and Gong search with Lowe's memoization, key by key where no call spans several.
 //!
 //! An operation without a response may have taken effect at any time after its invocation, or never. The search is
-//! bounded: exceeding the bound yields [`Verdict::Unknown`], which callers must treat as a failure.
+//! bounded: exceeding the bound yields [`CheckResult::Unknown`], which callers must treat as a failure.
 
 mod history;
 mod search;
 
-pub use history::{Answer, Call, Operation};
+pub use history::{Call, Operation, Response};
 
 use history::Partition;
 use search::search;
 
 /// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum CheckResult {
     /// Some order of the operations explains every response.
     Linearizable,
     /// No such order exists.
@@ -29,12 +29,12 @@ pub enum Verdict {
 }
 
 /// Checks a history. `steps_max` bounds the search of each group of keys.
-pub fn check(history: &[Operation], steps_max: u64) -> Verdict {
-    let mut verdict = Verdict::Linearizable;
+pub fn check(history: &[Operation], steps_max: u64) -> CheckResult {
+    let mut verdict = CheckResult::Linearizable;
     for partition in Partition::split(history) {
         match search(&partition, steps_max) {
-            Verdict::Linearizable => {}
-            Verdict::Unknown => verdict = Verdict::Unknown,
+            CheckResult::Linearizable => {}
+            CheckResult::Unknown => verdict = CheckResult::Unknown,
             violation => return violation,
         }
     }

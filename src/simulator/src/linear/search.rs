@@ -1,7 +1,7 @@
 //! Backtracking search for an order that respects real time and explains the responses. It never revisits the same set
 //! of operations with the same resulting state.
 
-use super::Verdict;
+use super::CheckResult;
 use super::history::{Partition, PartitionOp, Step, ValueId};
 use std::collections::HashSet;
 
@@ -143,7 +143,7 @@ impl Linearized {
 }
 
 /// Searches for a valid order of one partition's operations.
-pub(super) fn search(partition: &Partition, steps_max: u64) -> Verdict {
+pub(super) fn search(partition: &Partition, steps_max: u64) -> CheckResult {
     let operations = &partition.operations;
     let mut remaining = operations.iter().filter(|op| op.returned.is_some()).count();
     let mut events = Events::new(operations);
@@ -155,7 +155,7 @@ pub(super) fn search(partition: &Partition, steps_max: u64) -> Verdict {
     let mut position = events.list[0].after;
     for _ in 0..steps_max {
         if remaining == 0 {
-            return Verdict::Linearizable;
+            return CheckResult::Linearizable;
         }
         let event = events.list[position];
         if event.is_response {
@@ -166,7 +166,7 @@ pub(super) fn search(partition: &Partition, steps_max: u64) -> Verdict {
             // This operation returned without being linearized, so an earlier choice was wrong: backtrack.
             let Some((operation, before)) = order.pop() else {
                 let keys = partition.keys.clone();
-                return Verdict::Violation { keys, unplaced };
+                return CheckResult::Violation { keys, unplaced };
             };
             state = before;
             taken.clear(operation);
@@ -190,7 +190,7 @@ pub(super) fn search(partition: &Partition, steps_max: u64) -> Verdict {
             taken.clear(event.operation);
         }
     }
-    Verdict::Unknown
+    CheckResult::Unknown
 }
 
 /// History indexes of the operations that could come next but do not fit.

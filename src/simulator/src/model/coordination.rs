@@ -6,9 +6,9 @@ use super::Model;
 use crate::counters::Count;
 use placement_center::coordination::Answered;
 use placement_center::placement::Placed;
-use registry::entity::{ClusterId, Entry, Key, Owner, Place, Presence};
+use registry::entity::{ClusterId, Entry, EntryKey, Key, Owner, Presence};
 use registry::invariants::{Previous, Violation};
-use registry::{Event, Turn};
+use registry::{CommandContext, Event};
 use scheduler::entity::Liveness;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -58,12 +58,12 @@ impl Coordination {
     }
 
     /// All entries at a revision.
-    pub(crate) fn state_at(&self, revision: u64) -> BTreeMap<&Place, &Arc<Entry>> {
+    pub(crate) fn state_at(&self, revision: u64) -> BTreeMap<&EntryKey, &Arc<Entry>> {
         let mut entries = BTreeMap::new();
         for event in self.changes(0, revision) {
             match &event.after {
-                Some(after) => entries.insert(&event.place, after),
-                None => entries.remove(&event.place),
+                Some(after) => entries.insert(&event.entry_key, after),
+                None => entries.remove(&event.entry_key),
             };
         }
         entries
@@ -127,7 +127,7 @@ impl Model {
         let (index, time) = (self.index(), self.time_ms);
         let leases = &self.leases;
         let lease_lives = |lease| leases.lives(lease);
-        let turn = Turn {
+        let turn = CommandContext {
             index,
             time,
             lease_lives: &lease_lives,
@@ -146,7 +146,7 @@ impl Model {
         let (index, time) = (self.index(), self.time_ms);
         let leases = &self.leases;
         let lease_lives = |lease| leases.lives(lease);
-        let turn = Turn {
+        let turn = CommandContext {
             index,
             time,
             lease_lives: &lease_lives,
@@ -173,7 +173,7 @@ impl Model {
             }
             let events = own
                 .registry
-                .see_node(&turn, key.cluster, key.node, presence);
+                .update_presence(&turn, key.cluster, key.node, presence);
             own.record_events(&events, lease_lives);
         }
         Placed {
@@ -190,7 +190,7 @@ impl Model {
         for lease in ended {
             own.end(Owner::Lease(*lease), index);
         }
-        let turn = Turn {
+        let turn = CommandContext {
             index,
             time,
             lease_lives: &|_| false,
@@ -204,8 +204,8 @@ impl Model {
 pub(crate) const CLUSTER: ClusterId = ClusterId(1);
 
 /// The registry key of `key` in that cluster.
-pub(crate) fn cluster_key(key: Key) -> Place {
-    Place {
+pub(crate) fn cluster_key(key: Key) -> EntryKey {
+    EntryKey {
         cluster: CLUSTER,
         key,
     }

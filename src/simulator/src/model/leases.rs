@@ -3,7 +3,7 @@
 use super::{Model, header};
 use bytes::Bytes;
 use consensus::core::Position;
-use placement_center::kv::Refusal;
+use placement_center::kv::Rejection;
 use placement_center::lease::{Checkpoint, LeaseRef};
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeResponse};
 use protocol::mvccpb::KeyValue;
@@ -78,7 +78,7 @@ impl Model {
         &mut self,
         request: LeaseGrantRequest,
         position: Position,
-    ) -> Result<LeaseGrantResponse, Refusal> {
+    ) -> Result<LeaseGrantResponse, Rejection> {
         let lease = Lease {
             granted: position.index,
             remaining_ms: 0,
@@ -92,9 +92,9 @@ impl Model {
         })
     }
 
-    pub(super) fn revoke(&mut self, id: i64) -> Result<LeaseRevokeResponse, Refusal> {
+    pub(super) fn revoke(&mut self, id: i64) -> Result<LeaseRevokeResponse, Rejection> {
         if !self.leases.leases_by_id.contains_key(&id) {
-            return Err(Refusal::LeaseNotFound);
+            return Err(Rejection::LeaseNotFound);
         }
         self.end(id);
         self.end_lease_owners(&[id]);

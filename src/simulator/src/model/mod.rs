@@ -10,7 +10,7 @@ use bytes::Bytes;
 use consensus::core::Position;
 pub(crate) use coordination::{CLUSTER, Coordination, cluster_key};
 use leases::Leases;
-use placement_center::kv::Refusal;
+use placement_center::kv::Rejection;
 use placement_center::lease::{Checkpoint, LeaseRef};
 use placement_center::machine::Reply;
 use protocol::etcdserverpb::compare::TargetUnion;
@@ -113,7 +113,7 @@ impl Model {
     pub(crate) fn apply(&mut self, change: &Change, position: Position) -> Reply {
         match change {
             Change::Put(request) if !self.leases.has(request.lease) => {
-                Reply::Put(Err(Refusal::LeaseNotFound))
+                Reply::Put(Err(Rejection::LeaseNotFound))
             }
             Change::Put(request) => {
                 self.now.revision += 1;
@@ -144,7 +144,7 @@ impl Model {
         &self,
         index: u64,
         request: &RangeRequest,
-    ) -> Result<RangeResponse, Refusal> {
+    ) -> Result<RangeResponse, Rejection> {
         let at = usize::try_from(index).map_or(self.revisions_by_index.len(), |at| at);
         let revisions = *self
             .revisions_by_index
@@ -171,11 +171,11 @@ impl Model {
         &self,
         revisions: StoreRevisions,
         request: &RangeRequest,
-    ) -> Result<RangeResponse, Refusal> {
+    ) -> Result<RangeResponse, Rejection> {
         let at = match request.revision {
             ..=0 => revisions.revision,
-            wanted if wanted > revisions.revision => return Err(Refusal::FutureRevision),
-            wanted if wanted < revisions.compacted => return Err(Refusal::Compacted),
+            wanted if wanted > revisions.revision => return Err(Rejection::FutureRevision),
+            wanted if wanted < revisions.compacted => return Err(Rejection::Compacted),
             wanted => wanted,
         };
         let mut kvs = self.live_keys(&request.key, &request.range_end, at);
@@ -251,12 +251,12 @@ impl Model {
         });
     }
 
-    fn compact(&mut self, revision: i64) -> Result<CompactionResponse, Refusal> {
+    fn compact(&mut self, revision: i64) -> Result<CompactionResponse, Rejection> {
         if revision <= self.now.compacted {
-            return Err(Refusal::Compacted);
+            return Err(Rejection::Compacted);
         }
         if revision > self.now.revision {
-            return Err(Refusal::FutureRevision);
+            return Err(Rejection::FutureRevision);
         }
         self.now.compacted = revision;
         self.past.compacted = revision;
@@ -266,7 +266,7 @@ impl Model {
     }
 
     /// Clients write each key at most once per transaction and never read old revisions in one.
-    fn txn(&mut self, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
+    fn txn(&mut self, request: &TxnRequest) -> Result<TxnResponse, Rejection> {
         let succeeded = request.compare.iter().all(|compare| self.holds(compare));
         let operations = if succeeded {
             &request.success

@@ -11,7 +11,7 @@ use crate::queue::{MILLI, SECOND};
 use crate::workload::Request;
 use crate::world::{Env, Event};
 use consensus::Role;
-use placement_center::lease::{Checkpoint, LeaseRef, Life, Published, Renewal};
+use placement_center::lease::{Checkpoint, LeaseReader, LeaseRef, Renewal, TimeToLive};
 use placement_center::machine::Reply;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,7 +55,7 @@ impl Running {
         (env.now - self.started) * LEASE_SPEED / MILLI
     }
 
-    fn leases(&self) -> Arc<Published> {
+    fn leases(&self) -> Arc<LeaseReader> {
         Arc::clone(&self.published.leases)
     }
 
@@ -97,7 +97,8 @@ impl Running {
         let mut deadlines = leases.deadlines();
         deadlines.promote(self.core.term(), now, SLACK_MS);
         for (_, lease) in deadlines.ends() {
-            if let Some(Life::Live { remaining_ms, .. }) = deadlines.life(lease, now) {
+            if let Some(TimeToLive::Live { remaining_ms, .. }) = deadlines.time_to_live(lease, now)
+            {
                 let target = (self.core.node_id(), lease);
                 env.check.lease_taken_over(target, remaining_ms, SLACK_MS);
             }
@@ -124,7 +125,7 @@ impl Running {
         let (leases, now) = (self.leases(), self.lease_ms(env));
         let due = {
             let mut deadlines = leases.deadlines();
-            deadlines.look(now);
+            deadlines.collect_due(now);
             deadlines.take_expired(LEASES_MAX, KEYS_MAX)
         };
         if !due.is_empty() {
@@ -171,12 +172,12 @@ impl Running {
         if let Some((_, due)) = self.leases.ending.take_if(|(pending, _)| *pending == op)
             && decided != Some(true)
         {
-            leases.deadlines().give_back(&due);
+            leases.deadlines().requeue(&due);
         }
         if let Some((_, written)) = self.leases.writing.take_if(|(pending, _)| *pending == op)
             && decided != Some(true)
         {
-            leases.deadlines().give_back_checkpoints(&written);
+            leases.deadlines().requeue_checkpoints(&written);
         }
     }
 
@@ -241,7 +242,9 @@ impl Running {
         let (life, is_kept) = {
             let mut deadlines = leases.deadlines();
             let is_of_term = deadlines.term() == Some(renewing.term);
-            let life = deadlines.life(renewing.lease, now).filter(|_| is_of_term);
+            let life = deadlines
+                .time_to_live(renewing.lease, now)
+                .filter(|_| is_of_term);
             (life, holds(&deadlines, renewing) == Some(true))
         };
         let unproven =
@@ -249,17 +252,17 @@ impl Running {
         let result = match life {
             None => OpResult::NotApplied,
             // The lease was granted again or checkpointed again in the meantime, so the client must retry.
-            Some(Life::Live { .. }) if !is_kept && !unproven => OpResult::NotApplied,
+            Some(TimeToLive::Live { .. }) if !is_kept && !unproven => OpResult::NotApplied,
             Some(life) => OpResult::Renewed(life),
         };
-        if matches!(result, OpResult::Renewed(Life::Live { .. })) {
+        if matches!(result, OpResult::Renewed(TimeToLive::Live { .. })) {
             env.count(Count::Renewals);
         }
         env.respond(op, result, &mut self.rng);
     }
 }
 
-fn awaits_clear(leases: &Published, renewing: Renewing) -> bool {
+fn awaits_clear(leases: &LeaseReader, renewing: Renewing) -> bool {
     let deadlines = leases.deadlines();
     let is_clean = !matches!(
         renewing.renewal,

@@ -8,7 +8,7 @@ use crate::queue::SECOND;
 use crate::trace::digest;
 use crate::world::Env;
 use consensus::Role;
-use placement_center::coordination::{Look, Trials};
+use placement_center::coordination::{DueCheck, HealthCheckSchedule};
 use registry::entity::{Entry, Instance};
 use registry::{Command, State};
 use std::time::Duration;
@@ -25,8 +25,8 @@ const HEALTH_PERIOD: u64 = SECOND;
 pub(super) struct RegistryController {
     /// Incremented whenever the controller is reset.
     generation: u64,
-    trials: Trials,
-    running: Vec<Look>,
+    trials: HealthCheckSchedule,
+    running: Vec<DueCheck>,
     /// Its commands that are still in flight.
     pending: Vec<OpId>,
 }
@@ -68,7 +68,7 @@ impl Running {
     }
 
     /// Handles a finished health check.
-    fn finish_check(&mut self, env: &mut Env, state: &State, look: Look) -> Option<Command> {
+    fn finish_check(&mut self, env: &mut Env, state: &State, look: DueCheck) -> Option<Command> {
         let known = instance(state, &look).cloned();
         let is_good = env.healed || is_healthy_at(&look.address, env.now);
         let (place, check) = (look.place.clone(), look.check.clone());
@@ -77,7 +77,7 @@ impl Running {
             .trials
             .ended(state, look, is_good, String::new());
         let found = match &finding {
-            Some(Command::Examined(finding)) => Some(finding.is_healthy),
+            Some(Command::ReportHealth(finding)) => Some(finding.is_healthy),
             _ => None,
         };
         let generation = [
@@ -103,7 +103,7 @@ impl Running {
 }
 
 /// The checked instance, if it still exists.
-fn instance<'a>(state: &'a State, look: &Look) -> Option<&'a Instance> {
+fn instance<'a>(state: &'a State, look: &DueCheck) -> Option<&'a Instance> {
     match &**state.get(&look.place)? {
         Entry::Instance(instance) if instance.epoch == look.epoch => Some(instance),
         _ => None,

@@ -160,7 +160,7 @@ impl Running {
                 .fail("messages can be decoded", || format!("{bytes:?}"));
             return Ok(());
         };
-        let (kind, from) = (simulation::glance(&message).kind, message.from());
+        let (kind, from) = (simulation::summarize(&message).kind, message.from());
         if kind == Kind::ReadIndex {
             env.check.read_index_requested(self.run.node, from);
         }
@@ -263,10 +263,10 @@ impl Running {
         if self.crash_at == Some(CrashPoint::AfterSend) {
             return Err(Halt::Crash(CrashPoint::AfterSend));
         }
-        let glance = simulation::glance(message);
-        let is_new_leaders = !self.led && glance.kind == Kind::Append;
-        let votes = glance.kind == Kind::Vote
-            || (glance.kind == Kind::VoteResponse && !glance.reject)
+        let summary = simulation::summarize(message);
+        let is_new_leaders = !self.led && summary.kind == Kind::Append;
+        let votes = summary.kind == Kind::Vote
+            || (summary.kind == Kind::VoteResponse && !summary.reject)
             || is_new_leaders;
         let per_mille = env.options.crash_after_vote_per_mille;
         if votes && !env.healed && self.rng.chance(per_mille) {

@@ -121,8 +121,8 @@ impl Watches {
     }
 
     fn done(&self) -> [u64; 2] {
-        let figures = self.hub.figures();
-        [&figures.replays, &figures.fell_behind].map(|figure| figure.load(Relaxed))
+        let metrics = self.hub.metrics();
+        [&metrics.replays, &metrics.fell_behind].map(|figure| figure.load(Relaxed))
     }
 }
 
@@ -163,7 +163,7 @@ impl Running {
                 Watches::send(&mut stream.subscription);
             }
             (WatchCommand::Progress, Some(stream)) => {
-                stream.subscription.ask_progress();
+                stream.subscription.request_progress();
                 Watches::send(&mut stream.subscription);
             }
             (WatchCommand::Leave, Some(_)) => drop(watches.streams.remove(&watcher)),

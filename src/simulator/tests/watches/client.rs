@@ -1,7 +1,7 @@
 //! A client with one stream that makes random requests and records what each of its watchers receives.
 
 use crate::store::KEYS;
-use placement_center::watch::{Batch, Cause, Hub, Keys, Notice, Refusal, Spec, Subscription};
+use placement_center::watch::{Batch, Cause, Hub, Keys, Notice, Rejection, Spec, Subscription};
 use simulator::Rng;
 use simulator::watches::{Change, Delivery, WatchHistory, WatchOptions, changes};
 use std::collections::{BTreeMap, VecDeque};
@@ -132,9 +132,9 @@ impl Client {
         }
     }
 
-    pub async fn ask_progress(&mut self) {
+    pub async fn request_progress(&mut self) {
         self.send().await;
-        self.subscription.ask_progress();
+        self.subscription.request_progress();
         self.send().await;
     }
 
@@ -168,13 +168,13 @@ impl Client {
     /// Reads until the stream reports progress up to `revision`.
     pub async fn finish(&mut self, revision: i64) {
         self.progress = 0;
-        self.ask_progress().await;
+        self.request_progress().await;
         while self.progress < revision {
             let notice = self.subscription.next().await.expect("the hub is running");
             let is_progress = matches!(notice, Notice::Progress { watch_id: None, .. });
             self.handle_notice(notice);
             if is_progress && self.progress < revision {
-                self.ask_progress().await;
+                self.request_progress().await;
             }
         }
     }
@@ -200,9 +200,9 @@ impl Client {
             Notice::Refused { refusal, .. } => {
                 self.pending.pop_front().expect("responses follow requests");
                 let may_be = [
-                    Refusal::EmptyRange,
-                    Refusal::StreamFull(20),
-                    Refusal::NodeFull(60),
+                    Rejection::EmptyRange,
+                    Rejection::StreamFull(20),
+                    Rejection::NodeFull(60),
                 ];
                 assert!(may_be.contains(&refusal), "{refusal}");
             }
@@ -227,7 +227,7 @@ impl Client {
             Notice::Canceled { watch_id, cause } => {
                 let mut watcher = self.active.remove(&watch_id).expect("it was created");
                 match cause {
-                    Cause::Asked { .. } => self.end(watcher, Ending::Asked),
+                    Cause::Requested { .. } => self.end(watcher, Ending::Asked),
                     Cause::Compacted { revision } => {
                         watcher.watched.received.push(Delivery::Compacted(revision));
                         self.end(watcher, Ending::Compacted);

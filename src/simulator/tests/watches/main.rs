@@ -5,7 +5,7 @@ mod client;
 mod store;
 
 use client::{Client, Ending};
-use placement_center::watch::{Hub, Limits, Parts, Recent, Tuning};
+use placement_center::watch::{Hub, Limits, Parts, RevisionBuffer, Tuning};
 use simulator::Rng;
 use simulator::watches::check;
 use std::sync::Arc;
@@ -70,7 +70,7 @@ fn watchers_receive_the_store_history() {
 async fn run(seed: u64, coverage: &mut Coverage) {
     let mut rng = Rng::new(seed);
     let tuning = tuning(&mut rng);
-    let recent = Arc::new(Recent::new(&tuning));
+    let recent = Arc::new(RevisionBuffer::new(&tuning));
     let mut store = Store::new(Arc::clone(&recent));
     let (hub, runner) = Hub::new(Parts {
         state: store.stores.state.clone(),
@@ -92,11 +92,11 @@ async fn run(seed: u64, coverage: &mut Coverage) {
         step(&mut rng, &mut store, &mut clients).await;
     }
     settle(&mut rng, &mut store, &mut clients).await;
-    let figures = hub.figures();
+    let metrics = hub.metrics();
     let load = std::sync::atomic::AtomicU64::load;
     let relaxed = std::sync::atomic::Ordering::Relaxed;
-    coverage.fell_behind += load(&figures.fell_behind, relaxed);
-    coverage.replays += load(&figures.replays, relaxed);
+    coverage.fell_behind += load(&metrics.fell_behind, relaxed);
+    coverage.replays += load(&metrics.replays, relaxed);
     for watcher in clients.iter().flat_map(Client::watchers) {
         let broken = check(&store.past, &watcher.watched);
         assert_eq!(broken, [], "seed {seed}: {watcher:?}");
@@ -109,9 +109,9 @@ async fn run(seed: u64, coverage: &mut Coverage) {
     while let Some(ended) = tasks.join_next().await {
         let Ok(()) = ended.expect("the hub does not panic");
     }
-    assert_eq!(load(&figures.watchers, relaxed), 0, "seed {seed}");
-    assert_eq!(load(&figures.slow, relaxed), 0, "seed {seed}");
-    assert_eq!(load(&figures.pending, relaxed), 0, "seed {seed}");
+    assert_eq!(load(&metrics.watchers, relaxed), 0, "seed {seed}");
+    assert_eq!(load(&metrics.slow, relaxed), 0, "seed {seed}");
+    assert_eq!(load(&metrics.pending, relaxed), 0, "seed {seed}");
 }
 
 async fn step(rng: &mut Rng, store: &mut Store, clients: &mut [Client]) {
@@ -124,7 +124,7 @@ async fn step(rng: &mut Rng, store: &mut Store, clients: &mut [Client]) {
         46..47 => store.write_unbuffered(rng),
         47..57 => clients[which].create(rng, store.revision()).await,
         57..60 => clients[which].cancel(rng).await,
-        60..64 => clients[which].ask_progress().await,
+        60..64 => clients[which].request_progress().await,
         64..65 => clients[which].leave(),
         // Two of the five clients read rarely.
         65..90 if which > 1 || rng.chance(100) => {

@@ -1,7 +1,7 @@
 //! The production store, driven as the apply thread does, with an independent record of its changes.
 
 use bytes::Bytes;
-use placement_center::watch::Recent;
+use placement_center::watch::RevisionBuffer;
 use placement_center::{kv, lease, machine};
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::*;
@@ -22,17 +22,17 @@ const VALUE_BYTES_MAX: u64 = 200;
 
 pub struct Store {
     pub stores: Stores,
-    pub published: Arc<kv::Published>,
+    pub published: Arc<kv::KvReader>,
     pub past: StoreHistory,
     store: kv::Store,
     leases: lease::Store,
-    recent: Arc<Recent>,
+    recent: Arc<RevisionBuffer>,
     living: BTreeMap<Vec<u8>, Version>,
     index: u64,
 }
 
 impl Store {
-    pub fn new(recent: Arc<Recent>) -> Store {
+    pub fn new(recent: Arc<RevisionBuffer>) -> Store {
         let stores = storage::memory_stores(machine::FAMILIES);
         let store = kv::Store::open(&stores.state.view()).expect("an empty store");
         let leases = lease::Store::open(&stores.state.view()).expect("an empty store");

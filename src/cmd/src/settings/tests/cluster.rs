@@ -72,7 +72,7 @@ fn the_peer_listener_follows_addr_only_with_a_token() {
     );
     let message = load_error(&["--addr=0.0.0.0", "--insecure-listen", TOKEN], &[], None);
     assert!(
-        message.starts_with("nodes = ") && message.contains("nobody can connect"),
+        message.starts_with("nodes = ") && message.contains("a wildcard cannot be connected to"),
         "{message}"
     );
 }

@@ -88,7 +88,7 @@ impl Preview {
         let shard = state.shard(id).filter(|shard| shard.leader.is_none())?;
         let log = |node| reports.iter().find(|it| it.node == node);
         let ends = |node| log(node).map(|it| (it.last_epoch, it.end));
-        let chosen = match state.silent_copy(id, reports) {
+        let chosen = match state.unreported_replica(id, reports) {
             Some(node) => Err(format!(
                 "broker {node} is running but has not reported its log yet"
             )),

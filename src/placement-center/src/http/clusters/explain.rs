@@ -51,9 +51,9 @@ impl ReasonView {
     fn of(reason: Reason) -> ReasonView {
         ReasonView {
             node: reason.node,
-            role: reason.copy.map(|copy| copy.role),
-            sync: reason.copy.map(|copy| copy.sync),
-            reason: reason.words,
+            role: reason.replica.map(|copy| copy.role),
+            sync: reason.replica.map(|copy| copy.sync),
+            reason: reason.text,
             replicas: reason.replicas,
             leaders: reason.leaders,
             log: None,

@@ -2,7 +2,7 @@
 
 use super::names::{Named, find_cluster, find_group, named};
 use super::{Shared, next_page, page, revision};
-use crate::admin::noted;
+use crate::admin::audit_change;
 use crate::http::ApiError;
 use crate::http::condition::{self, IF_TAG, etag};
 use crate::http::decode::{AFTER, LIMIT, Query};
@@ -10,13 +10,13 @@ use crate::http::json_body;
 use crate::http::reference::{Api, about};
 use crate::http::shared::Changed;
 use crate::placement::{Placed, Scan, count_shards};
-use crate::service::Failure;
+use crate::service::ServiceError;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
 use http::{StatusCode, Uri};
 use scheduler::entity::{Domain, Group, GroupId, NodeId, Policy, Strictness, Unclean};
-use scheduler::{Command, GroupChange, NewGroup, Refusal, Reply, ShardCounts};
+use scheduler::{Command, GroupChange, NewGroup, Rejection, Reply, ShardCounts};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use xxhash_rust::xxh3::xxh3_64;
@@ -240,7 +240,7 @@ async fn create(
     };
     let placed = shared.change(&what, command).await?;
     let Reply::Group(id) = placed.reply else {
-        return Err(Failure::Broken.into());
+        return Err(ServiceError::Internal.into());
     };
     let created = Created {
         name: creation.name,
@@ -294,7 +294,7 @@ async fn update(
         }
         let matches_policy = |patch: &PolicyPatch| patch.applied_to(&found.policy) == found.policy;
         if !expected.as_ref().is_none_or(matches_policy) {
-            return Err(Failure::from(Refusal::StalePolicy).into());
+            return Err(ServiceError::from(Rejection::StalePolicy).into());
         }
         Ok(Command::ReviseGroup(GroupChange {
             group: found.id,
@@ -308,7 +308,7 @@ async fn update(
         }))
     };
     Ok(revision(
-        &noted(&what, propose_with_retry(&shared, read)).await?,
+        &audit_change(&what, propose_with_retry(&shared, read)).await?,
     ))
 }
 
@@ -321,8 +321,8 @@ async fn propose_with_retry(
     let mut attempt = 1;
     loop {
         let command = shared.read_state(&decide).await?;
-        let placed = context.place(&command, shared.deadline()).await;
-        let is_stale = matches!(placed, Err(Failure::Placement(Refusal::StalePolicy)));
+        let placed = context.propose_placement(&command, shared.deadline()).await;
+        let is_stale = matches!(placed, Err(ServiceError::Placement(Rejection::StalePolicy)));
         if !is_stale || attempt == ATTEMPTS_MAX {
             return Ok(placed?);
         }

@@ -11,13 +11,13 @@ use crate::http::ApiError;
 use crate::http::decode::Query;
 use crate::http::reference::{Api, about};
 use crate::placement::Scan;
-use crate::service::Lapses;
+use crate::service::ExpiredLeases;
 use axum::Json;
 use axum::extract::State;
 use http::Uri;
 use problems::Problem;
 use scheduler::entity::{ClusterId, Node, NodeId, NodeKey, Shard};
-use scheduler::planner::Losses;
+use scheduler::planner::FailoverSimulator;
 use scheduler::{Intent, IntentState, ShardCounts};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -77,7 +77,7 @@ struct Outages {
 }
 
 impl Outages {
-    fn of<'a>(nodes: impl Iterator<Item = &'a Node>, lapses: &Lapses) -> Outages {
+    fn of<'a>(nodes: impl Iterator<Item = &'a Node>, lapses: &ExpiredLeases) -> Outages {
         let mut outages = Outages::default();
         // Hidden brokers never serve.
         for node in nodes.filter(|node| !node.run.hidden) {
@@ -99,7 +99,7 @@ impl Outages {
 /// Accumulates the effect of losing each broker during the shard scan.
 struct LossForecast {
     nodes: Vec<NodeId>,
-    losses: Losses,
+    losses: FailoverSimulator,
 }
 
 impl LossForecast {
@@ -110,10 +110,10 @@ impl LossForecast {
                 node: node.id,
             };
             let weight = if node.may_lead() { node.weight } else { 0 };
-            (weight, state.tally(node_key).leaders)
+            (weight, state.node_load(node_key).leaders)
         });
         LossForecast {
-            losses: Losses::new(weighed),
+            losses: FailoverSimulator::new(weighed),
             nodes: state.nodes(cluster).map(|node| node.id).collect(),
         }
     }

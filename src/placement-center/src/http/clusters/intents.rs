@@ -5,11 +5,11 @@ use super::names::{Named, named};
 use crate::http::ApiError;
 use crate::http::decode::Query;
 use crate::http::reference::{Api, about};
-use crate::service::Lapses;
+use crate::service::ExpiredLeases;
 use axum::Json;
 use axum::extract::State;
 use http::Uri;
-use registry::entity::{Course, Entry, Key, Restart};
+use registry::entity::{Entry, Key, Restart, RestartState};
 use scheduler::entity::{ClusterId, Liveness, Millis, NodeKey};
 use scheduler::{Intent, IntentKind, IntentState};
 use serde::Serialize;
@@ -46,7 +46,7 @@ async fn list(
 
 impl Shared {
     /// A cluster's intents, including its newest rolling restart.
-    pub(super) fn intents(&self, cluster: ClusterId, lapses: &Lapses) -> Vec<Intent> {
+    pub(super) fn intents(&self, cluster: ClusterId, lapses: &ExpiredLeases) -> Vec<Intent> {
         let context = &self.parts.context;
         let now = context.handle().time_ms();
         let newest = context.coordination().read(|registry| {
@@ -71,16 +71,16 @@ impl Shared {
 }
 
 fn rolling_restart(id: u64, restart: Restart) -> Intent {
-    let remaining = restart.waiting.len() + usize::from(restart.course != Course::Done);
+    let remaining = restart.waiting.len() + usize::from(restart.state != RestartState::Done);
     let title = format!("rolling restart {id}");
     let mut intent = Intent::new(IntentKind::RollingRestart, id, title, remaining);
     intent.node = restart.turn().map(|(node, _)| node);
-    match restart.course {
-        Course::Stopped(reason) if reason.is_empty() => {
+    match restart.state {
+        RestartState::Stopped(reason) if reason.is_empty() => {
             intent.cancelled("it was stopped".to_owned())
         }
-        Course::Stopped(reason) => intent.cancelled(reason),
-        Course::Running { .. } | Course::Done => intent,
+        RestartState::Stopped(reason) => intent.cancelled(reason),
+        RestartState::Running { .. } | RestartState::Done => intent,
     }
 }
 
@@ -92,7 +92,7 @@ fn restart_blocker(
     others: &[Intent],
     now: Millis,
 ) -> Option<(String, String)> {
-    let Course::Running { node, epoch, since } = restart.course else {
+    let RestartState::Running { node, epoch, since } = restart.state else {
         return None;
     };
     let elapsed = now.saturating_sub(since);

@@ -25,9 +25,9 @@ use super::error::ApiError;
 use super::json_body;
 use super::reference::{Api, Parameter, Values, about};
 use super::shared::Changed;
-use crate::admin::noted;
+use crate::admin::audit_change;
 use crate::placement::Placed;
-use crate::service::{Failure, Lapses};
+use crate::service::{ExpiredLeases, ServiceError};
 use axum::Json;
 use axum::extract::{Request, State};
 use http::{StatusCode, Uri};
@@ -123,7 +123,7 @@ impl Shared {
         read: impl FnOnce(&scheduler::State) -> Result<T, ApiError>,
     ) -> Result<T, ApiError> {
         let context = &self.parts.context;
-        context.consult(self.deadline(), read).await?
+        context.read_placement(self.deadline(), read).await?
     }
 
     /// Resolves a cluster name.
@@ -133,7 +133,7 @@ impl Shared {
     }
 
     /// Resolves a cluster name and fetches the cluster's expired broker leases.
-    async fn lapses(&self, name: &str) -> Result<(ClusterId, Lapses), ApiError> {
+    async fn lapses(&self, name: &str) -> Result<(ClusterId, ExpiredLeases), ApiError> {
         let cluster = self.cluster(name).await?;
         let lapses = self.parts.context.lapses(cluster, self.deadline());
         Ok((cluster, lapses.await?))
@@ -153,7 +153,10 @@ impl Shared {
 
     /// Proposes a placement command and audits it as `what`.
     async fn change(&self, what: &str, command: Command) -> Result<Placed, ApiError> {
-        let placing = self.parts.context.place(&command, self.deadline());
+        let placing = self
+            .parts
+            .context
+            .propose_placement(&command, self.deadline());
         audited(what, placing).await
     }
 }
@@ -168,9 +171,9 @@ const AFTER: Parameter = Parameter::new(
 /// Runs a change and audits its outcome as `what`.
 async fn audited<T>(
     what: &str,
-    change: impl Future<Output = Result<T, Failure>>,
+    change: impl Future<Output = Result<T, ServiceError>>,
 ) -> Result<T, ApiError> {
-    Ok(noted(&what, change).await?)
+    Ok(audit_change(&what, change).await?)
 }
 
 /// The response to a change that has no other result.

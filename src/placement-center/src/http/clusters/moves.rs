@@ -62,7 +62,7 @@ async fn start_move(
     let shard = shared.read_state(read).await?;
     let MoveRequest { from, to, .. } = wanted;
     let context = &shared.parts.context;
-    let started = context.move_copy(shard, (from, to), expected, shared.deadline());
+    let started = context.start_replica_move(shard, (from, to), expected, shared.deadline());
     let what =
         format!("move shard {group}/{number} of cluster {cluster:?} from node {from} to node {to}");
     let started = audited(&what, started).await;

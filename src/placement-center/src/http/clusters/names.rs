@@ -1,7 +1,7 @@
 //! Names of clusters, groups and shards in paths, parameters and responses.
 
 use crate::http::ApiError;
-use crate::service::Failure;
+use crate::service::ServiceError;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use scheduler::State;
@@ -96,7 +96,7 @@ pub(super) fn shard_parts(text: &str) -> Result<(&str, u32), ApiError> {
 }
 
 pub(super) fn missing(message: String) -> ApiError {
-    Failure::NotFound(message).into()
+    ServiceError::NotFound(message).into()
 }
 
 #[cfg(test)]

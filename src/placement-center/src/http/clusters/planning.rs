@@ -12,7 +12,7 @@ use axum::extract::{Request, State};
 use http::StatusCode;
 use scheduler::entity::{Domain, NodeId, PlanId};
 use scheduler::planner::{self, Plan, Score};
-use scheduler::{Outline, WhatIf};
+use scheduler::{PlannerInput, WhatIf};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -131,7 +131,7 @@ pub(super) struct WorstLoss {
 
 impl WorstLoss {
     /// `nodes` maps the planner's indexes to broker ids.
-    pub(super) fn of(strain: &planner::Strain, nodes: &[NodeId]) -> WorstLoss {
+    pub(super) fn of(strain: &planner::FailoverLoad, nodes: &[NodeId]) -> WorstLoss {
         WorstLoss {
             node: nodes.get(strain.lost as usize).copied(),
             most_leaders: strain.leaders,
@@ -169,7 +169,7 @@ async fn make(
         outcome: outcome(&shared, &planned.outline, &planned.plan),
         id: planned.id,
         moves: planned.moves,
-        left: scheduler::left_out(&planned.plan),
+        left: scheduler::omitted_moves(&planned.plan),
     };
     let status = match planned.id {
         Some(_) => StatusCode::CREATED,
@@ -242,7 +242,7 @@ async fn simulate(
     let (cluster, spread) = (shared.cluster(&name).await?, spread.unwrap_or(Domain::Rack));
     let events = events.into_iter().map(WhatIf::from).collect();
     let context = &shared.parts.context;
-    let foreseen = context.foresee(cluster, spread, events, shared.deadline());
+    let foreseen = context.simulate_events(cluster, spread, events, shared.deadline());
     let foreseen = foreseen.await?;
     let (outline, forecast) = (&foreseen.outline, &foreseen.forecast);
     let name_of = |at: usize| outline.nodes.get(at).copied();
@@ -255,11 +255,11 @@ async fn simulate(
     Ok(Json(SimulationResult {
         outcome: outcome(&shared, outline, &forecast.plan),
         nodes: nodes.collect(),
-        one_more_lost: WorstLoss::of(&forecast.strain, &outline.nodes),
+        one_more_lost: WorstLoss::of(&forecast.failover_load, &outline.nodes),
     }))
 }
 
-fn outcome(shared: &Shared, outline: &Outline, plan: &Plan) -> Outcome {
+fn outcome(shared: &Shared, outline: &PlannerInput, plan: &Plan) -> Outcome {
     let blocked = shared.parts.context.placement().read(|state| {
         let blocked = plan.blocked.iter().map(|blocked| {
             let example = usize::try_from(blocked.example).ok();

@@ -193,7 +193,7 @@ async fn decide(
 ) -> Result<Json<Changed>, ApiError> {
     let what = format!("{what} plan {id} of cluster {cluster:?}");
     let (cluster_id, context) = (shared.cluster(&cluster).await?, &shared.parts.context);
-    let decided = context.decide(cluster_id, PlanId(id), command, shared.deadline());
+    let decided = context.decide_plan(cluster_id, PlanId(id), command, shared.deadline());
     let revision = audited(&what, decided).await?;
     Ok(Changed::at(revision))
 }
@@ -213,7 +213,7 @@ async fn revert(
 ) -> Result<(StatusCode, Json<Reverted>), ApiError> {
     Query::parse(&uri, &[])?;
     let (cluster, id) = named(name)?;
-    let what = format!("plan the way back from plan {id} of cluster {cluster:?}");
+    let what = format!("revert plan {id} of cluster {cluster:?}");
     let (cluster_id, context) = (shared.cluster(&cluster).await?, &shared.parts.context);
     let reverted = context.revert_plan(cluster_id, PlanId(id), shared.deadline());
     let (id, revision) = audited(&what, reverted).await?;

@@ -7,7 +7,7 @@ use crate::http::ApiError;
 use crate::http::decode::Query;
 use crate::http::json_body;
 use crate::http::reference::{Api, about};
-use crate::service::{Failure, accepted_loss};
+use crate::service::{ServiceError, accepted_loss};
 use axum::Json;
 use axum::extract::{Request, State};
 use scheduler::entity::{NodeId, NodeKey};
@@ -79,7 +79,7 @@ impl RecoveryRequest {
         reported: Vec<LogReport>,
     ) -> Result<Command, ApiError> {
         let (id, shard) = find_shard(state, cluster, group, number)?;
-        let cluster = state.group(id.group).ok_or(Failure::Broken)?.cluster;
+        let cluster = state.group(id.group).ok_or(ServiceError::Internal)?.cluster;
         if self.copies.is_empty() && reported.is_empty() && shard.leader.is_none() {
             let message = "no broker has reported its log end";
             return Err(ApiError::bad_request(message, HINT));

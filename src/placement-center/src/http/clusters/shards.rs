@@ -10,7 +10,7 @@ use crate::http::decode::{AFTER, LIMIT, Query};
 use crate::http::json_body;
 use crate::http::reference::{Api, Parameter, Values, about};
 use crate::placement::{Placed, Scan};
-use crate::service::Failure;
+use crate::service::ServiceError;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
@@ -239,7 +239,7 @@ pub(super) struct Transferred {
 
 impl Transferred {
     /// Converts the reply to a shard leader change.
-    pub(super) fn of(placed: &Placed) -> Result<Transferred, Failure> {
+    pub(super) fn of(placed: &Placed) -> Result<Transferred, ServiceError> {
         match placed.reply {
             Reply::Shard {
                 leader_epoch,
@@ -249,7 +249,7 @@ impl Transferred {
                 shard_epoch,
                 revision: placed.revision,
             }),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 }
@@ -279,9 +279,10 @@ async fn transfer(
         || "its preferred node".to_owned(),
         |to| format!("node {to}"),
     );
-    let what = format!("have {target} lead shard {group}/{number} of cluster {cluster:?}");
+    let what =
+        format!("transfer leadership of shard {group}/{number} of cluster {cluster:?} to {target}");
     let context = &shared.parts.context;
-    let placing = context.place_leader(shard, &command, shared.deadline());
+    let placing = context.propose_leader_change(shard, &command, shared.deadline());
     let placed = audited(&what, placing).await;
     let placed = placed.map_err(|error| match condition {
         Some(_) => error.of_conditional(),

@@ -171,7 +171,7 @@ fn describe(operation: &Operation) -> Value {
     let about = &operation.about;
     let rule = access::rule(&operation.method, Some(&operation.path));
     let (requirement, security) = match rule {
-        Rule::Anybody => ("", json!([])),
+        Rule::Public => ("", json!([])),
         Rule::User => (
             " Requires any user.",
             json!([{ "password": [] }, { "token": [] }]),
@@ -267,7 +267,7 @@ fn responses(operation: &Operation, rule: Rule) -> Map<String, Value> {
     let about = &operation.about;
     let mut statuses = BTreeSet::from([400, 413, 429, 500, 503, 504]);
     statuses.extend(&about.failures);
-    if rule != Rule::Anybody {
+    if rule != Rule::Public {
         statuses.extend([401, 403]);
     }
     if operation.method != Method::GET {

@@ -7,7 +7,7 @@ use crate::http::layers::Counters;
 use crate::http::members::{Administration, routes};
 use crate::http::{Bounds, Limits, guarded, serve};
 use crate::peer::LinkStatus;
-use crate::tls::Door;
+use crate::tls::ClientAcceptor;
 use parking_lot::Mutex;
 use serde_json::json;
 use std::net::SocketAddr;
@@ -44,7 +44,7 @@ impl Fake {
 /// Method, path, headers, body, expected status, and the expected call or error code.
 type Request<'a> = (&'a str, &'a str, &'a [&'a str], &'a str, u16, &'a str);
 
-type AdminResult<T> = crate::admin::Answer<'static, T>;
+type AdminResult<T> = crate::admin::AdminFuture<'static, T>;
 
 fn member(id: u64) -> MemberView {
     MemberView {
@@ -66,7 +66,7 @@ fn member(id: u64) -> MemberView {
             state: ReplicationState::Snapshot,
             snapshot: Some((5, 10)),
         }),
-        unreachable: (id != 1).then(|| "refused: the cluster token is another one".to_owned()),
+        unreachable: (id != 1).then(|| "refused: cluster token mismatch".to_owned()),
     }
 }
 
@@ -154,7 +154,7 @@ impl Server {
         let mut serving = JoinSet::new();
         serving.spawn(serve(
             listener,
-            Door::default(),
+            ClientAcceptor::default(),
             router,
             Bounds::with_connections(16),
             CancellationToken::new(),

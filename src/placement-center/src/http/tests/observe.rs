@@ -375,7 +375,7 @@ async fn audit_log_is_returned_as_entries() {
     let response = node.get("/v1/audit?limit=1").await.json();
     let entry = json!({
         "time": "2026-12-18T15:43:37.001Z",
-        "who": "somebody",
+        "who": "anonymous",
         "address": "127.0.0.1:51",
         "what": "drain node 4: there is no node 4",
         "done": false,
@@ -384,7 +384,11 @@ async fn audit_log_is_returned_as_entries() {
     assert_eq!(response, json!({ "entries": [entry], "missing": [] }));
     let all = node.get("/v1/audit").await.json();
     let who = [&all["entries"][0]["who"], &all["entries"][1]["who"]];
-    assert_eq!(who, [&json!("somebody"), &json!("ann")], "the newest first");
+    assert_eq!(
+        who,
+        [&json!("anonymous"), &json!("ann")],
+        "the newest first"
+    );
     assert_eq!(node.get("/v1/audit?limit=1001").await.status, 400);
     node.stop().await;
 

@@ -6,7 +6,7 @@ use crate::http::layers::{Counters, read_body};
 use crate::http::timeout_extension::TimeoutExtension;
 use crate::http::{ApiError, Bounds, Limits, guarded, serve};
 use crate::tls::testing::{Authority, connect, write};
-use crate::tls::{Door, Tls};
+use crate::tls::{ClientAcceptor, Tls};
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
@@ -78,10 +78,10 @@ async fn broken_body() -> Body {
 }
 
 async fn start(bounds: Bounds, request_timeout: Duration) -> Server {
-    start_behind(Door::default(), bounds, request_timeout).await
+    start_behind(ClientAcceptor::default(), bounds, request_timeout).await
 }
 
-async fn start_behind(door: Door, bounds: Bounds, request_timeout: Duration) -> Server {
+async fn start_behind(door: ClientAcceptor, bounds: Bounds, request_timeout: Duration) -> Server {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     let limits = Limits {
@@ -428,7 +428,7 @@ async fn revoked_certificate_closes_connection() {
         ..TlsConfig::default()
     };
     let tls = Tls::open(&config, 8).expect("good files");
-    let door = tls.http_door();
+    let door = tls.http_acceptor();
     let server = start_behind(door, Bounds::with_connections(10), PATIENCE).await;
     let mut waiting = Vec::new();
     for client in [&alice, &mallory] {

@@ -11,30 +11,30 @@ fn nested(depth: usize) -> TxnRequest {
 
 #[test]
 fn single_requests_are_checked_in_order() {
-    assert_eq!(check_range(&range(b"", b"")), Err(Refusal::EmptyKey));
+    assert_eq!(check_range(&range(b"", b"")), Err(Rejection::EmptyKey));
     assert_eq!(check_range(&range(b"a", b"")), Ok(()));
     assert_eq!(
         check_range(&RangeRequest {
             sort_order: 3,
             ..range(b"a", b"")
         }),
-        Err(Refusal::InvalidSortOption)
+        Err(Rejection::InvalidSortOption)
     );
     assert_eq!(
         check_range(&RangeRequest {
             sort_target: 5,
             ..range(b"a", b"")
         }),
-        Err(Refusal::InvalidSortOption)
+        Err(Rejection::InvalidSortOption)
     );
     assert_eq!(
         check_range(&RangeRequest {
             sort_target: -1,
             ..range(b"", b"")
         }),
-        Err(Refusal::EmptyKey)
+        Err(Rejection::EmptyKey)
     );
-    assert_eq!(check_put(&put(b"", b"v")), Err(Refusal::EmptyKey));
+    assert_eq!(check_put(&put(b"", b"v")), Err(Rejection::EmptyKey));
     assert_eq!(check_put(&put(b"k", b"")), Ok(()));
     let both = PutRequest {
         ignore_value: true,
@@ -42,13 +42,13 @@ fn single_requests_are_checked_in_order() {
         lease: 7,
         ..put(b"k", b"v")
     };
-    assert_eq!(check_put(&both), Err(Refusal::ValueProvided));
+    assert_eq!(check_put(&both), Err(Rejection::ValueProvided));
     assert_eq!(
         check_put(&PutRequest {
             value: Default::default(),
             ..both.clone()
         }),
-        Err(Refusal::LeaseProvided)
+        Err(Rejection::LeaseProvided)
     );
     assert_eq!(
         check_put(&PutRequest {
@@ -60,7 +60,7 @@ fn single_requests_are_checked_in_order() {
     );
     assert_eq!(
         check_delete_range(&delete(b"", b"z")),
-        Err(Refusal::EmptyKey)
+        Err(Rejection::EmptyKey)
     );
     assert_eq!(check_delete_range(&delete(b"z", b"a")), Ok(()));
 }
@@ -75,7 +75,7 @@ fn txn_limit_applies_to_longest_list() {
         txn(vec![], reads(3), vec![]),
         txn(vec![], vec![], reads(3)),
     ] {
-        assert_eq!(check_txn(&request, 2), Err(Refusal::TooManyOperations));
+        assert_eq!(check_txn(&request, 2), Err(Rejection::TooManyOperations));
     }
     assert_eq!(
         check_txn(&txn(compares(128), reads(128), reads(128)), OPS_MAX),
@@ -98,7 +98,7 @@ fn nested_txns_share_the_limit() {
     );
     assert_eq!(
         check_txn(&txn(vec![], vec![op(inner(4))], vec![]), 4),
-        Err(Refusal::TooManyOperations)
+        Err(Rejection::TooManyOperations)
     );
     // Siblings share the limit, or a small request could run the product of two limits. Branches do not, because only
     // one runs.
@@ -106,7 +106,7 @@ fn nested_txns_share_the_limit() {
     assert_eq!(check_txn(&txn(vec![], twins(), twins()), 6), Ok(()));
     assert_eq!(
         check_txn(&txn(vec![], twins(), vec![]), 5),
-        Err(Refusal::TooManyOperations)
+        Err(Rejection::TooManyOperations)
     );
 }
 
@@ -115,7 +115,7 @@ fn nesting_is_bounded() {
     assert_eq!(check_txn(&nested(TXN_DEPTH_MAX), OPS_MAX), Ok(()));
     assert_eq!(
         check_txn(&nested(TXN_DEPTH_MAX + 1), OPS_MAX),
-        Err(Refusal::TooManyOperations)
+        Err(Rejection::TooManyOperations)
     );
 }
 
@@ -128,23 +128,23 @@ fn operations_of_a_transaction_are_checked() {
                 vec![],
                 vec![],
             ),
-            Refusal::EmptyKey,
+            Rejection::EmptyKey,
         ),
         (
             txn(vec![], vec![op(range(b"", b""))], vec![]),
-            Refusal::EmptyKey,
+            Rejection::EmptyKey,
         ),
         (
             txn(vec![], vec![], vec![op(put(b"", b""))]),
-            Refusal::EmptyKey,
+            Rejection::EmptyKey,
         ),
         (
             txn(vec![], vec![op(delete(b"", b""))], vec![]),
-            Refusal::EmptyKey,
+            Rejection::EmptyKey,
         ),
         (
             txn(vec![], vec![RequestOp { request: None }], vec![]),
-            Refusal::KeyNotFound,
+            Rejection::KeyNotFound,
         ),
         (
             txn(
@@ -152,7 +152,7 @@ fn operations_of_a_transaction_are_checked() {
                 vec![op(txn(vec![], vec![RequestOp { request: None }], vec![]))],
                 vec![],
             ),
-            Refusal::KeyNotFound,
+            Rejection::KeyNotFound,
         ),
         (
             txn(
@@ -163,7 +163,7 @@ fn operations_of_a_transaction_are_checked() {
                 })],
                 vec![],
             ),
-            Refusal::InvalidSortOption,
+            Rejection::InvalidSortOption,
         ),
         // Operations are validated before the duplicate check.
         (
@@ -172,11 +172,11 @@ fn operations_of_a_transaction_are_checked() {
                 vec![op(put(b"k", b"")), op(put(b"k", b"")), op(put(b"", b""))],
                 vec![],
             ),
-            Refusal::EmptyKey,
+            Rejection::EmptyKey,
         ),
         (
             txn(vec![], vec![], vec![op(put(b"k", b"")), op(put(b"k", b""))]),
-            Refusal::DuplicateKey,
+            Rejection::DuplicateKey,
         ),
     ];
     for (request, rejection) in cases {
@@ -240,7 +240,7 @@ fn grows_handles_extreme_nesting() {
     assert!(grows(&deep));
     assert_eq!(
         check_txn(&deep, usize::MAX),
-        Err(Refusal::TooManyOperations)
+        Err(Rejection::TooManyOperations)
     );
     // Dropping it would overflow the stack, which is not under test.
     std::mem::forget(deep);

@@ -1,7 +1,7 @@
 //! Checks hashes against values from etcd 3.4.23, and that they do not depend on the store's layout.
 
 use super::*;
-use crate::kv::Refusal;
+use crate::kv::Rejection;
 use crate::kv::tests::fixture::{Command, Fixture};
 
 fn hash(fixture: &Fixture, revision: i64) -> HistoryHash {
@@ -73,11 +73,11 @@ fn hash_rejects_unreadable_revisions() {
     let rejected = |at| crate::kv::history_hash(&view, at, || true).expect_err("rejected");
     assert!(matches!(
         rejected(3),
-        ReadFailure::Refused(Refusal::Compacted)
+        ReadFailure::Refused(Rejection::Compacted)
     ));
     assert!(matches!(
         rejected(7),
-        ReadFailure::Refused(Refusal::FutureRevision)
+        ReadFailure::Refused(Rejection::FutureRevision)
     ));
 }
 

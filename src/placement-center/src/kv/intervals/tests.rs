@@ -1,5 +1,5 @@
 use super::*;
-use crate::kv::Refusal::DuplicateKey;
+use crate::kv::Rejection::DuplicateKey;
 use crate::kv::testing::{delete, op, put, range, txn};
 
 fn p(key: &[u8]) -> RequestOp {
@@ -18,7 +18,7 @@ fn t(success: Vec<RequestOp>, failure: Vec<RequestOp>) -> RequestOp {
 fn duplicate_key_writes_are_rejected() {
     let ok = Ok(());
     let twice = Err(DuplicateKey);
-    let cases: Vec<(&str, Vec<RequestOp>, Result<(), Refusal>)> = vec![
+    let cases: Vec<(&str, Vec<RequestOp>, Result<(), Rejection>)> = vec![
         ("nothing", vec![], ok),
         ("different keys", vec![p(b"a"), p(b"b")], ok),
         ("put twice", vec![p(b"a"), p(b"a")], twice),

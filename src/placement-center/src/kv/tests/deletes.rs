@@ -3,7 +3,7 @@
 use super::fixture::{Command, Fixture, Outcome};
 use crate::kv::event::{Collector, NewEvent};
 use crate::kv::testing::{copy, delete, op, put, range, txn};
-use crate::kv::{HISTORY, Interest, Refusal, ReplayRequest, replay};
+use crate::kv::{HISTORY, Interest, Rejection, ReplayRequest, replay};
 use bytes::Bytes;
 use protocol::etcdserverpb::{DeleteRangeRequest, RangeRequest};
 
@@ -93,12 +93,12 @@ fn oversized_delete_is_rejected_but_its_parts_succeed() {
     fixture.apply(&puts.collect::<Vec<_>>());
     let before = fixture.published.revision();
     let rejected = fixture.apply(&[Command::Delete(delete(b"k", b"l"))]).pop();
-    assert_eq!(rejected, Some(Outcome::Delete(Err(Refusal::TooManyKeys))));
+    assert_eq!(rejected, Some(Outcome::Delete(Err(Rejection::TooManyKeys))));
     let parts = [delete(b"k", b"k05"), delete(b"k05", b"l")];
     let both = parts.iter().cloned().map(op).collect();
     assert_eq!(
         fixture.txn(txn(vec![], both, vec![])),
-        Err(Refusal::TooManyKeys)
+        Err(Rejection::TooManyKeys)
     );
     assert_eq!(fixture.published.revision(), before, "nothing was changed");
     let deleted = parts.map(|part| fixture.delete(&part.key, &part.range_end).deleted);

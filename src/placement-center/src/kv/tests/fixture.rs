@@ -22,17 +22,17 @@ pub(in crate::kv) enum Command {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::kv) enum Outcome {
-    Put(Result<PutResponse, Refusal>),
-    Delete(Result<DeleteRangeResponse, Refusal>),
-    Txn(Result<TxnResponse, Refusal>),
-    Compact(Result<CompactionResponse, Refusal>),
+    Put(Result<PutResponse, Rejection>),
+    Delete(Result<DeleteRangeResponse, Rejection>),
+    Txn(Result<TxnResponse, Rejection>),
+    Compact(Result<CompactionResponse, Rejection>),
 }
 
 pub(in crate::kv) struct Fixture {
     pub(in crate::kv) stores: Stores,
     store: Store,
     pub(in crate::kv) leases: lease::Store,
-    pub(in crate::kv) published: Published,
+    pub(in crate::kv) published: KvReader,
     index: u64,
 }
 
@@ -127,14 +127,17 @@ impl Fixture {
         }
     }
 
-    pub(in crate::kv) fn txn(&mut self, request: TxnRequest) -> Result<TxnResponse, Refusal> {
+    pub(in crate::kv) fn txn(&mut self, request: TxnRequest) -> Result<TxnResponse, Rejection> {
         match self.apply(&[Command::Txn(request)]).pop() {
             Some(Outcome::Txn(result)) => result,
             other => panic!("txn returned {other:?}"),
         }
     }
 
-    pub(in crate::kv) fn compact(&mut self, revision: i64) -> Result<CompactionResponse, Refusal> {
+    pub(in crate::kv) fn compact(
+        &mut self,
+        revision: i64,
+    ) -> Result<CompactionResponse, Rejection> {
         match self.apply(&[Command::Compact(revision)]).pop() {
             Some(Outcome::Compact(result)) => result,
             other => panic!("compact returned {other:?}"),
@@ -161,7 +164,7 @@ impl Fixture {
         assert!(steps < HOUSEKEEPING_STEPS_MAX, "housekeeping does not end");
     }
 
-    pub(in crate::kv) fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Refusal> {
+    pub(in crate::kv) fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Rejection> {
         rejected(range(&self.stores.state.view(), request, usize::MAX))
     }
 
@@ -174,7 +177,7 @@ impl Fixture {
         range(&self.stores.state.view(), request, bytes_max)
     }
 
-    pub(in crate::kv) fn txn_read(&self, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
+    pub(in crate::kv) fn txn_read(&self, request: &TxnRequest) -> Result<TxnResponse, Rejection> {
         rejected(txn_read(&self.stores.state.view(), request, usize::MAX))
     }
 
@@ -314,7 +317,7 @@ impl Fixture {
     }
 }
 
-fn rejected<T>(result: Result<T, ReadFailure>) -> Result<T, Refusal> {
+fn rejected<T>(result: Result<T, ReadFailure>) -> Result<T, Rejection> {
     result.map_err(|failure| match failure {
         ReadFailure::Refused(rejection) => rejection,
         failure => panic!("read the store: {failure}"),

@@ -1,7 +1,7 @@
 //! Naive reference model: keeps every version of every key and scans them all for each request. Shares only the message
 //! types with the store.
 
-use crate::kv::Refusal;
+use crate::kv::Rejection;
 use protocol::etcdserverpb::compare::TargetUnion;
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::response_op::Response;
@@ -26,7 +26,7 @@ pub(super) struct Model {
     pub(super) changes: BTreeMap<i64, Vec<(Vec<u8>, bool)>>,
 }
 
-type Reply<T> = Result<T, Refusal>;
+type Reply<T> = Result<T, Rejection>;
 
 pub(super) fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader {
@@ -74,9 +74,9 @@ impl Model {
 
     fn readable(&self, requested: i64) -> Reply<i64> {
         if requested > self.revision {
-            Err(Refusal::FutureRevision)
+            Err(Rejection::FutureRevision)
         } else if requested > 0 && requested < self.compacted {
-            Err(Refusal::Compacted)
+            Err(Rejection::Compacted)
         } else {
             Ok(if requested > 0 {
                 requested
@@ -139,8 +139,8 @@ impl Model {
 
     pub(super) fn put(&mut self, r: &PutRequest) -> Reply<PutResponse> {
         match self.may_put(r) {
-            (_, true) => return Err(Refusal::LeaseNotFound),
-            (true, _) => return Err(Refusal::KeyNotFound),
+            (_, true) => return Err(Rejection::LeaseNotFound),
+            (true, _) => return Err(Rejection::KeyNotFound),
             _ => {}
         }
         self.revision += 1;
@@ -206,10 +206,10 @@ impl Model {
 
     pub(super) fn compact(&mut self, revision: i64) -> Reply<CompactionResponse> {
         if revision <= self.compacted {
-            return Err(Refusal::Compacted);
+            return Err(Rejection::Compacted);
         }
         if revision > self.revision {
-            return Err(Refusal::FutureRevision);
+            return Err(Rejection::FutureRevision);
         }
         self.compacted = revision;
         Ok(CompactionResponse {
@@ -219,7 +219,7 @@ impl Model {
 
     pub(super) fn txn(&mut self, r: &TxnRequest) -> Reply<TxnResponse> {
         if conflicts(&r.success) || conflicts(&r.failure) {
-            return Err(Refusal::DuplicateKey);
+            return Err(Rejection::DuplicateKey);
         }
         let before = self.clone();
         let mut branch = Vec::new();
@@ -227,8 +227,8 @@ impl Model {
         for request in &branch {
             if let Request::RequestPut(put) = request {
                 match before.may_put(put) {
-                    (true, _) => return Err(Refusal::KeyNotFound),
-                    (_, true) => return Err(Refusal::LeaseNotFound),
+                    (true, _) => return Err(Rejection::KeyNotFound),
+                    (_, true) => return Err(Rejection::LeaseNotFound),
                     _ => {}
                 }
             }
@@ -236,7 +236,7 @@ impl Model {
         for request in &branch {
             if let Request::RequestRange(range) = request {
                 if range.revision < 0 && range.revision < before.compacted {
-                    return Err(Refusal::Compacted);
+                    return Err(Rejection::Compacted);
                 }
                 before.readable(range.revision)?;
             }

@@ -2,7 +2,7 @@
 
 use super::fixture::Fixture;
 use crate::kv::testing::{compact, copy, range};
-use crate::kv::{PageRequest, ReadFailure, Refusal};
+use crate::kv::{PageRequest, ReadFailure, Rejection};
 use protocol::etcdserverpb::range_request::{SortOrder, SortTarget};
 use protocol::etcdserverpb::{RangeRequest, RangeResponse};
 use protocol::mvccpb::KeyValue;
@@ -116,12 +116,12 @@ fn reads_reach_down_to_the_compacted_revision() {
                 ..range(b"a", b"z")
             })
         };
-        assert_eq!(at(4), Err(Refusal::Compacted));
+        assert_eq!(at(4), Err(Rejection::Compacted));
         assert_eq!(
             keys(&at(5).expect("the compacted revision is readable")),
             ["a", "b", "c"]
         );
-        assert_eq!(at(8), Err(Refusal::FutureRevision));
+        assert_eq!(at(8), Err(Rejection::FutureRevision));
         assert_eq!(
             keys(&at(-1).expect("below zero is the newest")),
             ["a", "b", "d"]
@@ -132,13 +132,13 @@ fn reads_reach_down_to_the_compacted_revision() {
 #[test]
 fn compaction_only_moves_forward() {
     let mut fixture = filled();
-    assert_eq!(fixture.compact(8), Err(Refusal::FutureRevision));
+    assert_eq!(fixture.compact(8), Err(Rejection::FutureRevision));
     assert!(
         fixture.compact(0).is_ok(),
         "a fresh store may be compacted at 0, once"
     );
-    assert_eq!(fixture.compact(0), Err(Refusal::Compacted));
-    assert_eq!(fixture.compact(-3), Err(Refusal::Compacted));
+    assert_eq!(fixture.compact(0), Err(Rejection::Compacted));
+    assert_eq!(fixture.compact(-3), Err(Rejection::Compacted));
     assert_eq!(
         fixture
             .compact(7)
@@ -150,7 +150,7 @@ fn compaction_only_moves_forward() {
     );
     assert_eq!(
         fixture.compact(compact(7).revision),
-        Err(Refusal::Compacted)
+        Err(Rejection::Compacted)
     );
 }
 

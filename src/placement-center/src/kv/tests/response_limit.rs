@@ -1,7 +1,7 @@
 //! A write whose response would exceed the size limit is rejected without effect.
 
 use super::fixture::{Command, Fixture, Outcome};
-use crate::kv::Refusal;
+use crate::kv::Rejection;
 use crate::kv::testing::{delete, put, range, txn};
 use protocol::etcdserverpb::range_request::SortTarget;
 use protocol::etcdserverpb::request_op::Request;
@@ -35,7 +35,7 @@ fn is_rejected(fixture: &mut Fixture, operations: Vec<Request>) -> bool {
     )) {
         Ok(_) => false,
         Err(rejection) => {
-            assert_eq!(rejection, Refusal::AnswerTooLong);
+            assert_eq!(rejection, Rejection::ResponseTooLarge);
             assert_eq!(fixture.published.revision(), before, "nothing was changed");
             true
         }
@@ -160,6 +160,9 @@ fn delete_with_large_prev_kvs_is_rejected() {
         vec![written(), Request::RequestDeleteRange(with_prev_kv.clone())]
     ));
     let alone = fixture.apply(&[Command::Delete(with_prev_kv)]).pop();
-    assert_eq!(alone, Some(Outcome::Delete(Err(Refusal::AnswerTooLong))));
+    assert_eq!(
+        alone,
+        Some(Outcome::Delete(Err(Rejection::ResponseTooLarge)))
+    );
     assert_eq!(fixture.delete(b"k", b"l").deleted, 8);
 }

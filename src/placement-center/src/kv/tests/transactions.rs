@@ -1,7 +1,7 @@
 //! Transaction semantics.
 
 use super::fixture::Fixture;
-use crate::kv::Refusal;
+use crate::kv::Rejection;
 use crate::kv::testing::{compare, copy, delete, op, put, range, txn};
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::response_op::Response;
@@ -223,21 +223,21 @@ fn rejected_txn_changes_nothing() {
         lease: 7,
         ..put(b"l", b"")
     });
-    let cases: Vec<(Vec<RequestOp>, Refusal)> = vec![
-        (vec![at(2)], Refusal::Compacted),
-        (vec![at(4)], Refusal::FutureRevision),
-        (vec![kept.clone()], Refusal::KeyNotFound),
-        (vec![on_lease.clone()], Refusal::LeaseNotFound),
-        (vec![at(4), on_lease], Refusal::LeaseNotFound),
+    let cases: Vec<(Vec<RequestOp>, Rejection)> = vec![
+        (vec![at(2)], Rejection::Compacted),
+        (vec![at(4)], Rejection::FutureRevision),
+        (vec![kept.clone()], Rejection::KeyNotFound),
+        (vec![on_lease.clone()], Rejection::LeaseNotFound),
+        (vec![at(4), on_lease], Rejection::LeaseNotFound),
         (
             vec![
                 op(txn(vec![], vec![], vec![])),
                 op(txn(vec![], vec![kept.clone()], vec![])),
             ],
-            Refusal::KeyNotFound,
+            Rejection::KeyNotFound,
         ),
-        (vec![op(put(b"w", b"2"))], Refusal::DuplicateKey),
-        (vec![RequestOp { request: None }], Refusal::KeyNotFound),
+        (vec![op(put(b"w", b"2"))], Rejection::DuplicateKey),
+        (vec![RequestOp { request: None }], Rejection::KeyNotFound),
     ];
     for (ops, rejection) in cases {
         let ops = [vec![op(put(b"w", b"1"))], ops].concat();
@@ -269,7 +269,7 @@ fn txn_cannot_read_at_its_own_revision() {
     ];
     assert_eq!(
         fixture.txn(txn(vec![], ops, vec![])),
-        Err(Refusal::FutureRevision)
+        Err(Rejection::FutureRevision)
     );
     let ops = vec![
         op(put(b"k", b"v")),
@@ -312,7 +312,7 @@ fn read_only_txn_matches_logged_txn() {
         })],
         vec![],
     );
-    assert_eq!(fixture.txn_read(&future), Err(Refusal::FutureRevision));
+    assert_eq!(fixture.txn_read(&future), Err(Rejection::FutureRevision));
 }
 
 #[test]
@@ -338,8 +338,8 @@ fn negative_revision_in_txn_counts_as_compacted() {
         "nothing is compacted yet"
     );
     fixture.compact(0).expect("compact");
-    assert_eq!(fixture.txn(below.clone()), Err(Refusal::Compacted));
-    assert_eq!(fixture.txn_read(&below), Err(Refusal::Compacted));
+    assert_eq!(fixture.txn(below.clone()), Err(Rejection::Compacted));
+    assert_eq!(fixture.txn_read(&below), Err(Rejection::Compacted));
     let alone = RangeRequest {
         revision: -1,
         ..range(b"k", b"")

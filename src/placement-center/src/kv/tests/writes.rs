@@ -2,10 +2,10 @@
 
 use super::fixture::{Command, Fixture, Outcome};
 use crate::kv::testing::{delete, put, range};
-use crate::kv::{CURRENT, HISTORY, REVISION, Refusal};
+use crate::kv::{CURRENT, HISTORY, REVISION, Rejection};
 use protocol::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 
-fn put_error(fixture: &mut Fixture, request: PutRequest) -> Option<Refusal> {
+fn put_error(fixture: &mut Fixture, request: PutRequest) -> Option<Rejection> {
     match fixture.apply(&[Command::Put(request)]).pop() {
         Some(Outcome::Put(result)) => result.err(),
         other => panic!("put returned {other:?}"),
@@ -107,11 +107,11 @@ fn put_with_missing_key_or_lease_changes_nothing() {
     };
     assert_eq!(
         put_error(&mut fixture, keep_value.clone()),
-        Some(Refusal::KeyNotFound)
+        Some(Rejection::KeyNotFound)
     );
     assert_eq!(
         put_error(&mut fixture, keep_lease.clone()),
-        Some(Refusal::KeyNotFound)
+        Some(Rejection::KeyNotFound)
     );
     assert_eq!(
         put_error(
@@ -121,7 +121,7 @@ fn put_with_missing_key_or_lease_changes_nothing() {
                 ..put(b"k", b"v")
             }
         ),
-        Some(Refusal::LeaseNotFound)
+        Some(Rejection::LeaseNotFound)
     );
     let on_lease = PutRequest {
         lease: 7,
@@ -129,12 +129,12 @@ fn put_with_missing_key_or_lease_changes_nothing() {
     };
     assert_eq!(
         put_error(&mut fixture, on_lease),
-        Some(Refusal::LeaseNotFound),
+        Some(Rejection::LeaseNotFound),
         "the lease is looked up first"
     );
     assert_eq!(
         put_error(&mut fixture, put(b"", b"v")),
-        Some(Refusal::EmptyKey),
+        Some(Rejection::EmptyKey),
         "the machine checks what reached the log"
     );
     assert_eq!(fixture.put(b"k", b"v"), 2, "rejections create no revision");

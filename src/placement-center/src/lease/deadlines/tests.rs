@@ -5,7 +5,7 @@ const SLACK: u64 = 1_000;
 const SECOND: u64 = 1_000;
 const NONE: [i64; 0] = [];
 
-fn facts(ttl: i64, remaining_ms: u64) -> LeaseInfo {
+fn info(ttl: i64, remaining_ms: u64) -> LeaseInfo {
     LeaseInfo {
         ttl,
         granted: 1,
@@ -28,14 +28,14 @@ fn leader() -> Deadlines {
 fn granted(leases: &[(i64, i64)]) -> Deadlines {
     let mut deadlines = leader();
     for (id, ttl) in leases {
-        deadlines.update(*id, Some(&facts(*ttl, 0)));
+        deadlines.update(*id, Some(&info(*ttl, 0)));
     }
-    deadlines.look(0);
+    deadlines.collect_due(0);
     deadlines
 }
 
 fn expired(deadlines: &mut Deadlines, now: u64) -> Vec<i64> {
-    deadlines.look(now);
+    deadlines.collect_due(now);
     let due = deadlines.take_expired(usize::MAX, u64::MAX);
     due.into_iter().map(|(lease, _)| lease.id).collect()
 }
@@ -73,19 +73,22 @@ fn expired_lease_cannot_be_renewed() {
     assert_eq!(deadlines.renew(1, 10 * SECOND), Renewal::Expiring);
     assert_eq!(expired(&mut deadlines, 10 * SECOND), [1]);
     assert_eq!(deadlines.renew(1, 10 * SECOND), Renewal::Expiring);
-    assert_eq!(deadlines.life(1, 10 * SECOND), Some(Life::Expiring));
+    assert_eq!(
+        deadlines.time_to_live(1, 10 * SECOND),
+        Some(TimeToLive::Expiring)
+    );
     assert_eq!(deadlines.holds(lease(1)), Some(false));
 }
 
 #[test]
 fn failed_expiry_is_requeued() {
     let mut deadlines = granted(&[(1, 10)]);
-    deadlines.look(10 * SECOND);
+    deadlines.collect_due(10 * SECOND);
     let due = deadlines.take_expired(1, 1);
     assert_eq!(due, [(lease(1), 10 * SECOND)]);
-    deadlines.give_back(&due);
+    deadlines.requeue(&due);
     assert_eq!(expired(&mut deadlines, 10 * SECOND), [1]);
-    deadlines.give_back(&due);
+    deadlines.requeue(&due);
     deadlines.update(1, None);
     assert_eq!(
         expired(&mut deadlines, 10 * SECOND),
@@ -103,12 +106,12 @@ fn expiry_batch_is_bounded_by_leases_and_keys() {
             id,
             Some(&LeaseInfo {
                 keys,
-                ..facts(10, 0)
+                ..info(10, 0)
             }),
         );
     }
-    deadlines.look(0);
-    deadlines.look(10 * SECOND);
+    deadlines.collect_due(0);
+    deadlines.collect_due(10 * SECOND);
     let mut take = |leases_max, keys_max| {
         let due = deadlines.take_expired(leases_max, keys_max);
         due.into_iter()
@@ -123,11 +126,11 @@ fn expiry_batch_is_bounded_by_leases_and_keys() {
 #[test]
 fn new_leader_grants_remaining_time_plus_slack() {
     let mut deadlines = granted(&[(1, 10)]);
-    deadlines.update(2, Some(&facts(3600, 20 * SECOND)));
+    deadlines.update(2, Some(&info(3600, 20 * SECOND)));
     deadlines.promote(TERM + 1, 100 * SECOND, SLACK);
     assert_eq!(
-        deadlines.life(1, 100 * SECOND),
-        Some(Life::Live {
+        deadlines.time_to_live(1, 100 * SECOND),
+        Some(TimeToLive::Live {
             ttl: 10,
             remaining_ms: 10 * SECOND
         })
@@ -150,20 +153,20 @@ fn follower_tracks_no_deadlines() {
     let mut deadlines = granted(&[(1, 10)]);
     deadlines.demote();
     assert_eq!(deadlines.renew(1, 0), Renewal::NotLeading);
-    assert_eq!(deadlines.life(1, 0), None);
+    assert_eq!(deadlines.time_to_live(1, 0), None);
     assert_eq!(expired(&mut deadlines, 100 * SECOND), NONE);
-    deadlines.update(2, Some(&facts(10, 0)));
+    deadlines.update(2, Some(&info(10, 0)));
     assert_eq!(deadlines.ends().len(), 2, "it still lists the leases");
 }
 
 #[test]
 fn regranted_id_gets_new_deadline() {
     let mut deadlines = granted(&[(1, 10)]);
-    deadlines.look(10 * SECOND);
+    deadlines.collect_due(10 * SECOND);
     deadlines.update(1, None);
     let again = LeaseInfo {
         granted: 9,
-        ..facts(10, 0)
+        ..info(10, 0)
     };
     deadlines.update(1, Some(&again));
     assert_eq!(expired(&mut deadlines, 10 * SECOND), NONE);
@@ -179,7 +182,7 @@ fn regranted_id_gets_new_deadline() {
 fn checkpoints(deadlines: &mut Deadlines) -> Vec<(u64, u64)> {
     let mut written = Vec::new();
     for now in (0..1800 * SECOND).step_by(SECOND as usize) {
-        deadlines.look(now);
+        deadlines.collect_due(now);
         for checkpoint in deadlines.take_checkpoints(10, now) {
             written.push((now, checkpoint.remaining_ms));
         }
@@ -204,7 +207,7 @@ fn regularly_renewed_lease_is_never_checkpointed() {
                 assert!(matches!(renewed, Renewal::Renewed { is_clean: true, .. }));
             }
         }
-        deadlines.look(now);
+        deadlines.collect_due(now);
         assert_eq!(deadlines.take_checkpoints(10, now).len(), 0);
     }
 }
@@ -213,7 +216,7 @@ fn regularly_renewed_lease_is_never_checkpointed() {
 fn renewal_waits_for_checkpoint_clear() {
     let mut deadlines = granted(&[(1, 3600)]);
     let now = 400 * SECOND;
-    deadlines.look(now);
+    deadlines.collect_due(now);
     assert_eq!(deadlines.take_checkpoints(10, now).len(), 1);
     // The checkpoint is in the log, whether applied or not.
     let dirty = Renewal::Renewed {
@@ -230,10 +233,10 @@ fn renewal_waits_for_checkpoint_clear() {
     };
     assert_eq!(deadlines.take_checkpoints(10, now), [clear]);
     // The checkpoint is applied late, then the lease changes again. Neither counts as the clear.
-    deadlines.update(1, Some(&facts(3600, 3200 * SECOND)));
-    deadlines.update(1, Some(&facts(3600, 0)));
+    deadlines.update(1, Some(&info(3600, 3200 * SECOND)));
+    deadlines.update(1, Some(&info(3600, 0)));
     assert_eq!(deadlines.holds(lease(1)), None);
-    deadlines.give_back_checkpoints(&[clear]);
+    deadlines.requeue_checkpoints(&[clear]);
     assert_eq!(
         deadlines.take_checkpoints(10, now),
         [clear],
@@ -251,7 +254,7 @@ fn renewal_waits_for_checkpoint_clear() {
 fn renewal_supersedes_unproposed_checkpoint() {
     let mut deadlines = granted(&[(1, 3600)]);
     let now = 400 * SECOND;
-    deadlines.look(now);
+    deadlines.collect_due(now);
     deadlines.renew(1, now);
     let taken = deadlines.take_checkpoints(10, now);
     assert_eq!(
@@ -263,7 +266,7 @@ fn renewal_supersedes_unproposed_checkpoint() {
 #[test]
 fn first_renewal_clears_inherited_checkpoint() {
     let mut deadlines = Deadlines::default();
-    deadlines.update(1, Some(&facts(3600, 20 * SECOND)));
+    deadlines.update(1, Some(&info(3600, 20 * SECOND)));
     deadlines.promote(TERM, 0, SLACK);
     assert!(matches!(
         deadlines.renew(1, 0),
@@ -279,8 +282,8 @@ fn first_renewal_clears_inherited_checkpoint() {
 fn heap_stays_bounded_under_lease_churn() {
     let mut deadlines = leader();
     for _ in 0..10 * STALE_MAX {
-        deadlines.update(1, Some(&facts(3600, 0)));
-        deadlines.look(0);
+        deadlines.update(1, Some(&info(3600, 0)));
+        deadlines.collect_due(0);
         deadlines.update(1, None);
     }
     assert!(
@@ -288,15 +291,15 @@ fn heap_stays_bounded_under_lease_churn() {
         "{}",
         deadlines.wakes.len()
     );
-    deadlines.update(1, Some(&facts(10, 0)));
-    deadlines.look(0);
+    deadlines.update(1, Some(&info(10, 0)));
+    deadlines.collect_due(0);
     assert_eq!(expired(&mut deadlines, 10 * SECOND), [1]);
 }
 
 #[test]
 fn max_ttl_does_not_overflow() {
     let mut deadlines = granted(&[(1, crate::lease::TTL_MAX)]);
-    let Some(Life::Live { remaining_ms, .. }) = deadlines.life(1, 0) else {
+    let Some(TimeToLive::Live { remaining_ms, .. }) = deadlines.time_to_live(1, 0) else {
         panic!("the lease is live");
     };
     assert_eq!(remaining_ms, 9_000_000_000_000);
@@ -328,13 +331,13 @@ fn no_lease_expires_early_in_random_runs() {
             now += rng.below(20 * SECOND);
             match rng.below(8) {
                 0 => {
-                    let facts = LeaseInfo {
+                    let info = LeaseInfo {
                         granted: step,
-                        ..facts(1 + rng.below(1200) as i64, 0)
+                        ..info(1 + rng.below(1200) as i64, 0)
                     };
-                    deadlines.update(step as i64, Some(&facts));
-                    deadlines.look(now);
-                    promised.insert(step as i64, (now + ttl_ms(&facts), facts));
+                    deadlines.update(step as i64, Some(&info));
+                    deadlines.collect_due(now);
+                    promised.insert(step as i64, (now + ttl_ms(&info), info));
                 }
                 1 => {
                     term += 1;
@@ -343,11 +346,11 @@ fn no_lease_expires_early_in_random_runs() {
                 2 => {
                     for checkpoint in deadlines.take_checkpoints(3, now) {
                         let id = checkpoint.lease.id;
-                        let Some((_, facts)) = promised.get_mut(&id) else {
+                        let Some((_, info)) = promised.get_mut(&id) else {
                             continue;
                         };
-                        facts.remaining_ms = checkpoint.remaining_ms;
-                        deadlines.update(id, Some(facts));
+                        info.remaining_ms = checkpoint.remaining_ms;
+                        deadlines.update(id, Some(info));
                         if checkpoint.remaining_ms == 0 {
                             deadlines.cleared(id);
                         }
@@ -360,12 +363,12 @@ fn no_lease_expires_early_in_random_runs() {
                     }
                     let id = ids[rng.below(ids.len() as u64) as usize];
                     if let Renewal::Renewed { is_clean: true, .. } = deadlines.renew(id, now) {
-                        let (until, facts) = promised.get_mut(&id).expect("a lease");
-                        *until = now + ttl_ms(facts);
+                        let (until, info) = promised.get_mut(&id).expect("a lease");
+                        *until = now + ttl_ms(info);
                     }
                 }
             }
-            deadlines.look(now);
+            deadlines.collect_due(now);
             for (lease, _) in deadlines.take_expired(usize::MAX, u64::MAX) {
                 let (until, _) = promised.remove(&lease.id).expect("it ends once");
                 assert!(

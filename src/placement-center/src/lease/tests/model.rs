@@ -127,7 +127,7 @@ fn run(fixture: &mut Fixture, model: &mut Model, step: &Step) {
             let age = u64::from(!of_grant);
             let reference = |id: &i64| LeaseRef {
                 id: *id,
-                granted: fixture.facts(*id).map_or(0, |facts| facts.granted) - age.min(1),
+                granted: fixture.info(*id).map_or(0, |info| info.granted) - age.min(1),
             };
             let known = ids.iter().filter(|id| model.leases.contains_key(id));
             let due: Vec<_> = known.map(reference).collect();
@@ -186,12 +186,12 @@ fn compare(fixture: &Fixture, model: &Model) {
             .filter(|(_, lease)| **lease == id)
             .map(|(key, _)| key.clone())
             .collect();
-        let facts = fixture.facts(id);
+        let info = fixture.info(id);
         assert_eq!(
-            facts.map(|facts| facts.remaining_ms),
+            info.map(|info| info.remaining_ms),
             model.leases.get(&id).copied()
         );
-        let count = facts.map_or(0, |facts| facts.keys);
+        let count = info.map_or(0, |info| info.keys);
         assert_eq!(count, attached.len() as u64, "lease {id}");
         assert_eq!(fixture.attached(id), attached, "lease {id}");
     }

@@ -3,7 +3,7 @@
 
 use super::Entry;
 use scheduler::entity::*;
-use scheduler::{Command, GroupChange, NewPlan, Outcome, Reply, State, Tally};
+use scheduler::{Command, GroupChange, NewPlan, NodeLoad, Outcome, Reply, State};
 
 /// An entry whose command has not been applied yet.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl Draft {
             }
             ServeNode(session) => broker(&session.node, "serving", "is serving"),
             FenceNode(session) => {
-                let Tally { leaders, .. } = state.tally(session.node);
+                let NodeLoad { leaders, .. } = state.node_load(session.node);
                 let is_stopping = state.node(session.node).is_some_and(|node| node.stopping);
                 let text = match leaders {
                     0 if is_stopping => return broker(&session.node, "stopped", "has shut down"),

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// A broker that serves according to the replicated state, and has stopped leading because its lease has expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lapse {
+pub struct ExpiredLease {
     /// The broker.
     pub session: Session,
     /// Whether `fence_percent` is holding back its fence.
@@ -16,19 +16,19 @@ pub struct Lapse {
 
 impl Sessions {
     /// The expired leases of a cluster.
-    pub fn lapses(&self, cluster: ClusterId, now: u64) -> Vec<Lapse> {
+    pub fn expired_leases(&self, cluster: ClusterId, now: u64) -> Vec<ExpiredLease> {
         let expired = self.brokers.iter().filter(|(key, broker)| {
             let is_over = broker.pending_fence || now + self.config.drift_ms >= broker.leased_until;
             key.cluster == cluster && broker.info.liveness == Liveness::Serving && is_over
         });
-        let lapses = expired.map(|(key, broker)| Lapse {
+        let expired_leases = expired.map(|(key, broker)| ExpiredLease {
             session: Session {
                 node: *key,
                 epoch: broker.info.epoch,
             },
             frozen: broker.frozen && !broker.pending_fence,
         });
-        lapses.collect()
+        expired_leases.collect()
     }
 
     /// Notes that a new process of this broker tried to register. The old one is fenced as soon as its lease expires.

@@ -1,7 +1,7 @@
 //! Tracks leaders that were deposed while they still held a lease. The new leader of a shard starts only after the old
 //! one has applied the change or lost its lease.
 
-use super::{Patience, Pulse, Sessions};
+use super::{Heartbeat, LivenessConfig, Sessions};
 use scheduler::Session;
 use scheduler::entity::{Liveness, NodeEpoch, NodeKey};
 use std::collections::BTreeMap;
@@ -39,10 +39,15 @@ impl Handovers {
     }
 
     /// Whether this heartbeat may renew the sender's lease.
-    pub(super) fn may_renew(&self, pulse: &Pulse, now: u64, config: &Patience) -> bool {
-        self.pending(pulse.session).is_none_or(|pending| {
+    pub(super) fn may_renew(
+        &self,
+        heartbeat: &Heartbeat,
+        now: u64,
+        config: &LivenessConfig,
+    ) -> bool {
+        self.pending(heartbeat.session).is_none_or(|pending| {
             let waited = now.saturating_sub(pending.since);
-            pulse.applied_revision >= pending.revision
+            heartbeat.applied_revision >= pending.revision
                 || waited < LEASES_TO_STEP_DOWN * config.lease_ms
         })
     }
@@ -54,15 +59,15 @@ impl Handovers {
 
 impl Sessions {
     /// Whether this heartbeat completes a pending handover.
-    pub fn is_awaited(&self, pulse: &Pulse) -> bool {
-        let pending = self.handovers.pending(pulse.session);
-        pending.is_some_and(|pending| pulse.applied_revision >= pending.revision)
+    pub fn completes_handover(&self, heartbeat: &Heartbeat) -> bool {
+        let pending = self.handovers.pending(heartbeat.session);
+        pending.is_some_and(|pending| heartbeat.applied_revision >= pending.revision)
     }
 
     /// Deposed leaders whose handovers can finish, each with the revision up to which it has stepped down.
     pub(super) fn stepped_down_leaders(&self, now: u64) -> Vec<(Session, u64)> {
         let pending = self.handovers.0.iter();
-        let ceased = pending.filter_map(|((node, epoch), pending)| {
+        let stepped_down = pending.filter_map(|((node, epoch), pending)| {
             let session = Session {
                 node: *node,
                 epoch: *epoch,
@@ -70,7 +75,7 @@ impl Sessions {
             let until = self.stepped_down_through(session, now);
             (until >= pending.revision).then_some((session, until))
         });
-        ceased.collect()
+        stepped_down.collect()
     }
 
     fn stepped_down_through(&self, session: Session, now: u64) -> u64 {
@@ -83,7 +88,9 @@ impl Sessions {
         }
         match broker.info.liveness {
             // Missed heartbeats prove nothing until the fence: the next one may still renew the lease.
-            Liveness::Serving => broker.pulse.map_or(0, |pulse| pulse.applied_revision),
+            Liveness::Serving => broker
+                .heartbeat
+                .map_or(0, |heartbeat| heartbeat.applied_revision),
             Liveness::Fenced => u64::MAX,
             Liveness::Registered | Liveness::Removed => once(now >= broker.leased_until),
         }

@@ -17,7 +17,7 @@ pub(super) struct BrokerInfo {
 
 /// The [`BrokerInfo`] of every broker at one revision. Taken before the sessions are locked, so heartbeats do not wait.
 #[derive(Clone, Debug)]
-pub struct Census {
+pub struct BrokerSnapshot {
     pub(super) revision: u64,
     /// Sorted by key.
     pub(super) brokers: Vec<(NodeKey, BrokerInfo)>,
@@ -25,9 +25,9 @@ pub struct Census {
     pub(super) deposed: Vec<(Session, u64)>,
 }
 
-impl Census {
+impl BrokerSnapshot {
     /// Takes a snapshot of all brokers.
-    pub fn take(state: &State) -> Census {
+    pub fn take(state: &State) -> BrokerSnapshot {
         let mut brokers = Vec::new();
         for cluster in state.clusters() {
             for node in state.nodes(cluster.id) {
@@ -38,7 +38,7 @@ impl Census {
                 brokers.push((key, BrokerInfo::of(state, key, node)));
             }
         }
-        Census {
+        BrokerSnapshot {
             revision: state.revision(),
             brokers,
             deposed: state.deposed_leaders().collect(),
@@ -54,7 +54,7 @@ impl BrokerInfo {
             state: node.state(),
             since: node.since,
             stopping: node.stopping,
-            leaders: state.tally(key).leaders,
+            leaders: state.node_load(key).leaders,
             config_version: config_version(state, key),
         }
     }

@@ -2,7 +2,7 @@
 
 use super::*;
 use scheduler::entity::{Caps, ClusterId, GroupId, Labels, NodeId, NodeKey, Policy, Unclean};
-use scheduler::{Command, NewGroup, Registration, Reply, Soft};
+use scheduler::{Command, NewGroup, Observations, Registration, Reply};
 
 const CLUSTER: ClusterId = ClusterId(1);
 const SHARD: ShardId = ShardId {
@@ -52,7 +52,7 @@ fn settle(state: &mut State) {
     let mut last = 0;
     while last < state.revision() {
         last = state.revision();
-        for command in scheduler::checkers(state, &Soft::default(), 0) {
+        for command in scheduler::checkers(state, &Observations::default(), 0) {
             state.apply(0, 0, command);
         }
     }
@@ -122,8 +122,8 @@ fn ends(reported: &LogEnds, state: &State) -> Vec<(u32, u64)> {
 fn longest_log_leads_after_the_wait() {
     let mut state = lost(Unclean::Allow, 1);
     let mut reported = LogEnds::default();
-    reported.hear(&state, session(&state, 1), &[log(&state, 7)], 1_000);
-    reported.hear(&state, session(&state, 2), &[log(&state, 9)], 2_000);
+    reported.record(&state, session(&state, 1), &[log(&state, 7)], 1_000);
+    reported.record(&state, session(&state, 2), &[log(&state, 9)], 2_000);
     assert_eq!(
         reported.decide(&state, 30_900, WAIT),
         [],
@@ -161,9 +161,9 @@ fn empty_log_does_not_lead_by_reporting_first() {
         start(&mut state, node, 2);
     }
     let mut reported = LogEnds::default();
-    reported.hear(&state, session(&state, 1), &[log(&state, 0)], 0);
+    reported.record(&state, session(&state, 1), &[log(&state, 0)], 0);
     assert_eq!(reported.decide(&state, 1_000, WAIT), []);
-    reported.hear(&state, session(&state, 2), &[log(&state, 900)], 1_500);
+    reported.record(&state, session(&state, 2), &[log(&state, 900)], 1_500);
     let due = reported
         .decide(&state, 2_000, WAIT)
         .pop()
@@ -185,7 +185,7 @@ fn full_batch_of_recoveries_skips_the_scan_interval() {
         ..log(&state, 7)
     });
     let logs: Vec<LogEnd> = logs.collect();
-    reported.hear(&state, session(&state, 1), &logs, 0);
+    reported.record(&state, session(&state, 1), &logs, 0);
     for (now, expected) in [(WAIT, DECISIONS_MAX), (WAIT + 1, 44)] {
         let due = reported.decide(&state, now, WAIT);
         assert_eq!(due.len(), expected);
@@ -200,10 +200,10 @@ fn recovery_starts_once_all_replicas_have_reported() {
     start(&mut state, 3, 2);
     let mut reported = LogEnds::default();
     for (node, end) in [(1, 7), (2, 9)] {
-        reported.hear(&state, session(&state, node), &[log(&state, end)], 0);
+        reported.record(&state, session(&state, node), &[log(&state, end)], 0);
     }
     assert_eq!(reported.decide(&state, 1_000, WAIT), []);
-    reported.hear(&state, session(&state, 3), &[log(&state, 8)], 1_500);
+    reported.record(&state, session(&state, 3), &[log(&state, 8)], 1_500);
     assert_eq!(reported.decide(&state, 2_000, WAIT).len(), 1);
 }
 
@@ -211,8 +211,8 @@ fn recovery_starts_once_all_replicas_have_reported() {
 fn ask_policy_collects_reports_without_electing() {
     let state = lost(Unclean::Ask, 1);
     let mut reported = LogEnds::default();
-    reported.hear(&state, session(&state, 1), &[log(&state, 7)], 0);
-    reported.hear(&state, session(&state, 1), &[log(&state, 8)], 1);
+    reported.record(&state, session(&state, 1), &[log(&state, 7)], 0);
+    reported.record(&state, session(&state, 1), &[log(&state, 8)], 1);
     assert_eq!(reported.decide(&state, 100_000, WAIT), []);
     assert_eq!(ends(&reported, &state), [(1, 8)]);
 }
@@ -234,11 +234,11 @@ fn stale_and_unknown_reports_are_ignored() {
         epoch: session(&state, 1).epoch - 1,
         ..session(&state, 1)
     };
-    reported.hear(&state, session(&state, 1), &[earlier, unknown], 0);
-    reported.hear(&state, old_run, &[honest], 0);
+    reported.record(&state, session(&state, 1), &[earlier, unknown], 0);
+    reported.record(&state, old_run, &[honest], 0);
     assert!(reported.shards.is_empty());
     // Broker 3 has a replica but is fenced, so its report does not count.
-    reported.hear(&state, session(&state, 3), &[honest], 0);
+    reported.record(&state, session(&state, 3), &[honest], 0);
     assert_eq!(ends(&reported, &state), []);
     assert_eq!(reported.decide(&state, 100_000, WAIT), []);
 }

@@ -1,9 +1,9 @@
 //! Authenticates requests and enforces each RPC's access rule.
 
 use super::super::execute::not_applied;
-use super::super::{Context, Deadline, Failure};
-use crate::admin::note;
-use crate::auth::{Author, Caller, Client, Jwt, Password, Refusal, Rule};
+use super::super::{Context, Deadline, ServiceError};
+use crate::admin::audit_result;
+use crate::auth::{Author, Caller, Client, Jwt, Password, Rejection, Rule};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -32,19 +32,19 @@ impl Context {
     /// fill the log.
     ///
     /// # Errors
-    /// [`Failure::Auth`], or a failure of the password check.
-    pub(crate) async fn admit(
+    /// [`ServiceError::Auth`], or a failure of the password check.
+    pub(crate) async fn authenticate(
         &self,
         (rule, what): (Rule, Option<&str>),
         headers: &HeaderMap,
         client: &Client,
-    ) -> Result<Arc<Caller>, Failure> {
+    ) -> Result<Arc<Caller>, ServiceError> {
         let mut caller = Caller {
             author: None,
             rule,
             client: client.clone(),
         };
-        if rule == Rule::Anybody || !self.auth().is_restricted() {
+        if rule == Rule::Public || !self.auth().is_enforced() {
             return Ok(Arc::new(caller));
         }
         let deadline = Deadline::of_headers(headers, self.limits.request_timeout);
@@ -61,9 +61,9 @@ impl Context {
         if self.satisfies_rule(Some(&caller))? {
             return Ok(caller);
         }
-        let refusal = Refusal::PermissionDenied;
+        let refusal = Rejection::PermissionDenied;
         if let Some(what) = what {
-            caller.serve_now(|| note(&what, Err::<(), _>(refusal)));
+            caller.serve_now(|| audit_result(&what, Err::<(), _>(refusal)));
         }
         Err(refusal.into())
     }
@@ -72,26 +72,26 @@ impl Context {
     /// stay open for days.
     ///
     /// # Errors
-    /// [`Refusal`].
-    pub(crate) fn readmit(&self) -> Result<(), Refusal> {
+    /// [`Rejection`].
+    pub(crate) fn reauthorize(&self) -> Result<(), Rejection> {
         let is_allowed =
-            !self.auth().is_restricted() || self.satisfies_rule(Caller::current().as_deref())?;
-        is_allowed.then_some(()).ok_or(Refusal::PermissionDenied)
+            !self.auth().is_enforced() || self.satisfies_rule(Caller::current().as_deref())?;
+        is_allowed.then_some(()).ok_or(Rejection::PermissionDenied)
     }
 
     /// Whether the caller of an open stream would still be admitted.
-    pub(crate) fn still_admits(&self, caller: Option<&Caller>) -> bool {
-        !self.auth().is_restricted() || self.satisfies_rule(caller) == Ok(true)
+    pub(crate) fn is_still_authorized(&self, caller: Option<&Caller>) -> bool {
+        !self.auth().is_enforced() || self.satisfies_rule(caller) == Ok(true)
     }
 
     /// Whether the caller's user satisfies the RPC's access rule.
-    fn satisfies_rule(&self, caller: Option<&Caller>) -> Result<bool, Refusal> {
+    fn satisfies_rule(&self, caller: Option<&Caller>) -> Result<bool, Rejection> {
         // Requests that skipped authentication while it was disabled have no caller, and count as `Rule::User`.
         let rule = caller.map_or(Rule::User, |caller| caller.rule);
-        if rule == Rule::Anybody {
+        if rule == Rule::Public {
             return Ok(true);
         }
-        let state = self.auth().state().ok_or(Refusal::Loading)?;
+        let state = self.auth().state().ok_or(Rejection::Loading)?;
         if !state.is_enabled() {
             return Ok(true);
         }
@@ -108,8 +108,12 @@ impl Context {
     ///
     /// # Errors
     /// As for [`Context::read_barrier`].
-    async fn confirm_auth_disabled(&self, rule: Rule, deadline: Deadline) -> Result<(), Failure> {
-        let Some(since) = self.auth().doubted_since() else {
+    async fn confirm_auth_disabled(
+        &self,
+        rule: Rule,
+        deadline: Deadline,
+    ) -> Result<(), ServiceError> {
+        let Some(since) = self.auth().stale_since() else {
             return Ok(());
         };
         let can_use_local_state =
@@ -118,7 +122,7 @@ impl Context {
             return Ok(());
         }
         match self.read_barrier(deadline).await {
-            Ok(()) => self.auth().trust(),
+            Ok(()) => self.auth().clear_stale(),
             Err(_) if can_use_local_state() => {}
             Err(failure) => return Err(failure),
         }
@@ -143,12 +147,12 @@ impl Context {
         headers: &HeaderMap,
         client: &Client,
         deadline: Deadline,
-    ) -> Result<Option<Author>, Failure> {
+    ) -> Result<Option<Author>, ServiceError> {
         match credentials(headers)? {
             Some(Credentials::Token(token)) => {
                 // Random tokens stay valid, so that signing keys can be introduced with a rolling restart.
                 if let Some(jwt) = self.jwt.as_ref().filter(|_| Jwt::is_signed(&token)) {
-                    return Ok(Some(jwt.author(&token).ok_or(Refusal::InvalidToken)?));
+                    return Ok(Some(jwt.author(&token).ok_or(Rejection::InvalidToken)?));
                 }
                 let tokens = self.auth().tokens();
                 if let Some(author) = tokens.find(&token) {
@@ -157,13 +161,13 @@ impl Context {
                 // Another member may have just issued the token. After a read barrier its log entry is applied here.
                 self.read_barrier(deadline).await?;
                 let author = tokens.find(&token);
-                Ok(Some(author.ok_or(Refusal::InvalidToken)?))
+                Ok(Some(author.ok_or(Rejection::InvalidToken)?))
             }
             Some(Credentials::Password(name, password)) => {
                 Ok(Some(self.verify_password(name, password).await?))
             }
             None => {
-                let state = self.auth().state().ok_or(Refusal::Loading)?;
+                let state = self.auth().state().ok_or(Rejection::Loading)?;
                 let name = client.certificate_name.as_ref();
                 Ok(name.map(|name| Author {
                     user: name.as_str().to_owned(),
@@ -175,20 +179,22 @@ impl Context {
 }
 
 /// Parses the credentials in `headers`. `token` takes precedence, as in etcd.
-fn credentials(headers: &HeaderMap) -> Result<Option<Credentials>, Refusal> {
+fn credentials(headers: &HeaderMap) -> Result<Option<Credentials>, Rejection> {
     let value = headers
         .get(TOKEN)
         .or_else(|| headers.get(header::AUTHORIZATION));
     let Some(value) = value.map(HeaderValue::to_str) else {
         return Ok(None);
     };
-    let text = value.map_err(|_| Refusal::InvalidToken)?;
+    let text = value.map_err(|_| Rejection::InvalidToken)?;
     let (scheme, rest) = text.split_once(' ').unwrap_or(("", text));
     if scheme.eq_ignore_ascii_case("basic") {
         let decoded = STANDARD.decode(rest.trim()).ok();
         let pair = decoded.and_then(|pair| String::from_utf8(pair).ok());
-        let pair = pair.ok_or(Refusal::AuthenticationFailed)?;
-        let (name, password) = pair.split_once(':').ok_or(Refusal::AuthenticationFailed)?;
+        let pair = pair.ok_or(Rejection::AuthenticationFailed)?;
+        let (name, password) = pair
+            .split_once(':')
+            .ok_or(Rejection::AuthenticationFailed)?;
         let password = Password::new(password.to_owned());
         return Ok(Some(Credentials::Password(name.to_owned(), password)));
     }
@@ -246,7 +252,7 @@ impl hyper::body::Body for CallerBody {
 mod tests {
     use super::*;
 
-    fn read(name: &'static str, value: &str) -> Result<Option<Credentials>, Refusal> {
+    fn read(name: &'static str, value: &str) -> Result<Option<Credentials>, Rejection> {
         let value = HeaderValue::from_bytes(value.as_bytes()).expect("a header");
         credentials(&HeaderMap::from_iter([(
             http::HeaderName::from_static(name),
@@ -279,14 +285,14 @@ mod tests {
         for wrong in ["Basic", "Basic %%%", "Basic YW5u", "Basic /w==", "Basic "] {
             let received = read("authorization", wrong);
             let is_refused = match &received {
-                Err(Refusal::AuthenticationFailed) => true,
+                Err(Rejection::AuthenticationFailed) => true,
                 // Without a following space, "Basic" is a token and not a scheme.
                 Ok(Some(Credentials::Token(token))) => token == "Basic",
                 _ => false,
             };
             assert!(is_refused, "{wrong:?}: {received:?}");
         }
-        assert_eq!(read("token", "\u{e9}"), Err(Refusal::InvalidToken));
+        assert_eq!(read("token", "\u{e9}"), Err(Rejection::InvalidToken));
         assert!(matches!(read("token", ""), Ok(Some(Credentials::Token(_)))));
     }
 }

@@ -1,6 +1,6 @@
 //! The access rule of each RPC. An unlisted RPC requires `root`; a test checks that every RPC is listed.
 
-use super::Rule::{self, Anybody, Broker, Root, User};
+use super::Rule::{self, Broker, Public, Root, User};
 
 /// The RPC that `auth.anonymous_status` opens to clients without a login.
 pub(super) const STATUS: &str = "/etcdserverpb.Maintenance/Status";
@@ -104,8 +104,8 @@ const TABLE: &[(&str, Rule)] = &[
     ("/etcdserverpb.Maintenance/MoveLeader", Root),
     ("/etcdserverpb.Maintenance/Downgrade", Root),
     // Needed before logging in.
-    ("/etcdserverpb.Auth/Authenticate", Anybody),
-    ("/etcdserverpb.Auth/AuthStatus", Anybody),
+    ("/etcdserverpb.Auth/Authenticate", Public),
+    ("/etcdserverpb.Auth/AuthStatus", Public),
     ("/etcdserverpb.Auth/AuthEnable", Root),
     ("/etcdserverpb.Auth/AuthDisable", Root),
     // Users may read their own record and roles; the handler denies the rest.
@@ -123,16 +123,16 @@ const TABLE: &[(&str, Rule)] = &[
     ("/etcdserverpb.Auth/RoleGrantPermission", Root),
     ("/etcdserverpb.Auth/RoleRevokePermission", Root),
     // Health probes have no user.
-    ("/grpc.health.v1.Health/Check", Anybody),
-    ("/grpc.health.v1.Health/Watch", Anybody),
+    ("/grpc.health.v1.Health/Check", Public),
+    ("/grpc.health.v1.Health/Watch", Public),
     // The descriptors are public anyway.
     (
         "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
-        Anybody,
+        Public,
     ),
     (
         "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
-        Anybody,
+        Public,
     ),
 ];
 

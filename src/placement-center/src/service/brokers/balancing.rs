@@ -5,7 +5,7 @@
 
 use super::Brokers;
 use scheduler::entity::ClusterId;
-use scheduler::{Command, NewPlan, Outline, Standing};
+use scheduler::{Command, LoadFingerprint, NewPlan, PlannerInput};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -20,10 +20,13 @@ const PAUSE_FACTOR: u32 = 20;
 
 /// Each cluster's load fingerprint at its last planning. A cluster is planned again only when that changes. Not
 /// replicated: a new leader plans every cluster once.
-type Fingerprints = BTreeMap<ClusterId, Standing>;
+type Fingerprints = BTreeMap<ClusterId, LoadFingerprint>;
 
 /// Runs the balancer until `stop` is cancelled.
-pub async fn balance(brokers: Arc<Brokers>, stop: CancellationToken) -> Result<(), Infallible> {
+pub async fn run_balancer(
+    brokers: Arc<Brokers>,
+    stop: CancellationToken,
+) -> Result<(), Infallible> {
     let mut fingerprints = Fingerprints::new();
     let mut pause = CHECK_INTERVAL;
     loop {
@@ -71,14 +74,14 @@ impl Brokers {
     fn plan(
         &self,
         cluster: ClusterId,
-        known: Option<Standing>,
+        known: Option<LoadFingerprint>,
         now: u64,
-    ) -> Option<(Standing, Option<NewPlan>)> {
+    ) -> Option<(LoadFingerprint, Option<NewPlan>)> {
         let (fingerprint, inputs) = self.published.read(|state| {
-            let fingerprint = state.calm(cluster, now)?;
+            let fingerprint = state.stable_fingerprint(cluster, now)?;
             let has_changed = known.as_ref() != Some(&fingerprint);
-            has_changed.then(|| (fingerprint, state.outlines(cluster, now)))
+            has_changed.then(|| (fingerprint, state.planner_inputs(cluster, now)))
         })?;
-        Some((fingerprint, inputs.iter().find_map(Outline::rebalance)))
+        Some((fingerprint, inputs.iter().find_map(PlannerInput::rebalance)))
     }
 }

@@ -6,10 +6,10 @@
 use super::throttle::ElectionThrottle;
 use super::{Brokers, probe};
 use crate::machine::{self, Reply};
-use crate::placement::{Census, LogEnds, Verdict};
+use crate::placement::{BrokerSnapshot, LivenessReport, LogEnds};
 use consensus::Role;
 use scheduler::entity::{ClusterId, Liveness};
-use scheduler::{Command, Recovery, Session, Soft, State};
+use scheduler::{Command, Observations, Recovery, Session, State};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -42,16 +42,19 @@ const PROBES_MAX: usize = 256;
 struct PassResult {
     /// Commands to propose, in order.
     commands: Vec<Command>,
-    /// See [`Verdict::suspects`].
+    /// See [`LivenessReport::suspects`].
     suspects: Vec<Session>,
-    /// See [`Verdict::frozen`].
+    /// See [`LivenessReport::frozen`].
     frozen: BTreeMap<ClusterId, usize>,
     /// How long the placement state was locked.
     took: Duration,
 }
 
 /// Runs the controller until `stop` is cancelled.
-pub async fn steer(brokers: Arc<Brokers>, stop: CancellationToken) -> Result<(), Infallible> {
+pub async fn run_controller(
+    brokers: Arc<Brokers>,
+    stop: CancellationToken,
+) -> Result<(), Infallible> {
     let mut changes = brokers.published.subscribe();
     let mut probes = JoinSet::new();
     let mut pause = Duration::ZERO;
@@ -156,10 +159,10 @@ impl Brokers {
         let (started, log_time_ms) = (Instant::now(), self.handle.time_ms());
         let mut result = self.published.read(|state| {
             let report = self.check_liveness(term, state)?;
-            let liveness = Soft {
-                lapsed: report.lapsed,
+            let liveness = Observations {
+                expired: report.expired,
                 caught_up: report.caught_up,
-                ceased: report.ceased,
+                stepped_down: report.stepped_down,
                 away: report.away,
             };
             let mut commands = scheduler::checkers(state, &liveness, log_time_ms);
@@ -173,8 +176,8 @@ impl Brokers {
         })?;
         result.took = started.elapsed();
         let micros = u64::try_from(result.took.as_micros()).unwrap_or(u64::MAX);
-        self.counters.looks.fetch_add(1, Relaxed);
-        self.counters.look_micros.fetch_add(micros, Relaxed);
+        self.counters.passes.fetch_add(1, Relaxed);
+        self.counters.pass_micros.fetch_add(micros, Relaxed);
         Some(result)
     }
 
@@ -187,21 +190,21 @@ impl Brokers {
 
     /// Checks broker liveness against the current `state`. With an older state, a broker that was just removed would
     /// not be tracked as one that may still act as a shard leader.
-    fn check_liveness(&self, term: u64, state: &State) -> Option<Verdict> {
+    fn check_liveness(&self, term: u64, state: &State) -> Option<LivenessReport> {
         let is_current = self.sessions.lock().is_current(state);
-        let snapshot = (!is_current).then(|| Census::take(state));
+        let snapshot = (!is_current).then(|| BrokerSnapshot::take(state));
         let mut sessions = self.sessions.lock();
         if sessions.term() != Some(term) {
             return None;
         }
         let now = self.now_ms();
         if let Some(snapshot) = snapshot {
-            sessions.learn(snapshot, now);
+            sessions.update(snapshot, now);
         }
         for key in self.published.take_restarted() {
             sessions.restarted(key);
         }
-        Some(sessions.judge(now))
+        Some(sessions.check(now))
     }
 
     /// Proposes `commands` in order, in limited batches. Returns whether any changed the state.
@@ -267,7 +270,7 @@ impl Brokers {
 
     /// Logs and counts the outcome of a command. Returns whether it changed the state.
     fn record_outcome(&self, command: &Command, reply: &scheduler::Reply) -> bool {
-        self.counters.steps.fetch_add(1, Relaxed);
+        self.counters.commands.fetch_add(1, Relaxed);
         match (command, reply) {
             (_, scheduler::Reply::Refused(refusal)) => {
                 log::debug!("{command:?} was rejected: {refusal}");

@@ -1,7 +1,10 @@
 //! Broker requests that a follower forwards to the Raft leader.
 
 use super::Brokers;
-use crate::placement::{Beat, Contact, Lapse, LogEnd, Pulse, decode_told, encode_told};
+use crate::placement::{
+    ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LogEnd, decode_peer_message,
+    encode_peer_message,
+};
 use bytes::Bytes;
 use scheduler::entity::{ClusterId, ShardId};
 use scheduler::{LogReport, Session};
@@ -18,7 +21,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::service) enum BrokerRequest {
     /// Renews broker leases; see [`Brokers::renew_leases`].
-    Heartbeats(Vec<Pulse>),
+    Heartbeats(Vec<Heartbeat>),
     /// Gets the last heartbeat and report of each broker in a cluster.
     Contacts(ClusterId),
     /// See [`Brokers::record_log_ends`].
@@ -26,35 +29,35 @@ pub(in crate::service) enum BrokerRequest {
     /// See [`Brokers::log_ends`].
     LogEnds(ShardId),
     /// See [`Brokers::lapses`]. A leader of version 0.1.0 sends an empty response.
-    Lapses(ClusterId),
+    ExpiredLeases(ClusterId),
 }
 
 /// The leader's response to a [`BrokerRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::service) enum BrokerResponse {
     /// For [`BrokerRequest::Heartbeats`]: one acknowledgement per heartbeat, in order.
-    Heartbeats(Vec<Option<Beat>>),
+    Heartbeats(Vec<Option<HeartbeatAck>>),
     /// For [`BrokerRequest::Contacts`].
-    Contacts(Vec<Contact>),
+    Contacts(Vec<LastHeartbeat>),
     /// For [`BrokerRequest::ReportLogEnds`].
     Reported,
     /// For [`BrokerRequest::LogEnds`].
     LogEnds(Vec<LogReport>),
-    /// For [`BrokerRequest::Lapses`].
-    Lapses(Vec<Lapse>),
+    /// For [`BrokerRequest::ExpiredLeases`].
+    ExpiredLeases(Vec<ExpiredLease>),
 }
 
 impl BrokerRequest {
     /// Encodes the request for the peer transport.
     pub(in crate::service) fn encode(&self) -> Bytes {
-        encode_told(self)
+        encode_peer_message(self)
     }
 }
 
 impl BrokerResponse {
     /// Decodes a response; `None` if the other member could not handle the request.
     pub(in crate::service) fn decode(bytes: &[u8]) -> Option<BrokerResponse> {
-        decode_told(bytes)
+        decode_peer_message(bytes)
     }
 }
 
@@ -77,7 +80,9 @@ impl Brokers {
                     .record_log_ends(*session, logs)
                     .map(|()| BrokerResponse::Reported),
                 BrokerRequest::LogEnds(shard) => self.log_ends(*shard).map(BrokerResponse::LogEnds),
-                BrokerRequest::Lapses(cluster) => self.lapses(*cluster).map(BrokerResponse::Lapses),
+                BrokerRequest::ExpiredLeases(cluster) => {
+                    self.lapses(*cluster).map(BrokerResponse::ExpiredLeases)
+                }
             }
         };
         let response = timeout(RESPONSE_TIMEOUT, response).await.ok()?;
@@ -87,14 +92,14 @@ impl Brokers {
     }
 
     /// Handles an encoded request from another member. An empty response means failure.
-    pub async fn answer(&self, request: Bytes) -> Bytes {
-        match decode_told::<BrokerRequest>(&request) {
+    pub async fn handle_forwarded(&self, request: Bytes) -> Bytes {
+        match decode_peer_message::<BrokerRequest>(&request) {
             Some(BrokerRequest::Heartbeats(heartbeats)) if heartbeats.len() > HEARTBEATS_MAX => {
                 Bytes::new()
             }
             Some(request) => {
                 let response = self.handle_request(&request).await;
-                response.map_or(Bytes::new(), |response| encode_told(&response))
+                response.map_or(Bytes::new(), |response| encode_peer_message(&response))
             }
             None => Bytes::new(),
         }

@@ -19,15 +19,16 @@ mod probe;
 mod proof;
 mod throttle;
 
-pub use balancing::balance;
-pub use controller::steer;
+pub use balancing::run_balancer;
+pub use controller::run_controller;
 pub(super) use forwarded::{BrokerRequest, BrokerResponse};
-pub use proof::keep_proof;
+pub use proof::run_proof_renewal;
 
 use crate::config::PlacementConfig;
 use crate::machine::Reply;
 use crate::placement::{
-    Beat, Contact, Lapse, LogEnd, LogEnds, Patience, Published, Pulse, Sessions,
+    ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LivenessConfig, LogEnd, LogEnds,
+    PlacementReader, Sessions,
 };
 use consensus::{Handle, ReadError, Role};
 use parking_lot::Mutex;
@@ -50,17 +51,17 @@ pub struct Counters {
     /// Brokers fenced by the controller.
     pub fenced: AtomicU64,
     /// Commands proposed by the controller and the balancer.
-    pub steps: AtomicU64,
+    pub commands: AtomicU64,
     /// Reconcile passes over the placement state.
-    pub looks: AtomicU64,
+    pub passes: AtomicU64,
     /// Total duration of those passes.
-    pub look_micros: AtomicU64,
+    pub pass_micros: AtomicU64,
 }
 
 /// Tracks the brokers of all clusters. One per member, behind an `Arc`.
 pub struct Brokers {
     handle: Handle<Reply>,
-    published: Arc<Published>,
+    published: Arc<PlacementReader>,
     sessions: Mutex<Sessions>,
     /// Per cluster, the unresponsive brokers that the fence rate limit keeps from being fenced.
     frozen: Mutex<BTreeMap<ClusterId, usize>>,
@@ -84,10 +85,10 @@ impl Brokers {
     /// Creates the tracker. It is inactive until this member becomes the Raft leader.
     pub fn new(
         handle: Handle<Reply>,
-        published: Arc<Published>,
+        published: Arc<PlacementReader>,
         config: &PlacementConfig,
     ) -> Brokers {
-        let timeouts = Patience {
+        let timeouts = LivenessConfig {
             lease_ms: millis(config.lease),
             drift_ms: millis(config.drift),
             probe_ms: millis(config.probe),
@@ -119,20 +120,23 @@ impl Brokers {
     ///
     /// # Errors
     /// This member is not the leader, or cannot confirm it. Safe to retry.
-    pub async fn renew_leases(&self, heartbeats: &[Pulse]) -> Result<Vec<Option<Beat>>, ReadError> {
+    pub async fn renew_leases(
+        &self,
+        heartbeats: &[Heartbeat],
+    ) -> Result<Vec<Option<HeartbeatAck>>, ReadError> {
         let (term, mut acks) = {
             let now = self.now_ms();
             let mut sessions = self.sessions.lock();
             let term = sessions.term().ok_or(ReadError::LeaderChanged)?;
             if heartbeats
                 .iter()
-                .any(|heartbeat| sessions.is_awaited(heartbeat))
+                .any(|heartbeat| sessions.completes_handover(heartbeat))
             {
                 self.stepped_down.notify_one();
             }
             let acks = heartbeats
                 .iter()
-                .map(|heartbeat| sessions.hear(*heartbeat, now));
+                .map(|heartbeat| sessions.record_heartbeat(*heartbeat, now));
             (term, acks.collect::<Vec<_>>())
         };
         if acks.contains(&None) {
@@ -142,8 +146,8 @@ impl Brokers {
                 let now = self.now_ms();
                 for (ack, heartbeat) in acks.iter_mut().zip(heartbeats) {
                     if ack.is_none() && sessions.term() == Some(term) {
-                        sessions.meet(state, heartbeat.session.node, now);
-                        *ack = sessions.hear(*heartbeat, now);
+                        sessions.update_broker(state, heartbeat.session.node, now);
+                        *ack = sessions.record_heartbeat(*heartbeat, now);
                     }
                 }
             });
@@ -161,7 +165,7 @@ impl Brokers {
     ///
     /// # Errors
     /// This member is not the leader.
-    pub fn contacts(&self, cluster: ClusterId) -> Result<Vec<Contact>, ReadError> {
+    pub fn contacts(&self, cluster: ClusterId) -> Result<Vec<LastHeartbeat>, ReadError> {
         let sessions = self.sessions.lock();
         sessions.term().ok_or(ReadError::LeaderChanged)?;
         Ok(sessions.contacts(cluster, self.now_ms()))
@@ -171,10 +175,10 @@ impl Brokers {
     ///
     /// # Errors
     /// This member is not the leader.
-    pub fn lapses(&self, cluster: ClusterId) -> Result<Vec<Lapse>, ReadError> {
+    pub fn lapses(&self, cluster: ClusterId) -> Result<Vec<ExpiredLease>, ReadError> {
         let sessions = self.sessions.lock();
         sessions.term().ok_or(ReadError::LeaderChanged)?;
-        Ok(sessions.lapses(cluster, self.now_ms()))
+        Ok(sessions.expired_leases(cluster, self.now_ms()))
     }
 
     /// Records the log ends that a broker reports for its replicas of leaderless shards.
@@ -188,7 +192,7 @@ impl Brokers {
             .ok_or(ReadError::LeaderChanged)?;
         let now = self.now_ms();
         self.published
-            .read(|state| self.log_ends.lock().hear(state, session, logs, now));
+            .read(|state| self.log_ends.lock().record(state, session, logs, now));
         Ok(())
     }
 

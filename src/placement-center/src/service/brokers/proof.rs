@@ -49,12 +49,15 @@ impl Proof {
 
 /// Renews the proof while this member is the leader, and ticks the sessions' stall detection, until `stop` is
 /// cancelled.
-pub async fn keep_proof(brokers: Arc<Brokers>, stop: CancellationToken) -> Result<(), Infallible> {
+pub async fn run_proof_renewal(
+    brokers: Arc<Brokers>,
+    stop: CancellationToken,
+) -> Result<(), Infallible> {
     // A separate loop: a renewal can block on other members while this one still receives heartbeats.
     let ticking = async {
         loop {
             tokio::time::sleep(Duration::from_millis(STALL_MS / 6)).await;
-            brokers.sessions.lock().listens(brokers.now_ms());
+            brokers.sessions.lock().tick(brokers.now_ms());
         }
     };
     let renewing = async {

@@ -3,7 +3,7 @@
 //! HTTP/2's own stream limit cannot do this: it also counts watches and lock waiters, which never make room. A waiting
 //! request is read completely first. Unread, it would use up the flow-control window that running requests need.
 
-use crate::service::Failure;
+use crate::service::ServiceError;
 use crate::service::metrics::Rpc;
 use crate::service::unary::{FastKv, Replayed};
 use consensus::ProposeError;
@@ -56,7 +56,7 @@ impl Slots {
     pub(in crate::service) async fn wait(
         &self,
         request: Request<Body>,
-    ) -> Result<(Slot, Request<Body>), Failure> {
+    ) -> Result<(Slot, Request<Body>), ServiceError> {
         let (parts, mut body) = request.into_parts();
         let (mut frames, mut charges) = (Vec::new(), Vec::new());
         while let Some(frame) = body.frame().await {

@@ -3,9 +3,9 @@
 use super::filter::{Filter, Page};
 use super::translate;
 use crate::service::placement::names::node_id;
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use protocol::placement::v1::*;
-use registry::entity::Word;
+use registry::entity::Ack;
 use registry::{Command, Reply};
 
 /// Default weight of an instance.
@@ -22,10 +22,10 @@ impl Context {
         &self,
         request: RegisterInstanceRequest,
         deadline: Deadline,
-    ) -> Result<RegisterInstanceResponse, Failure> {
+    ) -> Result<RegisterInstanceResponse, ServiceError> {
         let instance = request
             .instance
-            .ok_or(Failure::Invalid("instance is required"))?;
+            .ok_or(ServiceError::Invalid("instance is required"))?;
         let weight = match instance.weight {
             0 => WEIGHT,
             weight => weight,
@@ -37,7 +37,7 @@ impl Context {
             owner: instance.owner.map(translate::owner_from).transpose()?,
             address: instance.address,
             weight: u8::try_from(weight)
-                .map_err(|_| Failure::Invalid("weight must be from 1 to 100"))?,
+                .map_err(|_| ServiceError::Invalid("weight must be from 1 to 100"))?,
             metadata: instance.metadata.into_iter().collect(),
             process: registry::entity::Process {
                 id: instance.process_id,
@@ -46,13 +46,13 @@ impl Context {
             gather: request.gather,
             incarnation: translate::incarnation_from(&instance.incarnation)?,
         });
-        let applied = self.coordinate(&command, deadline).await?;
+        let applied = self.propose_registry(&command, deadline).await?;
         match applied.reply {
             Reply::Registered(epoch) => Ok(RegisterInstanceResponse {
                 epoch,
                 revision: applied.revision,
             }),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 
@@ -60,14 +60,14 @@ impl Context {
         &self,
         request: UnregisterInstanceRequest,
         deadline: Deadline,
-    ) -> Result<UnregisterInstanceResponse, Failure> {
+    ) -> Result<UnregisterInstanceResponse, ServiceError> {
         let command = Command::Unregister {
             cluster: self.cluster(request.cluster, deadline).await?,
             service: request.service,
             id: request.id,
             epoch: (request.epoch != 0).then_some(request.epoch),
         };
-        let revision = self.coordinate(&command, deadline).await?.revision;
+        let revision = self.propose_registry(&command, deadline).await?.revision;
         Ok(UnregisterInstanceResponse { revision })
     }
 
@@ -75,15 +75,15 @@ impl Context {
         &self,
         request: SetServiceRequest,
         deadline: Deadline,
-    ) -> Result<SetServiceResponse, Failure> {
+    ) -> Result<SetServiceResponse, ServiceError> {
         let command = Command::SetService {
             cluster: self.cluster(request.cluster, deadline).await?,
             name: request.name,
             check: request.check.map(translate::check_from).transpose()?,
             protect: u8::try_from(request.protect_percent)
-                .map_err(|_| Failure::Invalid("protect_percent must be at most 100"))?,
+                .map_err(|_| ServiceError::Invalid("protect_percent must be at most 100"))?,
         };
-        let revision = self.coordinate(&command, deadline).await?.revision;
+        let revision = self.propose_registry(&command, deadline).await?.revision;
         Ok(SetServiceResponse { revision })
     }
 
@@ -91,20 +91,20 @@ impl Context {
         &self,
         request: AddCounterRequest,
         deadline: Deadline,
-    ) -> Result<AddCounterResponse, Failure> {
+    ) -> Result<AddCounterResponse, ServiceError> {
         let command = Command::Add {
             cluster: self.cluster(request.cluster, deadline).await?,
             name: request.name,
             add: request.add,
             expected: request.expected,
         };
-        let applied = self.coordinate(&command, deadline).await?;
+        let applied = self.propose_registry(&command, deadline).await?;
         match applied.reply {
             Reply::Counter(value) => Ok(AddCounterResponse {
                 value,
                 revision: applied.revision,
             }),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 
@@ -112,12 +112,12 @@ impl Context {
         &self,
         request: PublishRequest,
         deadline: Deadline,
-    ) -> Result<PublishResponse, Failure> {
+    ) -> Result<PublishResponse, ServiceError> {
         let command = Command::Publish {
             cluster: self.cluster(request.cluster, deadline).await?,
             subject: request.subject,
             payload: request.payload,
-            patience: match request.timeout_ms {
+            timeout: match request.timeout_ms {
                 0 => BROADCAST_MS,
                 time => time,
             },
@@ -130,19 +130,19 @@ impl Context {
         &self,
         request: AcknowledgeRequest,
         deadline: Deadline,
-    ) -> Result<AcknowledgeResponse, Failure> {
+    ) -> Result<AcknowledgeResponse, ServiceError> {
         let session = self.session(request.session, deadline).await?;
         let command = Command::Acknowledge {
             cluster: session.node.cluster,
             node: session.node.node,
             epoch: session.epoch,
             broadcast: request.broadcast,
-            word: match request.error.is_empty() {
-                true => Word::Applied,
-                false => Word::Failed(request.error),
+            ack: match request.error.is_empty() {
+                true => Ack::Applied,
+                false => Ack::Failed(request.error),
             },
         };
-        let revision = self.coordinate(&command, deadline).await?.revision;
+        let revision = self.propose_registry(&command, deadline).await?.revision;
         Ok(AcknowledgeResponse { revision })
     }
 
@@ -150,12 +150,12 @@ impl Context {
         &self,
         request: StartRestartRequest,
         deadline: Deadline,
-    ) -> Result<StartRestartResponse, Failure> {
+    ) -> Result<StartRestartResponse, ServiceError> {
         let nodes = request.nodes.into_iter().map(node_id);
         let command = Command::StartRestart {
             nodes: nodes.collect::<Result<_, _>>()?,
             cluster: self.cluster(request.cluster, deadline).await?,
-            patience: match request.node_timeout_ms {
+            timeout: match request.node_timeout_ms {
                 0 => RESTART_MS,
                 time => time,
             },
@@ -168,22 +168,26 @@ impl Context {
         &self,
         request: StopRestartRequest,
         deadline: Deadline,
-    ) -> Result<StopRestartResponse, Failure> {
+    ) -> Result<StopRestartResponse, ServiceError> {
         let command = Command::StopRestart {
             cluster: self.cluster(request.cluster, deadline).await?,
             restart: request.id,
             reason: request.reason,
         };
-        let revision = self.coordinate(&command, deadline).await?.revision;
+        let revision = self.propose_registry(&command, deadline).await?.revision;
         Ok(StopRestartResponse { revision })
     }
 
     /// Proposes a command that creates a broadcast or a restart. Returns its id and the revision.
-    async fn create(&self, command: &Command, deadline: Deadline) -> Result<(u64, u64), Failure> {
-        let applied = self.coordinate(command, deadline).await?;
+    async fn create(
+        &self,
+        command: &Command,
+        deadline: Deadline,
+    ) -> Result<(u64, u64), ServiceError> {
+        let applied = self.propose_registry(command, deadline).await?;
         match applied.reply {
-            Reply::Made(id) => Ok((id, applied.revision)),
-            _ => Err(Failure::Broken),
+            Reply::Created(id) => Ok((id, applied.revision)),
+            _ => Err(ServiceError::Internal),
         }
     }
 
@@ -191,7 +195,7 @@ impl Context {
         &self,
         request: ListRegistryRequest,
         deadline: Deadline,
-    ) -> Result<ListRegistryResponse, Failure> {
+    ) -> Result<ListRegistryResponse, ServiceError> {
         let cluster = self.cluster(request.cluster, deadline).await?;
         let filter = Filter::new(request.filter)?;
         let after = request.after.map(translate::key_from).transpose()?;
@@ -199,7 +203,7 @@ impl Context {
         let limit = match usize::try_from(request.limit) {
             Ok(0) => default,
             Ok(limit) if limit <= max => limit,
-            _ => return Err(Failure::Invalid("limit must be at most 10000")),
+            _ => return Err(ServiceError::Invalid("limit must be at most 10000")),
         };
         self.read_barrier(deadline).await?;
         let read =

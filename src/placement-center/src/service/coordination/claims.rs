@@ -2,10 +2,10 @@
 
 use super::translate;
 use crate::service::deadline::Interrupted;
-use crate::service::{Context, Deadline, Failure, Outcome};
+use crate::service::{Context, Deadline, Outcome, ServiceError};
 use protocol::placement::v1::*;
-use registry::entity::{Claim, Entry, Key, Place};
-use registry::{Bid, Command, Reply};
+use registry::entity::{Claim, Entry, EntryKey, Key};
+use registry::{ClaimRequest, Command, Reply};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -22,12 +22,12 @@ impl Context {
         &self,
         request: AcquireRequest,
         deadline: Deadline,
-    ) -> Result<AcquireResponse, Failure> {
+    ) -> Result<AcquireResponse, ServiceError> {
         let purpose = translate::purpose(request.kind())?;
         // `deadline` includes the wait. Joining the queue gets only the ordinary request timeout.
         let step = deadline.no_later_than(self.limits.request_timeout);
         let cluster = self.cluster(request.cluster, step).await?;
-        let bid = Bid {
+        let bid = ClaimRequest {
             cluster,
             purpose,
             name: request.name,
@@ -36,14 +36,14 @@ impl Context {
             waits: request.wait_ms > 0,
         };
         let applied = self
-            .coordinate(&Command::Acquire(bid.clone()), step)
+            .propose_registry(&Command::Acquire(bid.clone()), step)
             .await?;
         let Reply::Claim {
             mut acquired,
             claim,
         } = applied.reply
         else {
-            return Err(Failure::Broken);
+            return Err(ServiceError::Internal);
         };
         let (mut claim, mut revision) = (Some(claim), applied.revision);
         if !acquired && bid.waits {
@@ -72,10 +72,10 @@ impl Context {
     /// queued.
     async fn wait_for_claim(
         &self,
-        bid: &Bid,
+        bid: &ClaimRequest,
         revision: u64,
         until: Instant,
-    ) -> Result<Option<Claim>, Failure> {
+    ) -> Result<Option<Claim>, ServiceError> {
         let mut changes = self.coordination().subscribe();
         let waiting = async {
             self.coordination().reached(revision).await;
@@ -100,14 +100,18 @@ impl Context {
         tokio::select! {
             claim = timeout_at(until, waiting) => Ok(claim.unwrap_or(None)),
             // The queue position is kept for a while, so the client can retry at another member.
-            () = self.draining.cancelled() => Err(Failure::Stopping(Outcome::Unknown)),
+            () = self.draining.cancelled() => Err(ServiceError::Stopping(Outcome::Unknown)),
             // Likewise without a leader: this member would never see the grant.
-            () = self.deserted() => Err(consensus::ProposeError::OutcomeUnknown { leader: None }.into()),
+            () = self.leader_lost() => Err(consensus::ProposeError::OutcomeUnknown { leader: None }.into()),
         }
     }
 
     /// Leaves the queue without releasing a claim that was granted meanwhile. Returns the resulting claim.
-    async fn withdraw(&self, bid: &Bid, deadline: Deadline) -> Result<Option<Claim>, Failure> {
+    async fn withdraw(
+        &self,
+        bid: &ClaimRequest,
+        deadline: Deadline,
+    ) -> Result<Option<Claim>, ServiceError> {
         let command = Command::Release {
             cluster: bid.cluster,
             purpose: bid.purpose,
@@ -116,21 +120,21 @@ impl Context {
             // No claim ever has token 0.
             token: Some(0),
         };
-        let revision = self.coordinate(&command, deadline).await?.revision;
+        let revision = self.propose_registry(&command, deadline).await?.revision;
         let reached = self.coordination().reached(revision);
         match deadline.within(&self.abort, reached).await {
             Ok(()) => Ok(match self.claim_entry(bid).as_deref() {
                 Some(Entry::Claim(claim)) => Some(claim.clone()),
                 _ => None,
             }),
-            Err(Interrupted::TimedOut) => Err(Failure::TimedOut(Outcome::Unknown)),
-            Err(Interrupted::Stopping) => Err(Failure::Stopping(Outcome::Unknown)),
+            Err(Interrupted::TimedOut) => Err(ServiceError::TimedOut(Outcome::Unknown)),
+            Err(Interrupted::Stopping) => Err(ServiceError::Stopping(Outcome::Unknown)),
         }
     }
 
     /// Returns the local registry entry that `bid` is for; `None` if the claim is free.
-    fn claim_entry(&self, bid: &Bid) -> Option<Arc<Entry>> {
-        let place = Place {
+    fn claim_entry(&self, bid: &ClaimRequest) -> Option<Arc<Entry>> {
+        let place = EntryKey {
             cluster: bid.cluster,
             key: Key::Claim(bid.purpose, bid.name.clone()),
         };
@@ -141,7 +145,7 @@ impl Context {
         &self,
         request: ReleaseRequest,
         deadline: Deadline,
-    ) -> Result<ReleaseResponse, Failure> {
+    ) -> Result<ReleaseResponse, ServiceError> {
         let command = Command::Release {
             purpose: translate::purpose(request.kind())?,
             cluster: self.cluster(request.cluster, deadline).await?,
@@ -149,13 +153,13 @@ impl Context {
             holder: translate::holder_from(request.holder)?,
             token: (request.token != 0).then_some(request.token),
         };
-        let applied = self.coordinate(&command, deadline).await?;
+        let applied = self.propose_registry(&command, deadline).await?;
         match applied.reply {
             Reply::Released(released) => Ok(ReleaseResponse {
                 released,
                 revision: applied.revision,
             }),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Registry filters and filtered pagination.
 
 use super::translate;
-use crate::coordination::Sieve;
-use crate::service::Failure;
+use crate::coordination::RegistryFilter;
+use crate::service::ServiceError;
 use crate::service::placement::names::any_node;
 use protocol::placement::v1::{self as wire, Kind};
-use registry::entity::{ClusterId, Entry, Key, NodeId, Place};
+use registry::entity::{ClusterId, Entry, EntryKey, Key, NodeId};
 use registry::{Event, State};
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -29,30 +29,30 @@ pub(super) struct Filter {
 /// One page of matching entries.
 #[derive(Debug, Default)]
 pub(super) struct Page {
-    pub(super) entries: Vec<(Place, Arc<Entry>)>,
+    pub(super) entries: Vec<(EntryKey, Arc<Entry>)>,
     /// Whether more entries may follow `last`.
     pub(super) more: bool,
     /// The last key scanned, matching or not.
     pub(super) last: Option<Key>,
 }
 
-impl Sieve for Filter {
-    fn lets_through(&self, key: &Key, entry: &Entry) -> bool {
+impl RegistryFilter for Filter {
+    fn matches_entry(&self, key: &Key, entry: &Entry) -> bool {
         let concerns = |node| *key == Key::Node(node) || entry.concerns(node);
         self.matches_key(key) && self.node.is_none_or(concerns)
     }
 
-    fn passes(&self, event: &Event) -> bool {
-        self.matches_key(&event.place.key) && self.node.is_none_or(|node| event.concerns(node))
+    fn matches_event(&self, event: &Event) -> bool {
+        self.matches_key(&event.entry_key.key) && self.node.is_none_or(|node| event.concerns(node))
     }
 }
 
 impl Filter {
     /// Validates the filter of a request.
-    pub(super) fn new(filter: Option<wire::Filter>) -> Result<Filter, Failure> {
+    pub(super) fn new(filter: Option<wire::Filter>) -> Result<Filter, ServiceError> {
         let filter = filter.unwrap_or_default();
         let kinds = filter.kinds.iter().map(|kind| match Kind::try_from(*kind) {
-            Ok(Kind::Unspecified) | Err(_) => Err(Failure::Invalid("unknown entry kind")),
+            Ok(Kind::Unspecified) | Err(_) => Err(ServiceError::Invalid("unknown entry kind")),
             Ok(kind) => Ok(kind),
         });
         Ok(Filter {
@@ -106,7 +106,7 @@ impl Filter {
                     break;
                 }
                 scanned += 1;
-                if self.lets_through(&place.key, entry) {
+                if self.matches_entry(&place.key, entry) {
                     bytes += place.size() + entry.size();
                     page.entries.push((place.clone(), Arc::clone(entry)));
                 }

@@ -10,8 +10,8 @@ mod watch;
 use super::call::Call;
 use super::feed::Feed;
 use super::metrics::Rpc;
-use super::{Context, Deadline, Failure};
-use crate::admin::{Line, noted};
+use super::{Context, Deadline, ServiceError};
+use crate::admin::{Line, audit_change};
 use crate::coordination::{Answered, Published};
 use crate::machine::{self, Reply};
 use audit::Audited;
@@ -44,13 +44,13 @@ impl CoordinationService {
     ) -> Result<Response<A>, Status>
     where
         Q: Audited,
-        F: Future<Output = Result<A, Failure>>,
+        F: Future<Output = Result<A, ServiceError>>,
     {
         let (call, request) = Call::native(&self.context, rpc, request)?;
         let audit_text = request.audit_text();
         let working = work(request, call.deadline());
         let result = match audit_text {
-            Some(text) => noted(&text, working).await,
+            Some(text) => audit_change(&text, working).await,
             None => working.await,
         };
         call.finish_native(result)
@@ -67,21 +67,21 @@ impl Context {
     /// it yet.
     ///
     /// # Errors
-    /// [`Failure::Registry`] if the registry rejects the command, which changes nothing; otherwise as for
+    /// [`ServiceError::Registry`] if the registry rejects the command, which changes nothing; otherwise as for
     /// [`Context::put`].
-    pub async fn coordinate(
+    pub async fn propose_registry(
         &self,
         command: &Command,
         deadline: Deadline,
-    ) -> Result<Answered, Failure> {
+    ) -> Result<Answered, ServiceError> {
         let encoded = machine::encode_registry(command);
         match self.write(encoded, deadline).await? {
             Reply::Answered(Answered {
                 reply: registry::Reply::Refused(refusal),
                 ..
-            }) => Err(Failure::Registry(refusal)),
+            }) => Err(ServiceError::Registry(refusal)),
             Reply::Answered(applied) => Ok(applied),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 }
@@ -103,7 +103,7 @@ impl Service for CoordinationService {
         let acquired = self.context.acquire(request, deadline).await;
         match (line, &acquired) {
             // A failed attempt changed nothing.
-            (Some(line), Ok(handle)) if !handle.acquired => line.leave_out(),
+            (Some(line), Ok(handle)) if !handle.acquired => line.discard(),
             (Some(line), acquired) => line.end(acquired.as_ref()),
             (None, _) => {}
         }

@@ -1,7 +1,7 @@
 //! Conversions between registry types and `placement.v1` messages.
 
 use crate::auth::Caller;
-use crate::service::Failure;
+use crate::service::ServiceError;
 use crate::service::placement::names::node_id;
 use bytes::Bytes;
 use protocol::placement::v1::{self as wire, Kind, check, owner, receipt, restart};
@@ -13,12 +13,12 @@ const CHECK_MS: (u64, u64) = (10_000, 1_000);
 /// Default numbers of consecutive failures and successes that change an instance's health.
 const THRESHOLDS: (u8, u8) = (3, 2);
 
-pub(super) fn purpose(kind: Kind) -> Result<Purpose, Failure> {
+pub(super) fn purpose(kind: Kind) -> Result<Purpose, ServiceError> {
     match kind {
         Kind::Name => Ok(Purpose::Name),
         Kind::Lock => Ok(Purpose::Lock),
         Kind::Election => Ok(Purpose::Election),
-        _ => Err(Failure::Invalid("kind must be NAME, LOCK or ELECTION")),
+        _ => Err(ServiceError::Invalid("kind must be NAME, LOCK or ELECTION")),
     }
 }
 
@@ -30,11 +30,11 @@ fn kind_of(purpose: Purpose) -> Kind {
     }
 }
 
-pub(super) fn owner_from(owner: wire::Owner) -> Result<Owner, Failure> {
+pub(super) fn owner_from(owner: wire::Owner) -> Result<Owner, ServiceError> {
     match owner.owner {
         Some(owner::Owner::Node(node)) => Ok(Owner::Node(node_id(node.node)?, node.epoch)),
         Some(owner::Owner::Lease(lease)) => Ok(Owner::Lease(lease)),
-        None => Err(Failure::Invalid("owner must be a node or a lease")),
+        None => Err(ServiceError::Invalid("owner must be a node or a lease")),
     }
 }
 
@@ -49,11 +49,11 @@ fn owner(owner: Owner) -> wire::Owner {
     wire::Owner { owner: Some(owner) }
 }
 
-pub(super) fn holder_from(holder: Option<wire::Holder>) -> Result<Holder, Failure> {
-    let holder = holder.ok_or(Failure::Invalid("holder is required"))?;
+pub(super) fn holder_from(holder: Option<wire::Holder>) -> Result<Holder, ServiceError> {
+    let holder = holder.ok_or(ServiceError::Invalid("holder is required"))?;
     let owner = holder
         .owner
-        .ok_or(Failure::Invalid("holder must have an owner"))?;
+        .ok_or(ServiceError::Invalid("holder must have an owner"))?;
     Ok(Holder {
         owner: owner_from(owner)?,
         id: holder.id,
@@ -63,7 +63,7 @@ pub(super) fn holder_from(holder: Option<wire::Holder>) -> Result<Holder, Failur
 }
 
 /// Converts a process identity. Its address defaults to the client's IP address.
-fn identity_from(identity: wire::Identity) -> Result<Identity, Failure> {
+fn identity_from(identity: wire::Identity) -> Result<Identity, ServiceError> {
     let incarnation = incarnation_from(&identity.incarnation)?;
     let client_address = || Caller::current()?.client.address;
     let address = match identity.address.is_empty() && incarnation != 0 {
@@ -82,13 +82,13 @@ fn identity_from(identity: wire::Identity) -> Result<Identity, Failure> {
     })
 }
 
-pub(super) fn incarnation_from(bytes: &[u8]) -> Result<Incarnation, Failure> {
+pub(super) fn incarnation_from(bytes: &[u8]) -> Result<Incarnation, ServiceError> {
     match bytes {
         [] => Ok(0),
         bytes => bytes
             .try_into()
             .map(u128::from_be_bytes)
-            .map_err(|_| Failure::Invalid("incarnation must be empty or 16 bytes")),
+            .map_err(|_| ServiceError::Invalid("incarnation must be empty or 16 bytes")),
     }
 }
 
@@ -104,7 +104,7 @@ fn holder(holder: &Holder) -> wire::Holder {
         owner: Some(owner(holder.owner)),
         id: holder.id.clone(),
         value: holder.value.clone(),
-        identity: holder.identity.is_said().then(|| wire::Identity {
+        identity: holder.identity.is_reported().then(|| wire::Identity {
             address: holder.identity.address.clone(),
             process_id: holder.identity.process.id,
             started_ms: holder.identity.process.started,
@@ -125,7 +125,7 @@ pub(super) fn claim(purpose: Purpose, name: &str, claim: &Claim) -> wire::Claim 
     }
 }
 
-pub(super) fn check_from(check: wire::Check) -> Result<Check, Failure> {
+pub(super) fn check_from(check: wire::Check) -> Result<Check, ServiceError> {
     let (interval, timeout) = CHECK_MS;
     let (unhealthy_after, healthy_after) = THRESHOLDS;
     let time = |given: u32, default| match given {
@@ -134,9 +134,8 @@ pub(super) fn check_from(check: wire::Check) -> Result<Check, Failure> {
     };
     let threshold = |given: u32, default| match given {
         0 => Ok(default),
-        given => {
-            u8::try_from(given).map_err(|_| Failure::Invalid("thresholds must be from 2 to 10"))
-        }
+        given => u8::try_from(given)
+            .map_err(|_| ServiceError::Invalid("thresholds must be from 2 to 10")),
     };
     let interval = time(check.interval_ms, interval);
     Ok(Check {
@@ -147,13 +146,13 @@ pub(super) fn check_from(check: wire::Check) -> Result<Check, Failure> {
                 status: match http.status {
                     0 => 200,
                     status => u16::try_from(status)
-                        .map_err(|_| Failure::Invalid("status must be from 100 to 599"))?,
+                        .map_err(|_| ServiceError::Invalid("status must be from 100 to 599"))?,
                 },
             },
             Some(check::Check::Grpc(grpc)) => Probe::Grpc {
                 service: grpc.service,
             },
-            None => return Err(Failure::Invalid("check must be tcp, http or grpc")),
+            None => return Err(ServiceError::Invalid("check must be tcp, http or grpc")),
         },
         interval,
         timeout: time(check.timeout_ms, timeout),
@@ -220,10 +219,10 @@ fn instance(service: &str, id: &str, instance: &Instance) -> wire::Instance {
 
 fn broadcast(id: u64, broadcast: &Broadcast) -> wire::Broadcast {
     let receipts = broadcast.receipts.iter().map(|receipt| {
-        let (state, error) = match &receipt.word {
+        let (state, error) = match &receipt.ack {
             None => (receipt::State::Pending, ""),
-            Some(Word::Applied) => (receipt::State::Applied, ""),
-            Some(Word::Failed(error)) => (receipt::State::Failed, error.as_str()),
+            Some(Ack::Applied) => (receipt::State::Applied, ""),
+            Some(Ack::Failed(error)) => (receipt::State::Failed, error.as_str()),
         };
         wire::Receipt {
             node: receipt.node.0,
@@ -243,13 +242,13 @@ fn broadcast(id: u64, broadcast: &Broadcast) -> wire::Broadcast {
 }
 
 fn restart(id: u64, restart: &Restart) -> wire::Restart {
-    let (state, reason) = match &restart.course {
-        Course::Running { .. } => (restart::State::Running, ""),
-        Course::Done => (restart::State::Done, ""),
-        Course::Stopped(reason) => (restart::State::Stopped, reason.as_str()),
+    let (state, reason) = match &restart.state {
+        RestartState::Running { .. } => (restart::State::Running, ""),
+        RestartState::Done => (restart::State::Done, ""),
+        RestartState::Stopped(reason) => (restart::State::Stopped, reason.as_str()),
     };
-    let (node, epoch, since) = match restart.course {
-        Course::Running { node, epoch, since } => (node.0, epoch, since),
+    let (node, epoch, since) = match restart.state {
+        RestartState::Running { node, epoch, since } => (node.0, epoch, since),
         _ => (0, 0, 0),
     };
     let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
@@ -262,7 +261,7 @@ fn restart(id: u64, restart: &Restart) -> wire::Restart {
         since_ms: since,
         done: numbers(&restart.done),
         waiting: numbers(&restart.waiting),
-        node_timeout_ms: restart.patience,
+        node_timeout_ms: restart.timeout,
     }
 }
 
@@ -300,7 +299,7 @@ pub(super) fn entry(key: &Key, entry: &Entry) -> wire::Entry {
 /// Converts a change into a watch event.
 pub(super) fn event(event: &Event) -> wire::RegistryEvent {
     use wire::registry_event::Event as Wire;
-    let key = &event.place.key;
+    let key = &event.entry_key.key;
     wire::RegistryEvent {
         revision: event.revision,
         event: Some(match &event.after {
@@ -365,18 +364,18 @@ pub(super) fn entry_id(key: &Key) -> wire::EntryId {
 }
 
 /// Parses an entry id into a key.
-pub(super) fn key_from(id: wire::EntryId) -> Result<Key, Failure> {
+pub(super) fn key_from(id: wire::EntryId) -> Result<Key, ServiceError> {
     let kind = id.kind();
     let number = || {
         let number = id.name.parse::<u64>();
-        number.map_err(|_| Failure::Invalid("name must be a number for this entry kind"))
+        number.map_err(|_| ServiceError::Invalid("name must be a number for this entry kind"))
     };
     Ok(match kind {
-        Kind::Unspecified => return Err(Failure::Invalid("unknown entry kind")),
+        Kind::Unspecified => return Err(ServiceError::Invalid("unknown entry kind")),
         Kind::Node => {
             let node = u32::try_from(number()?);
             Key::Node(NodeId(
-                node.map_err(|_| Failure::Invalid("node id is out of range"))?,
+                node.map_err(|_| ServiceError::Invalid("node id is out of range"))?,
             ))
         }
         Kind::Broadcast => Key::Broadcast(number()?),

@@ -5,7 +5,7 @@
 
 use super::filter::Filter;
 use super::translate;
-use crate::coordination::{Follower, Part, Told};
+use crate::coordination::{Follower, Part, Payload};
 use crate::service::Context;
 use crate::service::call::Call;
 use crate::service::feed::{Feed, Source, feed};
@@ -67,7 +67,7 @@ impl Source for Watcher {
 
 fn message(part: Part) -> WatchRegistryResponse {
     let events = match &part.told {
-        Told::State(entries) => entries
+        Payload::State(entries) => entries
             .iter()
             .map(|(place, entry)| RegistryEvent {
                 revision: 0,
@@ -76,7 +76,7 @@ fn message(part: Part) -> WatchRegistryResponse {
                 ))),
             })
             .collect(),
-        Told::Changes(events) => events.iter().map(translate::event).collect(),
+        Payload::Changes(events) => events.iter().map(translate::event).collect(),
     };
     WatchRegistryResponse {
         revision: part.revision,

@@ -2,7 +2,7 @@
 
 use super::super::metrics::Metrics;
 use super::super::server::LOG_TARGET;
-use super::super::{Context, Failure};
+use super::super::{Context, ServiceError};
 use super::{status_text, translate_size_error};
 use crate::http::panic_text;
 use bytes::Bytes;
@@ -98,7 +98,7 @@ impl hyper::body::Body for PanicGuardBody {
 /// The trailers that end a response after a panic.
 fn internal_error_trailers() -> Result<Frame<Bytes>, Status> {
     let mut trailers = HeaderMap::new();
-    let status = Failure::Broken.into_etcd_status();
+    let status = ServiceError::Internal.into_etcd_status();
     status.add_header(&mut trailers)?;
     Ok(Frame::trailers(trailers))
 }

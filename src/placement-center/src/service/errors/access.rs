@@ -1,20 +1,20 @@
 //! Error mapping for authentication, users and roles, with etcd's codes and texts.
 
 use super::{ErrorInfo, HINT_FIX, HINT_RETRY, row};
-use crate::auth::Refusal;
+use crate::auth::Rejection;
 use http::StatusCode;
 use tonic::Code;
 
 const HINT_LOG_IN: &str = "log in again: POST /v1/login, or Authenticate over gRPC";
 const HINT_USERS: &str = "list the users and roles: GET /v1/users, GET /v1/roles";
 
-pub(super) fn access(refusal: Refusal) -> ErrorInfo {
-    let (code, status, word, hint) = parts(refusal);
-    row(code, refusal.to_string(), status, word, hint)
+pub(super) fn access(refusal: Rejection) -> ErrorInfo {
+    let (code, status, error_code, hint) = parts(refusal);
+    row(code, refusal.to_string(), status, error_code, hint)
 }
 
-fn parts(refusal: Refusal) -> (Code, StatusCode, &'static str, &'static str) {
-    use Refusal::*;
+fn parts(refusal: Rejection) -> (Code, StatusCode, &'static str, &'static str) {
+    use Rejection::*;
     match refusal {
         NoRootUser | NoRootRole => (
             Code::FailedPrecondition,
@@ -35,8 +35,8 @@ fn parts(refusal: Refusal) -> (Code, StatusCode, &'static str, &'static str) {
             HINT_USERS,
         ),
         UserEmpty | AuthenticationFailed | InvalidToken | OldRevision => {
-            let (code, word, hint) = unauthenticated(refusal);
-            (code, StatusCode::UNAUTHORIZED, word, hint)
+            let (code, error_code, hint) = unauthenticated(refusal);
+            (code, StatusCode::UNAUTHORIZED, error_code, hint)
         }
         PermissionDenied => (
             Code::PermissionDenied,
@@ -66,11 +66,11 @@ fn parts(refusal: Refusal) -> (Code, StatusCode, &'static str, &'static str) {
 }
 
 /// The caller could not be identified: HTTP 401.
-fn unauthenticated(refusal: Refusal) -> (Code, &'static str, &'static str) {
+fn unauthenticated(refusal: Rejection) -> (Code, &'static str, &'static str) {
     match refusal {
-        Refusal::InvalidToken => (Code::Unauthenticated, "invalid_token", HINT_LOG_IN),
-        Refusal::OldRevision => (Code::InvalidArgument, "user_changed", HINT_LOG_IN),
-        Refusal::AuthenticationFailed => (
+        Rejection::InvalidToken => (Code::Unauthenticated, "invalid_token", HINT_LOG_IN),
+        Rejection::OldRevision => (Code::InvalidArgument, "user_changed", HINT_LOG_IN),
+        Rejection::AuthenticationFailed => (
             Code::InvalidArgument,
             "authentication_failed",
             "check name and password",

@@ -1,6 +1,8 @@
 //! Error mapping for administrative requests, with etcd's codes and texts where etcd has them.
 
-use super::{ErrorInfo, Failure, HINT_FIX, HINT_LEADER, HINT_RETRY, Outcome, row, unavailable};
+use super::{
+    ErrorInfo, HINT_FIX, HINT_LEADER, HINT_RETRY, Outcome, ServiceError, row, unavailable,
+};
 use crate::admin::AdminError;
 use http::StatusCode;
 use tonic::Code;
@@ -40,8 +42,8 @@ pub(super) fn administration(error: &AdminError) -> ErrorInfo {
             Outcome::NotApplied,
         )
         .with_hint(HINT_RETRY),
-        AdminError::NoLeader => Failure::NoLeader.row(),
-        AdminError::Unknown(_) => Failure::TimedOut(Outcome::Unknown).row(),
+        AdminError::NoLeader => ServiceError::NoLeader.info(),
+        AdminError::Unknown(_) => ServiceError::TimedOut(Outcome::Unknown).info(),
     }
 }
 

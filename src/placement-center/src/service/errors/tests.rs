@@ -2,12 +2,12 @@
 
 use super::*;
 use crate::admin::MemberRef;
-use auth::Refusal as Denial;
-use kv::Refusal;
+use auth::Rejection as Denial;
+use kv::Rejection;
 
 /// (error, gRPC code and text on the etcd services, HTTP status, error code, outcome, leader).
 type Expected = (
-    Failure,
+    ServiceError,
     Code,
     &'static str,
     u16,
@@ -20,39 +20,39 @@ type Expected = (
 fn table() -> Vec<Expected> {
     use Code::*;
     use Outcome::{Applied, NotApplied};
-    let refused = |refusal, code, text, status, word| (Failure::Refused(refusal), code, text, status, word, NotApplied, None);
-    let denied = |refusal, code, text, status, word| (Failure::Auth(refusal), code, text, status, word, NotApplied, None);
+    let refused = |refusal, code, text, status, error_code| (ServiceError::Refused(refusal), code, text, status, error_code, NotApplied, None);
+    let denied = |refusal, code, text, status, error_code| (ServiceError::Auth(refusal), code, text, status, error_code, NotApplied, None);
     let lost = |leader| ProposeError::OutcomeUnknown { leader };
     let not_leader = |leader| ProposeError::NotLeader { leader };
     let stopping = |outcome_unknown| ProposeError::Stopping { outcome_unknown };
     vec![
-        refused(Refusal::EmptyKey, InvalidArgument, "etcdserver: key is not provided", 400, "invalid_argument"),
-        refused(Refusal::KeyNotFound, InvalidArgument, "etcdserver: key not found", 400, "invalid_argument"),
-        refused(Refusal::ValueProvided, InvalidArgument, "etcdserver: value is provided", 400, "invalid_argument"),
-        refused(Refusal::LeaseProvided, InvalidArgument, "etcdserver: lease is provided", 400, "invalid_argument"),
-        refused(Refusal::TooManyOperations, InvalidArgument, "etcdserver: too many operations in txn request", 400, "too_many_operations"),
-        refused(Refusal::DuplicateKey, InvalidArgument, "etcdserver: duplicate key given in txn request", 400, "invalid_argument"),
-        refused(Refusal::InvalidSortOption, InvalidArgument, "etcdserver: invalid sort option", 400, "invalid_argument"),
-        refused(Refusal::Compacted, OutOfRange, "etcdserver: mvcc: required revision has been compacted", 410, "compacted"),
-        refused(Refusal::FutureRevision, OutOfRange, "etcdserver: mvcc: required revision is a future revision", 400, "future_revision"),
-        refused(Refusal::LeaseNotFound, NotFound, "etcdserver: requested lease not found", 404, "lease_not_found"),
-        refused(Refusal::LeaseExists, FailedPrecondition, "etcdserver: lease already exists", 409, "lease_exists"),
-        refused(Refusal::LeaseTtlTooLarge, OutOfRange, "etcdserver: too large lease TTL", 400, "ttl_too_large"),
-        refused(Refusal::Fenced, FailedPrecondition, "etcdserver: the broker was fenced", 409, "fenced"),
-        refused(Refusal::AnswerTooLong, ResourceExhausted, "etcdserver: the answer of the write is too long: read before it, with a limit or as a stream", 413, "answer_too_long"),
-        refused(Refusal::TooManyKeys, InvalidArgument, "etcdserver: too many keys to delete at once: delete them in parts", 400, "too_many_operations"),
-        (scheduler::Refusal::Ended.into(), FailedPrecondition, "etcdserver: it has ended already", 409, "refused", NotApplied, None),
-        (Failure::NotFound("no".to_owned()), NotFound, "etcdserver: no", 404, "not_found", NotApplied, None),
-        (Failure::Invalid("no"), InvalidArgument, "etcdserver: no", 400, "invalid_argument", NotApplied, None),
-        (Failure::Unsupported("no"), Unimplemented, "etcdserver: no", 501, "not_supported", NotApplied, None),
-        (Failure::Corrupt, DataLoss, "etcdserver: corrupt cluster", 503, "corrupt", NotApplied, None),
-        (Failure::NoSpace, ResourceExhausted, "etcdserver: mvcc: database space exceeded", 507, "no_space", NotApplied, None),
-        (Failure::TooManyLeases, ResourceExhausted, "etcdserver: too many leases", 429, "too_many_leases", NotApplied, None),
-        (Failure::TooLong, ResourceExhausted, "etcdserver: the response is too large: read the range in parts, with a limit or as a stream", 413, "answer_too_long", NotApplied, None),
-        (Failure::TooLarge, InvalidArgument, "etcdserver: request is too large", 413, "request_too_large", NotApplied, None),
-        (Failure::NoLeader, Unavailable, "etcdserver: no leader", 503, "no_leader", NotApplied, None),
-        (Failure::Behind { leader: None }, Unavailable, "etcdserver: this member has not reached the required revision", 503, "behind", NotApplied, None),
-        (Failure::Behind { leader: Some(3) }, Unavailable, "etcdserver: this member has not reached the required revision", 503, "behind", NotApplied, Some(3)),
+        refused(Rejection::EmptyKey, InvalidArgument, "etcdserver: key is not provided", 400, "invalid_argument"),
+        refused(Rejection::KeyNotFound, InvalidArgument, "etcdserver: key not found", 400, "invalid_argument"),
+        refused(Rejection::ValueProvided, InvalidArgument, "etcdserver: value is provided", 400, "invalid_argument"),
+        refused(Rejection::LeaseProvided, InvalidArgument, "etcdserver: lease is provided", 400, "invalid_argument"),
+        refused(Rejection::TooManyOperations, InvalidArgument, "etcdserver: too many operations in txn request", 400, "too_many_operations"),
+        refused(Rejection::DuplicateKey, InvalidArgument, "etcdserver: duplicate key given in txn request", 400, "invalid_argument"),
+        refused(Rejection::InvalidSortOption, InvalidArgument, "etcdserver: invalid sort option", 400, "invalid_argument"),
+        refused(Rejection::Compacted, OutOfRange, "etcdserver: mvcc: required revision has been compacted", 410, "compacted"),
+        refused(Rejection::FutureRevision, OutOfRange, "etcdserver: mvcc: required revision is a future revision", 400, "future_revision"),
+        refused(Rejection::LeaseNotFound, NotFound, "etcdserver: requested lease not found", 404, "lease_not_found"),
+        refused(Rejection::LeaseExists, FailedPrecondition, "etcdserver: lease already exists", 409, "lease_exists"),
+        refused(Rejection::LeaseTtlTooLarge, OutOfRange, "etcdserver: too large lease TTL", 400, "ttl_too_large"),
+        refused(Rejection::Fenced, FailedPrecondition, "etcdserver: the broker was fenced", 409, "fenced"),
+        refused(Rejection::ResponseTooLarge, ResourceExhausted, "etcdserver: the response to the write is too large: read the keys beforehand, with a limit or as a stream", 413, "answer_too_long"),
+        refused(Rejection::TooManyKeys, InvalidArgument, "etcdserver: too many keys to delete at once: delete them in parts", 400, "too_many_operations"),
+        (scheduler::Rejection::Ended.into(), FailedPrecondition, "etcdserver: it has ended already", 409, "refused", NotApplied, None),
+        (ServiceError::NotFound("no".to_owned()), NotFound, "etcdserver: no", 404, "not_found", NotApplied, None),
+        (ServiceError::Invalid("no"), InvalidArgument, "etcdserver: no", 400, "invalid_argument", NotApplied, None),
+        (ServiceError::Unsupported("no"), Unimplemented, "etcdserver: no", 501, "not_supported", NotApplied, None),
+        (ServiceError::Corrupt, DataLoss, "etcdserver: corrupt cluster", 503, "corrupt", NotApplied, None),
+        (ServiceError::NoSpace, ResourceExhausted, "etcdserver: mvcc: database space exceeded", 507, "no_space", NotApplied, None),
+        (ServiceError::TooManyLeases, ResourceExhausted, "etcdserver: too many leases", 429, "too_many_leases", NotApplied, None),
+        (ServiceError::TooLong, ResourceExhausted, "etcdserver: the response is too large: read the range in parts, with a limit or as a stream", 413, "answer_too_long", NotApplied, None),
+        (ServiceError::TooLarge, InvalidArgument, "etcdserver: request is too large", 413, "request_too_large", NotApplied, None),
+        (ServiceError::NoLeader, Unavailable, "etcdserver: no leader", 503, "no_leader", NotApplied, None),
+        (ServiceError::Behind { leader: None }, Unavailable, "etcdserver: this member has not reached the required revision", 503, "behind", NotApplied, None),
+        (ServiceError::Behind { leader: Some(3) }, Unavailable, "etcdserver: this member has not reached the required revision", 503, "behind", NotApplied, Some(3)),
         denied(Denial::NoRootUser, FailedPrecondition, "etcdserver: root user does not exist", 409, "no_root"),
         denied(Denial::NoRootRole, FailedPrecondition, "etcdserver: root user does not have root role", 409, "no_root"),
         denied(Denial::UserExists, FailedPrecondition, "etcdserver: user name already exists", 409, "name_taken"),
@@ -83,8 +83,8 @@ fn table() -> Vec<Expected> {
         (AdminError::Busy.into(), Unavailable, "etcdserver: another membership change is in progress", 503, "change_pending", NotApplied, None),
         (AdminError::NoLeader.into(), Unavailable, "etcdserver: no leader", 503, "no_leader", NotApplied, None),
         (AdminError::Unknown("lost".to_owned()).into(), Unavailable, "etcdserver: request timed out", 504, "timed_out", Outcome::Unknown, None),
-        (Failure::NoDowngrade, FailedPrecondition, "etcdserver: no inflight downgrade job", 409, "refused", NotApplied, None),
-        (Failure::NotLeading, FailedPrecondition, "etcdserver: not leader", 409, "not_leader", NotApplied, None),
+        (ServiceError::NoDowngrade, FailedPrecondition, "etcdserver: no inflight downgrade job", 409, "refused", NotApplied, None),
+        (ServiceError::NotLeading, FailedPrecondition, "etcdserver: not leader", 409, "not_leader", NotApplied, None),
         (ProposeError::Overloaded.into(), ResourceExhausted, "etcdserver: too many requests", 429, "overloaded", NotApplied, None),
         (ProposeError::TooLarge { bytes: 2, bytes_max: 1 }.into(), InvalidArgument, "etcdserver: request is too large", 413, "request_too_large", NotApplied, None),
         (not_leader(None).into(), Unavailable, "etcdserver: no leader", 503, "no_leader", NotApplied, None),
@@ -99,54 +99,54 @@ fn table() -> Vec<Expected> {
         (ReadError::Overloaded.into(), ResourceExhausted, "etcdserver: too many requests", 429, "overloaded", NotApplied, None),
         (ReadError::Stopping.into(), Unavailable, "etcdserver: server stopped", 503, "stopping", NotApplied, None),
         (ReadError::LeaderChanged.into(), Unavailable, "etcdserver: leader changed", 503, "leader_changed", NotApplied, None),
-        (Failure::TimedOut(NotApplied), Unavailable, "etcdserver: request timed out", 504, "timed_out", NotApplied, None),
-        (Failure::TimedOut(Outcome::Unknown), Unavailable, "etcdserver: request timed out", 504, "timed_out", Outcome::Unknown, None),
-        (Failure::Stopping(NotApplied), Unavailable, "etcdserver: server stopped", 503, "stopping", NotApplied, None),
-        (Failure::Stopping(Outcome::Unknown), Unavailable, "etcdserver: server stopped", 503, "stopping", Outcome::Unknown, None),
-        (Failure::SweepPending, DeadlineExceeded, "etcdserver: compaction is applied, but the compacted versions are still being removed", 504, "sweep_pending", Applied, None),
-        (Failure::Store, Internal, "etcdserver: the local store could not be read", 500, "store_failed", NotApplied, None),
-        (Failure::Broken, Internal, "etcdserver: internal error", 500, "internal", Outcome::Unknown, None),
+        (ServiceError::TimedOut(NotApplied), Unavailable, "etcdserver: request timed out", 504, "timed_out", NotApplied, None),
+        (ServiceError::TimedOut(Outcome::Unknown), Unavailable, "etcdserver: request timed out", 504, "timed_out", Outcome::Unknown, None),
+        (ServiceError::Stopping(NotApplied), Unavailable, "etcdserver: server stopped", 503, "stopping", NotApplied, None),
+        (ServiceError::Stopping(Outcome::Unknown), Unavailable, "etcdserver: server stopped", 503, "stopping", Outcome::Unknown, None),
+        (ServiceError::SweepPending, DeadlineExceeded, "etcdserver: compaction is applied, but the compacted versions are still being removed", 504, "sweep_pending", Applied, None),
+        (ServiceError::Store, Internal, "etcdserver: the local store could not be read", 500, "store_failed", NotApplied, None),
+        (ServiceError::Internal, Internal, "etcdserver: internal error", 500, "internal", Outcome::Unknown, None),
     ]
 }
 
 /// Names the variant of an error. The match has no wildcard, so that a new variant fails to compile.
-fn kind(failure: &Failure) -> &'static str {
+fn kind(failure: &ServiceError) -> &'static str {
     match failure {
-        Failure::Refused(refusal) => match refusal {
-            Refusal::EmptyKey => "refused: empty key",
-            Refusal::KeyNotFound => "refused: key not found",
-            Refusal::ValueProvided => "refused: value provided",
-            Refusal::LeaseProvided => "refused: lease provided",
-            Refusal::TooManyOperations => "refused: too many operations",
-            Refusal::DuplicateKey => "refused: duplicate key",
-            Refusal::InvalidSortOption => "refused: invalid sort option",
-            Refusal::Compacted => "refused: compacted",
-            Refusal::FutureRevision => "refused: future revision",
-            Refusal::LeaseNotFound => "refused: lease not found",
-            Refusal::LeaseExists => "refused: lease exists",
-            Refusal::LeaseTtlTooLarge => "refused: lease ttl too large",
-            Refusal::Fenced => "refused: fenced",
-            Refusal::AnswerTooLong => "refused: answer too long",
-            Refusal::TooManyKeys => "refused: too many keys",
+        ServiceError::Refused(refusal) => match refusal {
+            Rejection::EmptyKey => "refused: empty key",
+            Rejection::KeyNotFound => "refused: key not found",
+            Rejection::ValueProvided => "refused: value provided",
+            Rejection::LeaseProvided => "refused: lease provided",
+            Rejection::TooManyOperations => "refused: too many operations",
+            Rejection::DuplicateKey => "refused: duplicate key",
+            Rejection::InvalidSortOption => "refused: invalid sort option",
+            Rejection::Compacted => "refused: compacted",
+            Rejection::FutureRevision => "refused: future revision",
+            Rejection::LeaseNotFound => "refused: lease not found",
+            Rejection::LeaseExists => "refused: lease exists",
+            Rejection::LeaseTtlTooLarge => "refused: lease ttl too large",
+            Rejection::Fenced => "refused: fenced",
+            Rejection::ResponseTooLarge => "refused: answer too long",
+            Rejection::TooManyKeys => "refused: too many keys",
         },
-        Failure::Placement(_) => "placement",
-        Failure::Registry(_) => "registry",
-        Failure::NotFound(_) => "not found",
-        Failure::Invalid(_) => "invalid",
-        Failure::Unsupported(_) => "unsupported",
-        Failure::NoSpace => "no space",
-        Failure::Corrupt => "corrupt",
-        Failure::TooManyLeases => "too many leases",
-        Failure::TooLarge => "too large",
-        Failure::TooLong => "too long",
-        Failure::NoLeader => "no leader",
-        Failure::Behind { .. } => "behind",
-        Failure::Auth(refusal) => {
+        ServiceError::Placement(_) => "placement",
+        ServiceError::Registry(_) => "registry",
+        ServiceError::NotFound(_) => "not found",
+        ServiceError::Invalid(_) => "invalid",
+        ServiceError::Unsupported(_) => "unsupported",
+        ServiceError::NoSpace => "no space",
+        ServiceError::Corrupt => "corrupt",
+        ServiceError::TooManyLeases => "too many leases",
+        ServiceError::TooLarge => "too large",
+        ServiceError::TooLong => "too long",
+        ServiceError::NoLeader => "no leader",
+        ServiceError::Behind { .. } => "behind",
+        ServiceError::Auth(refusal) => {
             let names = Denial::ALL.map(|known| (known, known.to_string().leak() as &'static str));
             let known = names.iter().find(|(known, _)| known == refusal);
             known.expect("every refusal is listed").1
         }
-        Failure::Admin(error) => match error {
+        ServiceError::Admin(error) => match error {
             AdminError::NotFound(_) => "admin: not found",
             AdminError::BadAddress(_) => "admin: bad address",
             AdminError::AddressTaken { .. } => "admin: address taken",
@@ -159,9 +159,9 @@ fn kind(failure: &Failure) -> &'static str {
             AdminError::NoLeader => "admin: no leader",
             AdminError::Unknown(_) => "admin: unknown",
         },
-        Failure::NoDowngrade => "no downgrade",
-        Failure::NotLeading => "not leading",
-        Failure::Propose(error) => match error {
+        ServiceError::NoDowngrade => "no downgrade",
+        ServiceError::NotLeading => "not leading",
+        ServiceError::Propose(error) => match error {
             ProposeError::Overloaded => "propose: overloaded",
             ProposeError::NotLeader { .. } => "propose: not leader",
             ProposeError::TooLarge { .. } => "propose: too large",
@@ -169,17 +169,17 @@ fn kind(failure: &Failure) -> &'static str {
             ProposeError::OutcomeUnknown { .. } => "propose: outcome unknown",
             ProposeError::Stopping { .. } => "propose: stopping",
         },
-        Failure::Read(error) => match error {
+        ServiceError::Read(error) => match error {
             ReadError::NoLeader => "read: no leader",
             ReadError::Overloaded => "read: overloaded",
             ReadError::Stopping => "read: stopping",
             ReadError::LeaderChanged => "read: leader changed",
         },
-        Failure::TimedOut(_) => "timed out",
-        Failure::Stopping(_) => "stopping",
-        Failure::SweepPending => "sweep pending",
-        Failure::Store => "store",
-        Failure::Broken => "internal",
+        ServiceError::TimedOut(_) => "timed out",
+        ServiceError::Stopping(_) => "stopping",
+        ServiceError::SweepPending => "sweep pending",
+        ServiceError::Store => "store",
+        ServiceError::Internal => "internal",
     }
 }
 
@@ -189,11 +189,11 @@ const KINDS: usize = 73;
 #[test]
 fn every_error_matches_the_table() {
     let table = table();
-    for (failure, code, text, status, word, outcome, leader) in &table {
-        let row = failure.row();
+    for (failure, code, text, status, error_code, outcome, leader) in &table {
+        let row = failure.info();
         assert_eq!(
-            (row.status.as_u16(), row.word, row.outcome, row.leader),
-            (*status, *word, *outcome, *leader),
+            (row.status.as_u16(), row.error_code, row.outcome, row.leader),
+            (*status, *error_code, *outcome, *leader),
             "{failure:?}"
         );
         assert!(!row.hint.is_empty(), "{failure:?}");
@@ -229,7 +229,7 @@ fn every_error_matches_the_table() {
 #[test]
 fn native_codes_are_not_retryable_when_the_request_may_be_applied() {
     for (failure, code, text, ..) in table() {
-        let (row, status) = (failure.row(), failure.clone().into_native_status());
+        let (row, status) = (failure.info(), failure.clone().into_native_status());
         assert_eq!(
             status.message(),
             text.strip_prefix("etcdserver: ")
@@ -239,7 +239,7 @@ fn native_codes_are_not_retryable_when_the_request_may_be_applied() {
             status.metadata().contains_key(OUTCOME_METADATA),
             "{failure:?}"
         );
-        if failure == Failure::Corrupt {
+        if failure == ServiceError::Corrupt {
             assert_eq!(status.code(), Code::Unavailable, "another member serves it");
         } else if row.outcome == Outcome::NotApplied {
             assert_eq!(status.code(), code, "{failure:?}");

@@ -1,10 +1,10 @@
 //! `etcdserverpb.Auth`: maps its messages to the user and role operations that all APIs share.
 
 use crate::admin::wording;
-use crate::auth::{Asked, Caller, Password, Refusal};
+use crate::auth::{AccessRequest, Caller, Password, Rejection};
 use crate::service::call::Call;
 use crate::service::metrics::Rpc;
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use protocol::authpb::Permission;
 use protocol::etcdserverpb::auth_server::Auth;
 use protocol::etcdserverpb::*;
@@ -47,13 +47,13 @@ impl AuthService {
     }
 
     /// Returns a user's roles. Requires `root` unless the caller is that user.
-    async fn roles_of(&self, name: &str, deadline: Deadline) -> Result<Vec<String>, Failure> {
-        let users = self.context.users_now(deadline).await?;
+    async fn roles_of(&self, name: &str, deadline: Deadline) -> Result<Vec<String>, ServiceError> {
+        let users = self.context.read_users(deadline).await?;
         let author = Caller::current().and_then(|caller| caller.author.clone());
         if author.is_none_or(|author| author.user != name) {
-            self.context.allow(Asked::Everything)?;
+            self.context.authorize(AccessRequest::AllData)?;
         }
-        let user = users.user(name).ok_or(Refusal::UserNotFound)?;
+        let user = users.user(name).ok_or(Rejection::UserNotFound)?;
         Ok(user.roles().to_vec())
     }
 
@@ -62,14 +62,14 @@ impl AuthService {
         &self,
         role: &str,
         deadline: Deadline,
-    ) -> Result<Vec<Permission>, Failure> {
-        let users = self.context.users_now(deadline).await?;
+    ) -> Result<Vec<Permission>, ServiceError> {
+        let users = self.context.read_users(deadline).await?;
         let author = Caller::current().and_then(|caller| caller.author.clone());
         let user = author.and_then(|author| users.user(&author.user).cloned());
         if user.is_none_or(|user| !user.has_role(role)) {
-            self.context.allow(Asked::Everything)?;
+            self.context.authorize(AccessRequest::AllData)?;
         }
-        Ok(users.permissions(role).ok_or(Refusal::RoleNotFound)?)
+        Ok(users.permissions(role).ok_or(Rejection::RoleNotFound)?)
     }
 }
 
@@ -79,7 +79,7 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthEnableRequest>,
     ) -> Result<Response<AuthEnableResponse>, Status> {
-        let describe = |_| ("restrict access".to_owned(), Change::Enable(true));
+        let describe = |_| ("enable authentication".to_owned(), Change::Enable(true));
         let respond = |header| AuthEnableResponse { header };
         self.apply_change(Rpc::AuthEnable, request, describe, respond)
             .await
@@ -89,7 +89,7 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthDisableRequest>,
     ) -> Result<Response<AuthDisableResponse>, Status> {
-        let describe = |_| ("let everybody in".to_owned(), Change::Enable(false));
+        let describe = |_| ("disable authentication".to_owned(), Change::Enable(false));
         let respond = |header| AuthDisableResponse { header };
         self.apply_change(Rpc::AuthDisable, request, describe, respond)
             .await
@@ -159,7 +159,7 @@ impl Auth for AuthService {
         request: Request<AuthUserListRequest>,
     ) -> Result<Response<AuthUserListResponse>, Status> {
         let (call, AuthUserListRequest {}) = Call::etcd(&self.context, Rpc::UserList, request)?;
-        let users = self.context.users_now(call.deadline()).await;
+        let users = self.context.read_users(call.deadline()).await;
         call.finish_etcd(users.map(|users| AuthUserListResponse {
             header: self.header(),
             users: users.users().cloned().collect(),
@@ -247,7 +247,7 @@ impl Auth for AuthService {
         request: Request<AuthRoleListRequest>,
     ) -> Result<Response<AuthRoleListResponse>, Status> {
         let (call, AuthRoleListRequest {}) = Call::etcd(&self.context, Rpc::RoleList, request)?;
-        let users = self.context.users_now(call.deadline()).await;
+        let users = self.context.read_users(call.deadline()).await;
         call.finish_etcd(users.map(|users| AuthRoleListResponse {
             header: self.header(),
             roles: users.roles().cloned().collect(),

@@ -2,7 +2,7 @@
 
 use crate::service::call::Call;
 use crate::service::metrics::Rpc;
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use protocol::etcdserverpb::cluster_server::Cluster;
 use protocol::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
@@ -28,7 +28,7 @@ impl ClusterService {
         &self,
         request: MemberListRequest,
         deadline: Deadline,
-    ) -> Result<MemberListResponse, Failure> {
+    ) -> Result<MemberListResponse, ServiceError> {
         if request.linearizable {
             self.context.read_barrier(deadline).await?;
         }

@@ -1,13 +1,13 @@
 //! `Defragment`: reclaims the disk space of deleted data. Unlike in etcd, the member keeps serving meanwhile.
 
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 impl Context {
     /// Rewrites the files that hold deleted data, in small steps, until done or until the deadline. Stopping early is
     /// not an error: the store eventually does the same in the background.
-    pub(super) async fn reclaim(self: &Arc<Self>, deadline: Deadline) -> Result<(), Failure> {
+    pub(super) async fn reclaim(self: &Arc<Self>, deadline: Deadline) -> Result<(), ServiceError> {
         let permit = deadline.within(&self.abort, Arc::clone(&self.reclaiming).acquire_owned());
         let Ok(permit) = permit.await else {
             // Another defragmentation is running.
@@ -24,7 +24,7 @@ impl Context {
         match deadline.within(&self.abort, working).await {
             Ok(Ok(Ok(()))) | Err(_) => Ok(()),
             Ok(Ok(Err(error))) => Err(crate::kv::ReadFailure::from(error).into()),
-            Ok(Err(_)) => Err(Failure::Broken),
+            Ok(Err(_)) => Err(ServiceError::Internal),
         }
     }
 }

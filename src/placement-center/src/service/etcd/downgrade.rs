@@ -1,20 +1,20 @@
 //! `Downgrade`. No older data format exists, so every target version is invalid and no downgrade is ever in progress.
 
-use crate::service::Failure;
+use crate::service::ServiceError;
 use protocol::etcdserverpb::downgrade_request::DowngradeAction;
 use protocol::etcdserverpb::{DowngradeRequest, DowngradeResponse};
 
-pub(super) fn handle(request: &DowngradeRequest) -> Result<DowngradeResponse, Failure> {
+pub(super) fn handle(request: &DowngradeRequest) -> Result<DowngradeResponse, ServiceError> {
     match DowngradeAction::try_from(request.action) {
-        Ok(DowngradeAction::Cancel) => Err(Failure::NoDowngrade),
+        Ok(DowngradeAction::Cancel) => Err(ServiceError::NoDowngrade),
         Ok(DowngradeAction::Validate | DowngradeAction::Enable) => {
-            Err(Failure::Invalid(if is_version(&request.version) {
+            Err(ServiceError::Invalid(if is_version(&request.version) {
                 "invalid downgrade target version"
             } else {
                 "wrong downgrade target version format"
             }))
         }
-        Err(_) => Err(Failure::Invalid("unknown downgrade action")),
+        Err(_) => Err(ServiceError::Invalid("unknown downgrade action")),
     }
 }
 

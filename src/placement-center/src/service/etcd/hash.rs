@@ -1,8 +1,8 @@
 //! Hashes for comparing the state of members.
 
-use crate::auth::Asked;
+use crate::auth::AccessRequest;
 use crate::kv;
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use protocol::etcdserverpb::{HashKvRequest, HashKvResponse, HashResponse};
 use std::sync::Arc;
 use storage::View;
@@ -25,16 +25,16 @@ impl Context {
         self: &Arc<Self>,
         request: HashKvRequest,
         deadline: Deadline,
-    ) -> Result<HashKvResponse, Failure> {
+    ) -> Result<HashKvResponse, ServiceError> {
         // Stops the hashing when this future is dropped.
         let abandoned = CancellationToken::new();
         let _abandon_on_drop = abandoned.clone().drop_guard();
         let abort = self.abort.clone();
         let should_continue = move || !abandoned.is_cancelled() && !abort.is_cancelled();
         let hashing = move |view: &View| kv::history_hash(view, request.revision, should_continue);
-        let claim = self.claim(Asked::Everything);
+        let claim = self.claim(AccessRequest::AllData);
         let Some(hash) = self.read(claim, true, deadline, hashing).await? else {
-            return Err(Failure::Stopping(crate::service::Outcome::NotApplied));
+            return Err(ServiceError::Stopping(crate::service::Outcome::NotApplied));
         };
         Ok(HashKvResponse {
             header: Some(self.header(hash.revision)),

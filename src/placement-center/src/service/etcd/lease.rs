@@ -1,9 +1,9 @@
 //! `etcdserverpb.Lease`. A missing lease is not an error: a keep-alive returns TTL 0, and `LeaseTimeToLive` TTL -1.
 
-use crate::lease::Life;
+use crate::lease::TimeToLive;
 use crate::service::call::Call;
 use crate::service::metrics::Rpc;
-use crate::service::{Context, Deadline, Failure, Outcome};
+use crate::service::{Context, Deadline, Outcome, ServiceError};
 use futures::stream::{self, FuturesUnordered, ReadyChunks, Stream, StreamExt};
 use protocol::etcdserverpb::lease_server::Lease;
 use protocol::etcdserverpb::{
@@ -136,12 +136,12 @@ impl Lease for LeaseService {
 enum Event {
     Requests(Option<Vec<Result<LeaseKeepAliveRequest, Status>>>),
     /// An expiring lease was revoked, or is live again.
-    Ended(Result<LeaseKeepAliveResponse, Failure>),
+    Ended(Result<LeaseKeepAliveResponse, ServiceError>),
     Finished,
     Draining,
 }
 
-type Ending = Pin<Box<dyn Future<Output = Result<LeaseKeepAliveResponse, Failure>> + Send>>;
+type Ending = Pin<Box<dyn Future<Output = Result<LeaseKeepAliveResponse, ServiceError>> + Send>>;
 
 /// A keep-alive stream. It has no task of its own: the connection polls it when it can send.
 struct KeepAlive {
@@ -180,10 +180,12 @@ impl KeepAlive {
             }
             match self.event().await {
                 Event::Requests(batch) => self.renew_batch(batch).await?,
-                Event::Ended(ended) => return ended.map(Some).map_err(Failure::into_etcd_status),
+                Event::Ended(ended) => {
+                    return ended.map(Some).map_err(ServiceError::into_etcd_status);
+                }
                 Event::Finished => return Ok(None),
                 Event::Draining => {
-                    return Err(Failure::Stopping(Outcome::NotApplied).into_etcd_status());
+                    return Err(ServiceError::Stopping(Outcome::NotApplied).into_etcd_status());
                 }
             }
         }
@@ -229,7 +231,7 @@ impl KeepAlive {
         for request in batch {
             let id = request?.id;
             let may_renew = self.context.may_renew(id);
-            match may_renew.map_err(Failure::into_etcd_status)? {
+            match may_renew.map_err(ServiceError::into_etcd_status)? {
                 true => ids.push(id),
                 false => self.responses.push_back(response(id)(0)),
             }
@@ -239,15 +241,16 @@ impl KeepAlive {
         }
         let deadline = Deadline::after(self.context.limits().request_timeout);
         let lives = self.context.query_leader(&ids, true, deadline).await;
-        let lives = lives.map_err(Failure::into_etcd_status)?;
+        let lives = lives.map_err(ServiceError::into_etcd_status)?;
         for (id, life) in ids.into_iter().zip(lives) {
             let response = response(id);
             match life {
-                Life::Live { ttl, .. } => self.responses.push_back(response(ttl)),
-                Life::Missing => self.responses.push_back(response(0)),
-                Life::Expiring => {
+                TimeToLive::Live { ttl, .. } => self.responses.push_back(response(ttl)),
+                TimeToLive::Missing => self.responses.push_back(response(0)),
+                TimeToLive::Expiring => {
                     let context = Arc::clone(&self.context);
-                    let ending = async move { context.lease_end(id).await.map(response) };
+                    let ending =
+                        async move { context.wait_for_lease_expiry(id).await.map(response) };
                     self.expiring.push(Box::pin(ending));
                 }
             }

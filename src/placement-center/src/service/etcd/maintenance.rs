@@ -6,7 +6,7 @@ use crate::admin::{AdminError, MemberRef, audited};
 use crate::integrity::AlarmKind;
 use crate::service::call::Call;
 use crate::service::metrics::Rpc;
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use protocol::etcdserverpb::alarm_request::AlarmAction;
 use protocol::etcdserverpb::maintenance_server::Maintenance;
 use protocol::etcdserverpb::{
@@ -37,10 +37,11 @@ impl MaintenanceService {
         &self,
         request: AlarmRequest,
         deadline: Deadline,
-    ) -> Result<AlarmResponse, Failure> {
+    ) -> Result<AlarmResponse, ServiceError> {
         let action = AlarmAction::try_from(request.action)
-            .map_err(|_| Failure::Invalid("unknown alarm action"))?;
-        AlarmType::try_from(request.alarm).map_err(|_| Failure::Invalid("unknown alarm type"))?;
+            .map_err(|_| ServiceError::Invalid("unknown alarm action"))?;
+        AlarmType::try_from(request.alarm)
+            .map_err(|_| ServiceError::Invalid("unknown alarm type"))?;
         let which = (request.member_id, AlarmKind::from_wire(request.alarm));
         let alarms = self.context.alarm(action, which, deadline).await?;
         Ok(AlarmResponse {
@@ -83,11 +84,11 @@ impl MaintenanceService {
         &self,
         target: u64,
         deadline: Deadline,
-    ) -> Result<MoveLeaderResponse, Failure> {
+    ) -> Result<MoveLeaderResponse, ServiceError> {
         let context = &self.context;
         let status = context.handle().status();
         if status.leader != Some(context.identity().node_id) {
-            return Err(Failure::NotLeading);
+            return Err(ServiceError::NotLeading);
         }
         if !status.voters.contains(&target) {
             return Err(AdminError::CannotLead(target).into());

@@ -1,11 +1,13 @@
 //! etcd's membership RPCs. The rules are in `admin`; this module converts peer URLs to a member's single address and
 //! maps errors to etcd's.
 
-use crate::admin::{AddMember, AdminError, MemberRef, MemberRole, MemberView, audited, noted};
+use crate::admin::{
+    AddMember, AdminError, MemberRef, MemberRole, MemberView, audit_change, audited,
+};
 use crate::machine::{self, Reply};
 use crate::members::Updated;
 use crate::service::execute::not_applied;
-use crate::service::{Context, Deadline, Failure, Identity, Outcome};
+use crate::service::{Context, Deadline, Identity, Outcome, ServiceError};
 use protocol::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberPromoteRequest, MemberPromoteResponse,
     MemberRemoveRequest, MemberRemoveResponse, MemberUpdateRequest, MemberUpdateResponse,
@@ -23,7 +25,7 @@ impl Context {
         &self,
         request: MemberAddRequest,
         deadline: Deadline,
-    ) -> Result<MemberAddResponse, Failure> {
+    ) -> Result<MemberAddResponse, ServiceError> {
         let peer_address = peer_address(&request.peer_ur_ls)?;
         let what = format!("add a member at {peer_address}");
         let member = AddMember {
@@ -46,7 +48,7 @@ impl Context {
         &self,
         request: MemberRemoveRequest,
         deadline: Deadline,
-    ) -> Result<MemberRemoveResponse, Failure> {
+    ) -> Result<MemberRemoveResponse, ServiceError> {
         let what = format!("remove member {}", request.id);
         // A removed member gets no further updates, so when removing itself it reads the list first.
         let known = match request.id == self.identity.node_id {
@@ -71,7 +73,7 @@ impl Context {
         &self,
         request: MemberPromoteRequest,
         deadline: Deadline,
-    ) -> Result<MemberPromoteResponse, Failure> {
+    ) -> Result<MemberPromoteResponse, ServiceError> {
         let what = format!("promote member {}", request.id);
         let promote = || self.admin.promote(MemberRef::Id(request.id));
         audited(&what, self.retry_while_busy(deadline, promote)).await?;
@@ -86,7 +88,7 @@ impl Context {
         &self,
         request: MemberUpdateRequest,
         deadline: Deadline,
-    ) -> Result<MemberUpdateResponse, Failure> {
+    ) -> Result<MemberUpdateResponse, ServiceError> {
         let address = peer_address(&request.peer_ur_ls)?;
         let what = format!("member {} is reached at {address}", request.id);
         let update = machine::encode_update_member(MemberUpdate {
@@ -95,7 +97,7 @@ impl Context {
         });
         let updating = async {
             let Reply::UpdateMember(updated) = self.write(update, deadline).await? else {
-                return Err(Failure::Broken);
+                return Err(ServiceError::Internal);
             };
             let refused = match updated {
                 Updated::Done => return Ok(()),
@@ -105,7 +107,7 @@ impl Context {
             };
             Err(refused.into())
         };
-        noted(&what, updating).await?;
+        audit_change(&what, updating).await?;
         Ok(MemberUpdateResponse {
             header: Some(self.header(0)),
             members: self.members_after(deadline).await?,
@@ -135,13 +137,13 @@ impl Context {
 
     /// Lists the members after a change. The change is already applied, so a failure must not be reported as "not
     /// applied".
-    async fn members_after(&self, deadline: Deadline) -> Result<Vec<Member>, Failure> {
+    async fn members_after(&self, deadline: Deadline) -> Result<Vec<Member>, ServiceError> {
         let members = self.leader_members(deadline).await;
-        members.map_err(|_| Failure::TimedOut(Outcome::Unknown))
+        members.map_err(|_| ServiceError::TimedOut(Outcome::Unknown))
     }
 
     /// Lists the members as the leader sees them; this member may not have the latest change yet.
-    async fn leader_members(&self, deadline: Deadline) -> Result<Vec<Member>, Failure> {
+    async fn leader_members(&self, deadline: Deadline) -> Result<Vec<Member>, ServiceError> {
         let view = deadline.within(&self.abort, self.admin.members()).await;
         let view = view.map_err(not_applied)??;
         Ok(view
@@ -153,8 +155,8 @@ impl Context {
 }
 
 /// Extracts the address from a member's peer URL. Exactly one URL is supported.
-fn peer_address(urls: &[String]) -> Result<String, Failure> {
-    let invalid = |why: &str| Failure::Admin(AdminError::BadAddress(why.to_owned()));
+fn peer_address(urls: &[String]) -> Result<String, ServiceError> {
+    let invalid = |why: &str| ServiceError::Admin(AdminError::BadAddress(why.to_owned()));
     let [url] = urls else {
         return Err(invalid("a member must have exactly one peer URL"));
     };
@@ -202,7 +204,10 @@ mod tests {
         ];
         for urls in wrong {
             let refused = read(urls).expect_err(&format!("{urls:?}"));
-            assert!(matches!(refused, Failure::Admin(AdminError::BadAddress(_))));
+            assert!(matches!(
+                refused,
+                ServiceError::Admin(AdminError::BadAddress(_))
+            ));
         }
     }
 }

@@ -2,10 +2,10 @@
 //! start, and no store resources are held between chunks, so a slow client costs nothing. In exchange, a compaction
 //! past that revision ends the stream with "compacted".
 
-use crate::auth::Asked;
+use crate::auth::AccessRequest;
 use crate::kv::{self, PageRequest};
 use crate::service::call::Call;
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::stream::{self, Stream};
 use protocol::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -81,7 +81,7 @@ async fn count(
     context: &Arc<Context>,
     request: &RangeRequest,
     deadline: Deadline,
-) -> Result<RangeResponse, Failure> {
+) -> Result<RangeResponse, ServiceError> {
     kv::check_range(request)?;
     let in_key_order = request.sort_target == i32::from(SortTarget::Key)
         && request.sort_order != i32::from(SortOrder::Descend);
@@ -92,7 +92,7 @@ async fn count(
         request.max_create_revision,
     ];
     if !in_key_order || filters != [0; 4] {
-        return Err(Failure::Unsupported(
+        return Err(ServiceError::Unsupported(
             "a range stream supports only key order and no revision filters",
         ));
     }
@@ -124,7 +124,7 @@ async fn next(
 
 impl Cursor {
     /// The next chunk, and whether it is the last.
-    async fn read(&mut self) -> Result<(RangeStreamResponse, bool), Failure> {
+    async fn read(&mut self) -> Result<(RangeStreamResponse, bool), ServiceError> {
         let page = PageRequest {
             keys_max: self
                 .keys_left
@@ -133,7 +133,7 @@ impl Cursor {
         };
         let deadline = Deadline::after(self.context.limits().request_timeout);
         let context = &self.context;
-        let claim = context.claim(Asked::Range(&page.key, &page.range_end));
+        let claim = context.claim(AccessRequest::Range(&page.key, &page.range_end));
         let reading = move |view: &View| kv::page(view, &page);
         let page = context.read(claim, true, deadline, reading).await?;
         if let Some(left) = &mut self.keys_left {

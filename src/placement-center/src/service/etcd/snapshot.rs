@@ -3,7 +3,7 @@
 
 use crate::backup::file::{self, Header};
 use crate::service::call::Call;
-use crate::service::{Context, Failure, Outcome};
+use crate::service::{Context, Outcome, ServiceError};
 use bytes::Bytes;
 use consensus::ProposeError;
 use futures::stream::{self, Stream};
@@ -77,9 +77,9 @@ pub(super) async fn open(
 async fn take_snapshot(
     context: &Context,
     call: &Call,
-) -> Result<(Snapshot, OwnedSemaphorePermit), Failure> {
+) -> Result<(Snapshot, OwnedSemaphorePermit), ServiceError> {
     let permit = Arc::clone(&context.backups).try_acquire_owned();
-    let permit = permit.map_err(|_| Failure::Propose(ProposeError::Overloaded))?;
+    let permit = permit.map_err(|_| ServiceError::Propose(ProposeError::Overloaded))?;
     if context.handle().status().leader.is_some() {
         context.read_barrier(call.deadline()).await?;
     }
@@ -142,11 +142,11 @@ async fn next(
 
 impl BackupSender {
     /// Returns the next bytes; `None` after the trailing hash.
-    async fn blob(&mut self) -> Result<Option<Bytes>, Failure> {
+    async fn blob(&mut self) -> Result<Option<Bytes>, ServiceError> {
         while self.chunk.is_empty() {
             let message = tokio::select! {
                 message = self.chunks_rx.recv() => message,
-                () = self.context.abort.cancelled() => return Err(Failure::Stopping(Outcome::NotApplied)),
+                () = self.context.abort.cancelled() => return Err(ServiceError::Stopping(Outcome::NotApplied)),
             };
             match message.transpose().map_err(crate::kv::ReadFailure::from)? {
                 Some(ReaderMessage::Start { revision, length }) => {
@@ -155,7 +155,7 @@ impl BackupSender {
                 }
                 Some(ReaderMessage::Chunk(chunk)) => self.chunk = chunk,
                 // The reader panicked.
-                None if self.remaining > 0 => return Err(Failure::Broken),
+                None if self.remaining > 0 => return Err(ServiceError::Internal),
                 None => {
                     let hash = self.hash.take();
                     return Ok(hash.map(|hash| Bytes::copy_from_slice(&hash.finalize())));

@@ -11,7 +11,7 @@ pub(in crate::service) use unauthenticated::UnauthenticatedWatch;
 
 use crate::service::call::Call;
 use crate::service::metrics::Rpc;
-use crate::service::{Context, Failure, Outcome};
+use crate::service::{Context, Outcome, ServiceError};
 use crate::watch::{End, Keys, Notice, Spec, Subscription};
 use futures::Stream;
 use guard::Guard;
@@ -122,7 +122,7 @@ impl WatchStream {
                 self.subscription.create(watch_id, spec);
             }
             Some(RequestUnion::CancelRequest(cancel)) => self.subscription.cancel(cancel.watch_id),
-            Some(RequestUnion::ProgressRequest(_)) => self.subscription.ask_progress(),
+            Some(RequestUnion::ProgressRequest(_)) => self.subscription.request_progress(),
             // An empty or unknown request is ignored, as in etcd.
             None => {}
         }
@@ -203,7 +203,7 @@ impl Drop for WatchStream {
 }
 
 /// Converts a create request into a watcher specification.
-fn spec(create: WatchCreateRequest) -> Result<Spec, crate::watch::Refusal> {
+fn spec(create: WatchCreateRequest) -> Result<Spec, crate::watch::Rejection> {
     let filters: Vec<FilterType> = create.filters().collect();
     Ok(Spec {
         keys: Keys::new(create.key, create.range_end)?,
@@ -220,8 +220,8 @@ fn spec(create: WatchCreateRequest) -> Result<Spec, crate::watch::Refusal> {
 /// other codes they drop all their watches.
 fn status(end: End) -> Status {
     let failure = match end {
-        End::NoLeader => Failure::NoLeader,
-        End::Stopping => Failure::Stopping(Outcome::NotApplied),
+        End::NoLeader => ServiceError::NoLeader,
+        End::Stopping => ServiceError::Stopping(Outcome::NotApplied),
     };
     failure.into_etcd_status()
 }

@@ -2,7 +2,7 @@
 //! `error`, later ones `message`, and all read `code`, the numeric gRPC code. HTTP statuses follow etcd 3.4, which
 //! clients were written against.
 
-use crate::origin::Foreign;
+use crate::origin::OriginError;
 use crate::service::errors::{LEADER_ADDRESS_METADATA, LEADER_METADATA, OUTCOME_METADATA};
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
@@ -43,7 +43,7 @@ impl ErrorResponse {
     }
 
     /// A cross-origin request that is not allowed.
-    pub(super) fn cross_origin(foreign: &Foreign) -> ErrorResponse {
+    pub(super) fn cross_origin(foreign: &OriginError) -> ErrorResponse {
         let message = format!("{foreign}: {}", foreign.hint());
         ErrorResponse::new(StatusCode::FORBIDDEN, Code::PermissionDenied, message)
     }

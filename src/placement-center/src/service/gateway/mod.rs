@@ -86,18 +86,22 @@ impl Gateway {
             return result.map_or_else(|never| match never {}, |page| page.map(Body::new));
         }
         let (method, uri) = (request.method(), request.uri());
-        let visit = match self.context.origins().judge(method, uri, request.headers()) {
+        let visit = match self
+            .context
+            .origins()
+            .check_request(method, uri, request.headers())
+        {
             Ok(visit) => visit,
             Err(foreign) => return self.reject(ErrorResponse::cross_origin(&foreign)),
         };
-        let mut response = match visit.is_question() {
+        let mut response = match visit.is_preflight() {
             true => no_content(),
             false => {
                 let result = self.call(dispatch, request).await;
                 result.unwrap_or_else(|error| self.reject(error))
             }
         };
-        visit.sign(&mut response);
+        visit.add_cors_headers(&mut response);
         response
     }
 

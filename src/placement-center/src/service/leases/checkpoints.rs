@@ -54,7 +54,7 @@ impl Leases {
             return;
         }
         let mut deadlines = self.published.deadlines();
-        deadlines.give_back_checkpoints(&checkpoints);
+        deadlines.requeue_checkpoints(&checkpoints);
     }
 
     async fn propose_checkpoints(&self, term: u64, checkpoints: &[Checkpoint]) -> bool {

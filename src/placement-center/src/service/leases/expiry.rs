@@ -27,7 +27,10 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Revokes expired leases until `stop` is cancelled.
-pub async fn end_expired(leases: Arc<Leases>, stop: CancellationToken) -> Result<(), Infallible> {
+pub async fn run_lease_expiry(
+    leases: Arc<Leases>,
+    stop: CancellationToken,
+) -> Result<(), Infallible> {
     let mut pause = Duration::ZERO;
     loop {
         tokio::select! {
@@ -55,7 +58,7 @@ impl Leases {
         if status.role != Role::Leader {
             if tracked_term.is_some() {
                 self.published.deadlines().demote();
-                self.published.ring();
+                self.published.notify();
             }
             return;
         }
@@ -72,7 +75,7 @@ impl Leases {
             deadlines.promote(status.term, self.now_ms(), millis(self.slack));
             deadlines.len()
         };
-        self.published.ring();
+        self.published.notify();
         log::info!("tracking {count} leases as leader of term {}", status.term);
     }
 
@@ -81,7 +84,7 @@ impl Leases {
         let (term, due) = {
             let mut deadlines = self.published.deadlines();
             let term = deadlines.term()?;
-            deadlines.look(self.now_ms());
+            deadlines.collect_due(self.now_ms());
             (term, deadlines.take_expired(LEASES_MAX, KEYS_MAX))
         };
         if due.is_empty() {
@@ -91,7 +94,7 @@ impl Leases {
         if self.propose_expiry(term, &due).await {
             self.count_delays(&due);
         } else {
-            self.published.deadlines().give_back(&due);
+            self.published.deadlines().requeue(&due);
         }
         Some(started.elapsed())
     }

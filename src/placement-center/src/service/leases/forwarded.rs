@@ -1,7 +1,7 @@
 //! Batched lease requests that a follower forwards to the Raft leader.
 
 use super::Leases;
-use crate::lease::Life;
+use crate::lease::TimeToLive;
 use bytes::Bytes;
 use prost::Message;
 use protocol::placement::internal::v1::leases_told::{Life as Wire, life::State};
@@ -24,15 +24,15 @@ pub(in crate::service) fn encode_request(ids: &[i64], renew: bool) -> Bytes {
 }
 
 /// Decodes the response to a request for `count` leases; `None` if the other member could not handle it.
-pub(in crate::service) fn decode_response(bytes: Bytes, count: usize) -> Option<Vec<Life>> {
+pub(in crate::service) fn decode_response(bytes: Bytes, count: usize) -> Option<Vec<TimeToLive>> {
     let response = LeasesTold::decode(bytes).ok()?;
     if response.lives.len() != count {
         return None;
     }
     let lives = response.lives.iter().map(|life| match life.state() {
-        State::Missing => Some(Life::Missing),
-        State::Expiring => Some(Life::Expiring),
-        State::Live => Some(Life::Live {
+        State::Missing => Some(TimeToLive::Missing),
+        State::Expiring => Some(TimeToLive::Expiring),
+        State::Live => Some(TimeToLive::Live {
             ttl: life.ttl,
             remaining_ms: life.remaining_ms,
         }),
@@ -43,7 +43,7 @@ pub(in crate::service) fn decode_response(bytes: Bytes, count: usize) -> Option<
 
 impl Leases {
     /// Handles an encoded request from another member. An empty response means failure.
-    pub async fn answer(&self, encoded: Bytes) -> Bytes {
+    pub async fn handle_forwarded(&self, encoded: Bytes) -> Bytes {
         let response = match LeasesAsked::decode(encoded) {
             Ok(request) if request.ids.len() <= IDS_MAX => {
                 let lives = async {
@@ -64,11 +64,11 @@ impl Leases {
     }
 }
 
-fn wire(life: Life) -> Wire {
+fn wire(life: TimeToLive) -> Wire {
     let (state, ttl, remaining_ms) = match life {
-        Life::Missing => (State::Missing, 0, 0),
-        Life::Expiring => (State::Expiring, 0, 0),
-        Life::Live { ttl, remaining_ms } => (State::Live, ttl, remaining_ms),
+        TimeToLive::Missing => (State::Missing, 0, 0),
+        TimeToLive::Expiring => (State::Expiring, 0, 0),
+        TimeToLive::Live { ttl, remaining_ms } => (State::Live, ttl, remaining_ms),
     };
     Wire {
         state: state.into(),
@@ -84,9 +84,9 @@ mod tests {
     #[test]
     fn responses_round_trip() {
         let lives = [
-            Life::Missing,
-            Life::Expiring,
-            Life::Live {
+            TimeToLive::Missing,
+            TimeToLive::Expiring,
+            TimeToLive::Live {
                 ttl: 60,
                 remaining_ms: 59_999,
             },

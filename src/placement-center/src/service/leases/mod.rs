@@ -6,10 +6,10 @@ mod expiry;
 mod forwarded;
 
 pub use checkpoints::write_checkpoints;
-pub use expiry::end_expired;
+pub use expiry::run_lease_expiry;
 pub(super) use forwarded::{decode_response, encode_request};
 
-use crate::lease::{Life, Published, Renewal};
+use crate::lease::{LeaseReader, Renewal, TimeToLive};
 use crate::machine::Reply;
 use consensus::{Handle, ReadError, Role};
 use protocol::placement::internal::v1::LeaseRef;
@@ -24,7 +24,7 @@ const RENEW_ATTEMPTS_MAX: usize = 4;
 /// Tracks lease time. One per member, behind an `Arc`.
 pub struct Leases {
     handle: Handle<Reply>,
-    published: Arc<Published>,
+    published: Arc<LeaseReader>,
     /// Extra time that every lease gets when this member becomes the leader.
     slack: Duration,
     /// Origin of the deadline clock.
@@ -33,7 +33,7 @@ pub struct Leases {
 
 impl Leases {
     /// Creates the tracker; `election` is the Raft election timeout.
-    pub fn new(handle: Handle<Reply>, published: Arc<Published>, election: Duration) -> Leases {
+    pub fn new(handle: Handle<Reply>, published: Arc<LeaseReader>, election: Duration) -> Leases {
         Leases {
             handle,
             published,
@@ -43,7 +43,7 @@ impl Leases {
     }
 
     /// Leases as of the newest committed entry.
-    pub fn published(&self) -> &Published {
+    pub fn published(&self) -> &LeaseReader {
         &self.published
     }
 
@@ -56,7 +56,7 @@ impl Leases {
     ///
     /// # Errors
     /// This member is not the leader, or cannot confirm it. Safe to retry.
-    pub async fn renew(&self, ids: &[i64]) -> Result<Vec<Life>, ReadError> {
+    pub async fn renew(&self, ids: &[i64]) -> Result<Vec<TimeToLive>, ReadError> {
         for _ in 0..RENEW_ATTEMPTS_MAX {
             let (term, renewals) = self.renew_locally(ids)?;
             self.confirm_leadership(term).await?;
@@ -64,7 +64,7 @@ impl Leases {
             if let Some(lives) = self.renewal_results(term, ids, &renewals)? {
                 let live = lives
                     .iter()
-                    .filter(|life| matches!(life, Life::Live { .. }));
+                    .filter(|life| matches!(life, TimeToLive::Live { .. }));
                 let counters = &self.published.counters;
                 counters.renewed.fetch_add(live.count() as u64, Relaxed);
                 return Ok(lives);
@@ -77,7 +77,7 @@ impl Leases {
     ///
     /// # Errors
     /// As [`Leases::renew`].
-    pub async fn lives(&self, ids: &[i64]) -> Result<Vec<Life>, ReadError> {
+    pub async fn lives(&self, ids: &[i64]) -> Result<Vec<TimeToLive>, ReadError> {
         let term = self.term()?;
         self.confirm_leadership(term).await?;
         let now = self.now_ms();
@@ -85,7 +85,7 @@ impl Leases {
         if deadlines.term() != Some(term) {
             return Err(ReadError::LeaderChanged);
         }
-        let lives = ids.iter().map(|id| deadlines.life(*id, now));
+        let lives = ids.iter().map(|id| deadlines.time_to_live(*id, now));
         lives.collect::<Option<_>>().ok_or(ReadError::LeaderChanged)
     }
 
@@ -164,7 +164,7 @@ impl Leases {
         term: u64,
         ids: &[i64],
         renewals: &[Renewal],
-    ) -> Result<Option<Vec<Life>>, ReadError> {
+    ) -> Result<Option<Vec<TimeToLive>>, ReadError> {
         let now = self.now_ms();
         let mut deadlines = self.published.deadlines();
         if deadlines.term() != Some(term) {
@@ -172,7 +172,9 @@ impl Leases {
         }
         let mut lives = Vec::with_capacity(ids.len());
         for (id, renewal) in ids.iter().zip(renewals) {
-            let life = deadlines.life(*id, now).ok_or(ReadError::LeaderChanged)?;
+            let life = deadlines
+                .time_to_live(*id, now)
+                .ok_or(ReadError::LeaderChanged)?;
             let is_kept = match *renewal {
                 Renewal::Renewed { granted, .. } => {
                     deadlines.holds(LeaseRef { id: *id, granted }) == Some(true)
@@ -181,7 +183,7 @@ impl Leases {
             };
             match life {
                 // The lease was granted, or granted again, after the renewal.
-                Life::Live { .. } if !is_kept => return Ok(None),
+                TimeToLive::Live { .. } if !is_kept => return Ok(None),
                 life => lives.push(life),
             }
         }

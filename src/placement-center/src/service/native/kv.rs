@@ -2,11 +2,11 @@
 
 use super::pipeline::Pipeline;
 use super::translate;
-use crate::auth::Asked;
+use crate::auth::AccessRequest;
 use crate::machine::Reply;
 use crate::service::call::Call;
 use crate::service::metrics::Rpc;
-use crate::service::{Context, Deadline, Failure, fence};
+use crate::service::{Context, Deadline, ServiceError, fence};
 use crate::{kv, machine};
 use bytes::Bytes;
 use protocol::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse};
@@ -36,12 +36,14 @@ impl KvService {
         &self,
         request: ListPrefixRequest,
         deadline: Deadline,
-    ) -> Result<ListPrefixResponse, Failure> {
+    ) -> Result<ListPrefixResponse, ServiceError> {
         let (page, serializable) = translate::list_page(request)?;
         if !serializable {
             self.context.read_barrier(deadline).await?;
         }
-        let claim = self.context.claim(Asked::Range(&page.key, &page.range_end));
+        let claim = self
+            .context
+            .claim(AccessRequest::Range(&page.key, &page.range_end));
         let reading = move |view: &View| kv::page(view, &page);
         let page = self.context.read(claim, true, deadline, reading).await?;
         Ok(ListPrefixResponse {
@@ -52,24 +54,24 @@ impl KvService {
         })
     }
 
-    pub(crate) async fn written(
+    pub(crate) async fn set_key(
         &self,
         request: SetRequest,
         lease: i64,
         fence: Option<Fence>,
         deadline: Deadline,
-    ) -> Result<SetResponse, Failure> {
+    ) -> Result<SetResponse, ServiceError> {
         self.context.check_quota()?;
         let command = fenced(translate::encode_leased_set(request, lease)?, fence);
         translate::set_response(self.context.write(command, deadline).await?)
     }
 
-    pub(crate) async fn deleted(
+    pub(crate) async fn delete_key(
         &self,
         request: DeleteRequest,
         fence: Option<Fence>,
         deadline: Deadline,
-    ) -> Result<DeleteResponse, Failure> {
+    ) -> Result<DeleteResponse, ServiceError> {
         let command = fenced(translate::encode_delete(request)?, fence);
         translate::delete_response(self.context.write(command, deadline).await?)
     }
@@ -80,7 +82,7 @@ impl KvService {
         prefix: Bytes,
         fence: Option<Fence>,
         deadline: Deadline,
-    ) -> Result<DeleteRangeResponse, Failure> {
+    ) -> Result<DeleteRangeResponse, ServiceError> {
         let (key, range_end) = translate::prefix_range(prefix);
         let request = DeleteRangeRequest {
             key,
@@ -91,15 +93,15 @@ impl KvService {
         let command = fenced(machine::encode_delete_range(request), fence);
         match self.context.write(command, deadline).await? {
             Reply::DeleteRange(reply) => Ok(reply?),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 
-    pub(crate) async fn got(
+    pub(crate) async fn get_key(
         &self,
         request: GetRequest,
         deadline: Deadline,
-    ) -> Result<GetResponse, Failure> {
+    ) -> Result<GetResponse, ServiceError> {
         let range = translate::get_range(request)?;
         Ok(translate::get_response(
             self.context.range(range, deadline).await?,
@@ -110,7 +112,7 @@ impl KvService {
         &self,
         request: ExistsRequest,
         deadline: Deadline,
-    ) -> Result<ExistsResponse, Failure> {
+    ) -> Result<ExistsResponse, ServiceError> {
         let range = translate::exists_range(request)?;
         Ok(translate::exists_response(
             self.context.range(range, deadline).await?,
@@ -133,7 +135,7 @@ impl Service for KvService {
         let fence = fence::fence(request.metadata().as_ref());
         let (call, request) = Call::native(&self.context, Rpc::Set, request)?;
         let written = match fence {
-            Ok(fence) => self.written(request, 0, fence, call.deadline()).await,
+            Ok(fence) => self.set_key(request, 0, fence, call.deadline()).await,
             Err(failure) => Err(failure),
         };
         call.finish_native(written)
@@ -141,7 +143,7 @@ impl Service for KvService {
 
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         let (call, request) = Call::native(&self.context, Rpc::Get, request)?;
-        let got = self.got(request, call.deadline()).await;
+        let got = self.get_key(request, call.deadline()).await;
         call.finish_native(got)
     }
 
@@ -152,7 +154,7 @@ impl Service for KvService {
         let fence = fence::fence(request.metadata().as_ref());
         let (call, request) = Call::native(&self.context, Rpc::Delete, request)?;
         let deleted = match fence {
-            Ok(fence) => self.deleted(request, fence, call.deadline()).await,
+            Ok(fence) => self.delete_key(request, fence, call.deadline()).await,
             Err(failure) => Err(failure),
         };
         call.finish_native(deleted)

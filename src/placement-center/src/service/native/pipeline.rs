@@ -10,7 +10,7 @@ mod reads;
 mod timer;
 
 use crate::service::call::Call;
-use crate::service::{Context, Failure, Outcome};
+use crate::service::{Context, Outcome, ServiceError};
 use bytes::Bytes;
 use futures::Stream;
 use protocol::placement::v1::operation::Operation as Kind;
@@ -87,7 +87,8 @@ impl Pipeline {
     fn poll_shutdown(&mut self, task: &mut TaskContext<'_>) {
         if self.requests.is_some() && self.draining.as_mut().poll(task).is_ready() {
             self.requests = None;
-            self.final_status = Err(Failure::Stopping(Outcome::NotApplied).into_native_status());
+            self.final_status =
+                Err(ServiceError::Stopping(Outcome::NotApplied).into_native_status());
         }
         if self.abort.as_mut().poll(task).is_ready() {
             self.requests = None;
@@ -97,10 +98,11 @@ impl Pipeline {
             for _ in 0..left {
                 self.queue.push(
                     self.deadline,
-                    Slot::Done(failed(Failure::Stopping(Outcome::NotApplied))),
+                    Slot::Done(failed(ServiceError::Stopping(Outcome::NotApplied))),
                 );
             }
-            self.final_status = Err(Failure::Stopping(Outcome::NotApplied).into_native_status());
+            self.final_status =
+                Err(ServiceError::Stopping(Outcome::NotApplied).into_native_status());
         }
     }
 
@@ -119,7 +121,7 @@ impl Pipeline {
                     operation: Some(kind),
                 }) => self.admit(kind),
                 Some(Operation { operation: None }) => {
-                    self.reject(Failure::Invalid("operation is empty"))
+                    self.reject(ServiceError::Invalid("operation is empty"))
                 }
                 None if self.poll_message(task).is_pending() => return,
                 None if self.requests.is_none() => return,
@@ -182,7 +184,7 @@ impl Pipeline {
         }
     }
 
-    fn admit_command(&mut self, command: Result<Bytes, Failure>, kind: WriteKind) {
+    fn admit_command(&mut self, command: Result<Bytes, ServiceError>, kind: WriteKind) {
         let checked =
             command.and_then(|command| self.context.check_size(&command).map(|()| command));
         match checked {
@@ -213,7 +215,7 @@ impl Pipeline {
         }
     }
 
-    fn reject(&mut self, failure: Failure) {
+    fn reject(&mut self, failure: ServiceError) {
         self.queue.push(self.deadline, Slot::Done(failed(failure)));
     }
 

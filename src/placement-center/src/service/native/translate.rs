@@ -2,7 +2,7 @@
 
 use crate::kv::{self, PageRequest};
 use crate::machine::{self, Reply};
-use crate::service::Failure;
+use crate::service::ServiceError;
 use crate::service::etcd::successor;
 use bytes::Bytes;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -27,12 +27,12 @@ const PAGE_KEYS_MAX: u32 = 10_000;
 const PAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// Checks a write and encodes it as a command.
-pub(super) fn encode_set(request: SetRequest) -> Result<Bytes, Failure> {
+pub(super) fn encode_set(request: SetRequest) -> Result<Bytes, ServiceError> {
     encode_leased_set(request, 0)
 }
 
 /// Like [`encode_set`], and attaches the key to `lease` unless that is 0.
-pub(super) fn encode_leased_set(request: SetRequest, lease: i64) -> Result<Bytes, Failure> {
+pub(super) fn encode_leased_set(request: SetRequest, lease: i64) -> Result<Bytes, ServiceError> {
     let put = PutRequest {
         key: request.key,
         value: request.value,
@@ -51,7 +51,7 @@ pub(super) fn encode_leased_set(request: SetRequest, lease: i64) -> Result<Bytes
 }
 
 /// Checks a delete and encodes it as a command.
-pub(super) fn encode_delete(request: DeleteRequest) -> Result<Bytes, Failure> {
+pub(super) fn encode_delete(request: DeleteRequest) -> Result<Bytes, ServiceError> {
     let delete = DeleteRangeRequest {
         key: request.key,
         ..DeleteRangeRequest::default()
@@ -68,9 +68,9 @@ pub(super) fn encode_delete(request: DeleteRequest) -> Result<Bytes, Failure> {
 }
 
 /// A transaction that runs `operation` if the key was last changed at `expected`.
-fn compare_and(key: Bytes, expected: i64, operation: Request) -> Result<TxnRequest, Failure> {
+fn compare_and(key: Bytes, expected: i64, operation: Request) -> Result<TxnRequest, ServiceError> {
     if expected < 0 {
-        return Err(Failure::Invalid("expected_mod_revision is negative"));
+        return Err(ServiceError::Invalid("expected_mod_revision is negative"));
     }
     let compare = Compare {
         result: CompareResult::Equal.into(),
@@ -89,7 +89,7 @@ fn compare_and(key: Bytes, expected: i64, operation: Request) -> Result<TxnReque
 }
 
 /// Converts the reply to an [`encode_set`] command.
-pub(super) fn set_response(reply: Reply) -> Result<SetResponse, Failure> {
+pub(super) fn set_response(reply: Reply) -> Result<SetResponse, ServiceError> {
     match reply {
         Reply::Put(put) => Ok(SetResponse {
             revision: revision(put?.header),
@@ -100,13 +100,13 @@ pub(super) fn set_response(reply: Reply) -> Result<SetResponse, Failure> {
                 revision: revision(txn.header),
                 written: txn.succeeded,
             })
-            .map_err(Failure::from),
-        _ => Err(Failure::Broken),
+            .map_err(ServiceError::from),
+        _ => Err(ServiceError::Internal),
     }
 }
 
 /// Converts the reply to an [`encode_delete`] command.
-pub(super) fn delete_response(reply: Reply) -> Result<DeleteResponse, Failure> {
+pub(super) fn delete_response(reply: Reply) -> Result<DeleteResponse, ServiceError> {
     match reply {
         Reply::DeleteRange(delete) => {
             let delete = delete?;
@@ -122,7 +122,7 @@ pub(super) fn delete_response(reply: Reply) -> Result<DeleteResponse, Failure> {
                 deleted: deleted_any(&txn),
             })
         }
-        _ => Err(Failure::Broken),
+        _ => Err(ServiceError::Internal),
     }
 }
 
@@ -135,7 +135,7 @@ fn deleted_any(txn: &TxnResponse) -> bool {
 }
 
 /// Builds the range request for a `Get`.
-pub(super) fn get_range(request: GetRequest) -> Result<RangeRequest, Failure> {
+pub(super) fn get_range(request: GetRequest) -> Result<RangeRequest, ServiceError> {
     let range = RangeRequest {
         serializable: is_serializable(request.consistency)?,
         key: request.key,
@@ -147,7 +147,7 @@ pub(super) fn get_range(request: GetRequest) -> Result<RangeRequest, Failure> {
 }
 
 /// Builds the range request for an `Exists`.
-pub(super) fn exists_range(request: ExistsRequest) -> Result<RangeRequest, Failure> {
+pub(super) fn exists_range(request: ExistsRequest) -> Result<RangeRequest, ServiceError> {
     let serializable = is_serializable(request.consistency)?;
     let range = RangeRequest {
         serializable,
@@ -176,15 +176,17 @@ pub(super) fn exists_response(range: RangeResponse) -> ExistsResponse {
 }
 
 /// Builds the page request for a `ListPrefix`. Also returns whether the read is serializable.
-pub(super) fn list_page(request: ListPrefixRequest) -> Result<(PageRequest, bool), Failure> {
+pub(super) fn list_page(request: ListPrefixRequest) -> Result<(PageRequest, bool), ServiceError> {
     let serializable = is_serializable(request.consistency)?;
     let limit = match request.limit {
         0 => PAGE_KEYS_DEFAULT,
         limit @ 1..=PAGE_KEYS_MAX => limit,
-        _ => return Err(Failure::Invalid("limit exceeds 10000")),
+        _ => return Err(ServiceError::Invalid("limit exceeds 10000")),
     };
     if !request.after_key.is_empty() && !request.after_key.starts_with(&request.prefix) {
-        return Err(Failure::Invalid("after_key does not start with prefix"));
+        return Err(ServiceError::Invalid(
+            "after_key does not start with prefix",
+        ));
     }
     let key = match (request.after_key.is_empty(), request.prefix.is_empty()) {
         (false, _) => successor(&request.after_key),
@@ -232,17 +234,17 @@ pub(crate) fn item(kv: KeyValue) -> Item {
     }
 }
 
-fn is_serializable(consistency: i32) -> Result<bool, Failure> {
+fn is_serializable(consistency: i32) -> Result<bool, ServiceError> {
     match Consistency::try_from(consistency) {
         Ok(Consistency::Linearizable) => Ok(false),
         Ok(Consistency::Serializable) => Ok(true),
-        Err(_) => Err(Failure::Invalid("unknown consistency")),
+        Err(_) => Err(ServiceError::Invalid("unknown consistency")),
     }
 }
 
-fn checked_revision(revision: i64) -> Result<i64, Failure> {
+fn checked_revision(revision: i64) -> Result<i64, ServiceError> {
     if revision < 0 {
-        Err(Failure::Invalid("revision is negative"))
+        Err(ServiceError::Invalid("revision is negative"))
     } else {
         Ok(revision)
     }
@@ -296,11 +298,11 @@ mod tests {
         );
         assert_eq!(
             list_page(list("a/", "b", 1)).unwrap_err(),
-            Failure::Invalid("after_key does not start with prefix")
+            ServiceError::Invalid("after_key does not start with prefix")
         );
         assert_eq!(
             list_page(list("a/", "", 10_001)).unwrap_err(),
-            Failure::Invalid("limit exceeds 10000")
+            ServiceError::Invalid("limit exceeds 10000")
         );
     }
 
@@ -315,12 +317,18 @@ mod tests {
         };
         assert!(get("k", 0, 0).is_ok_and(|range| !range.serializable));
         assert!(get("k", 1, 3).is_ok_and(|range| range.serializable && range.revision == 3));
-        assert_eq!(get("k", 2, 0), Err(Failure::Invalid("unknown consistency")));
+        assert_eq!(
+            get("k", 2, 0),
+            Err(ServiceError::Invalid("unknown consistency"))
+        );
         assert_eq!(
             get("k", 0, -1),
-            Err(Failure::Invalid("revision is negative"))
+            Err(ServiceError::Invalid("revision is negative"))
         );
-        assert_eq!(get("", 0, 0), Err(Failure::Refused(kv::Refusal::EmptyKey)));
+        assert_eq!(
+            get("", 0, 0),
+            Err(ServiceError::Refused(kv::Rejection::EmptyKey))
+        );
         let set = SetRequest {
             key: "k".into(),
             expected_mod_revision: Some(-1),
@@ -328,11 +336,11 @@ mod tests {
         };
         assert_eq!(
             encode_set(set),
-            Err(Failure::Invalid("expected_mod_revision is negative"))
+            Err(ServiceError::Invalid("expected_mod_revision is negative"))
         );
         assert_eq!(
             encode_delete(DeleteRequest::default()),
-            Err(Failure::Refused(kv::Refusal::EmptyKey))
+            Err(ServiceError::Refused(kv::Rejection::EmptyKey))
         );
     }
 }

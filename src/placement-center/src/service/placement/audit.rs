@@ -60,7 +60,7 @@ pub(super) fn transfer(request: &TransferLeaderRequest) -> String {
     };
     let (group, number) = (&request.group, request.number);
     let of = cluster(&request.cluster);
-    format!("have {target} lead shard {group}/{number} of cluster {of:?}")
+    format!("transfer leadership of shard {group}/{number} of cluster {of:?} to {target}")
 }
 
 pub(super) fn recovery(request: &RecoverShardRequest) -> String {

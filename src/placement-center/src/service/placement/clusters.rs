@@ -4,10 +4,10 @@ use super::heartbeats::Contacts;
 use super::names::{any_node, named};
 use super::translate;
 use crate::placement::{Placed, Scan, count_shards};
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use protocol::placement::v1::*;
 use scheduler::entity::{self, ClusterId, ConfigScope, GroupId, NodeKey};
-use scheduler::{Command, Refusal, Reply, State};
+use scheduler::{Command, Rejection, Reply, State};
 use std::collections::BTreeMap;
 
 impl Context {
@@ -15,19 +15,19 @@ impl Context {
         &self,
         request: CreateClusterRequest,
         deadline: Deadline,
-    ) -> Result<CreateClusterResponse, Failure> {
+    ) -> Result<CreateClusterResponse, ServiceError> {
         let ClusterName { kind, name } = named(request.cluster)?;
         let command = Command::CreateCluster { name, kind };
-        let placed = self.place(&command, deadline).await?;
+        let placed = self.propose_placement(&command, deadline).await?;
         let Reply::Cluster(id) = placed.reply else {
-            return Err(Failure::Broken);
+            return Err(ServiceError::Internal);
         };
         // The cluster exists either way. Without a UUID it gets one when a broker registers.
         if let Err(failure) = self.ensure_uuid(id, deadline).await {
             log::warn!(
                 "cluster {} has no UUID yet: {}",
                 id.0,
-                failure.row().message
+                failure.info().message
             );
         }
         Ok(CreateClusterResponse {
@@ -40,7 +40,7 @@ impl Context {
         &self,
         request: DeleteClusterRequest,
         deadline: Deadline,
-    ) -> Result<DeleteClusterResponse, Failure> {
+    ) -> Result<DeleteClusterResponse, ServiceError> {
         self.read_barrier(deadline).await?;
         let cluster = self.cluster(request.cluster, deadline).await?;
         let placed = self
@@ -56,7 +56,7 @@ impl Context {
         cluster: ClusterId,
         force: bool,
         deadline: Deadline,
-    ) -> Result<Placed, Failure> {
+    ) -> Result<Placed, ServiceError> {
         self.require_identities(deadline).await?;
         let has_nodes = self
             .placement()
@@ -64,19 +64,19 @@ impl Context {
         // If there are brokers, the state machine rejects the command and names them.
         if !force && !has_nodes && self.coordination().read(|it| it.size(cluster)) > 0 {
             let content = "names, locks, services or other registry entries".to_owned();
-            return Err(Refusal::ClusterNotEmpty(content).into());
+            return Err(Rejection::ClusterNotEmpty(content).into());
         }
         let command = Command::DeleteCluster { cluster, force };
-        self.place(&command, deadline).await
+        self.propose_placement(&command, deadline).await
     }
 
     pub(super) async fn list_clusters(
         &self,
         _: ListClustersRequest,
         deadline: Deadline,
-    ) -> Result<ListClustersResponse, Failure> {
+    ) -> Result<ListClustersResponse, ServiceError> {
         let list = |state: &State| (clusters(state), state.revision());
-        let (mut clusters, revision) = self.consult(deadline, list).await?;
+        let (mut clusters, revision) = self.read_placement(deadline, list).await?;
         for cluster in &mut clusters {
             let id = ClusterId(cluster.id);
             let lapses = self.lapses(id, deadline).await?;
@@ -94,15 +94,15 @@ impl Context {
         &self,
         request: SetLimitsRequest,
         deadline: Deadline,
-    ) -> Result<SetLimitsResponse, Failure> {
+    ) -> Result<SetLimitsResponse, ServiceError> {
         let limits = request
             .limits
-            .ok_or(Failure::Invalid("limits are required"))?;
+            .ok_or(ServiceError::Invalid("limits are required"))?;
         let command = Command::SetLimits {
             cluster: self.cluster(request.cluster, deadline).await?,
             limits: translate::limits_from(&limits),
         };
-        let placed = self.place(&command, deadline).await?;
+        let placed = self.propose_placement(&command, deadline).await?;
         Ok(SetLimitsResponse {
             revision: placed.revision,
         })
@@ -112,11 +112,11 @@ impl Context {
         &self,
         request: SetBalanceRequest,
         deadline: Deadline,
-    ) -> Result<SetBalanceResponse, Failure> {
+    ) -> Result<SetBalanceResponse, ServiceError> {
         let balance = translate::balance_from(request.balance)?;
         let cluster = self.cluster(request.cluster, deadline).await?;
         let command = Command::SetBalance { cluster, balance };
-        let placed = self.place(&command, deadline).await?;
+        let placed = self.propose_placement(&command, deadline).await?;
         Ok(SetBalanceResponse {
             revision: placed.revision,
         })
@@ -126,14 +126,14 @@ impl Context {
         &self,
         request: GetConfigRequest,
         deadline: Deadline,
-    ) -> Result<GetConfigResponse, Failure> {
+    ) -> Result<GetConfigResponse, ServiceError> {
         let cluster = self.cluster(request.cluster, deadline).await?;
         let scope = ConfigScope {
             cluster,
             node: any_node(request.node),
         };
         let contacts = self.contacts(cluster, deadline).await?;
-        self.consult(deadline, |state| {
+        self.read_placement(deadline, |state| {
             let config = state.config(scope).cloned().unwrap_or_default();
             let (in_force, pending) = rollout(state, scope, config.version, &contacts);
             GetConfigResponse {
@@ -149,7 +149,7 @@ impl Context {
         &self,
         request: SetConfigRequest,
         deadline: Deadline,
-    ) -> Result<SetConfigResponse, Failure> {
+    ) -> Result<SetConfigResponse, ServiceError> {
         let scope = ConfigScope {
             cluster: self.cluster(request.cluster, deadline).await?,
             node: any_node(request.node),
@@ -157,7 +157,7 @@ impl Context {
         // Sorted by name, so that equal requests produce equal log entries.
         let set: BTreeMap<_, _> = request.set.into_iter().collect();
         if request.remove.iter().any(|name| set.contains_key(name)) {
-            return Err(Failure::Invalid("a setting is both set and removed"));
+            return Err(ServiceError::Invalid("a setting is both set and removed"));
         }
         let set = set.into_iter().map(|(name, value)| (name, Some(value)));
         let removed = request.remove.into_iter().map(|name| (name, None));
@@ -166,7 +166,7 @@ impl Context {
             expected: request.expected_version,
             values: set.chain(removed).collect(),
         });
-        let placed = self.place(&command, deadline).await?;
+        let placed = self.propose_placement(&command, deadline).await?;
         self.wait_for_placement(placed.revision, deadline).await?;
         let version = |state: &State| state.config(scope).map_or(0, |config| config.version);
         Ok(SetConfigResponse {
@@ -195,7 +195,7 @@ fn rollout(
             node: node.id,
         };
         let contact = contacts.get(&(key, node.epoch));
-        let is_done = contact.is_some_and(|contact| contact.pulse.config_version >= version);
+        let is_done = contact.is_some_and(|contact| contact.heartbeat.config_version >= version);
         let list = if is_done { &mut in_force } else { &mut pending };
         list.push(node.id.0);
     }
@@ -212,7 +212,7 @@ fn clusters(state: &State) -> Vec<Cluster> {
     }
     let mut ailing: BTreeMap<ClusterId, u32> = BTreeMap::new();
     for cluster in state
-        .ailing()
+        .unhealthy_shards()
         .filter_map(|id| group_clusters.get(&id.group))
     {
         *ailing.entry(*cluster).or_default() += 1;

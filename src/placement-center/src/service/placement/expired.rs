@@ -1,26 +1,29 @@
 //! Brokers whose lease has expired but that are not fenced yet. Only the Raft leader knows them.
 
-use crate::placement::Lapse;
+use crate::placement::ExpiredLease;
 use crate::service::brokers::{BrokerRequest, BrokerResponse};
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use scheduler::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId};
 use scheduler::{DownNodes, State};
 use std::collections::BTreeMap;
 
 /// The expired leases of one cluster.
 #[derive(Debug)]
-pub(crate) struct Lapses {
+pub(crate) struct ExpiredLeases {
     cluster: ClusterId,
     /// Per expired session, whether the fence rate limit is holding back its fencing.
     expired: BTreeMap<(NodeId, NodeEpoch), bool>,
 }
 
-impl Lapses {
-    pub(crate) fn new(cluster: ClusterId, lapses: impl IntoIterator<Item = Lapse>) -> Lapses {
+impl ExpiredLeases {
+    pub(crate) fn new(
+        cluster: ClusterId,
+        lapses: impl IntoIterator<Item = ExpiredLease>,
+    ) -> ExpiredLeases {
         let lapses = lapses.into_iter();
         let expired = lapses.map(|it| ((it.session.node.node, it.session.epoch), it.frozen));
         let expired = expired.collect();
-        Lapses { cluster, expired }
+        ExpiredLeases { cluster, expired }
     }
 
     /// Whether the lease of a broker has expired and it is not fenced yet.
@@ -44,13 +47,15 @@ impl Context {
         &self,
         cluster: ClusterId,
         deadline: Deadline,
-    ) -> Result<Lapses, Failure> {
-        let broker_query = BrokerRequest::Lapses(cluster);
+    ) -> Result<ExpiredLeases, ServiceError> {
+        let broker_query = BrokerRequest::ExpiredLeases(cluster);
         let query = async || match deadline
             .within(&self.abort, self.try_broker_request(&broker_query))
             .await
         {
-            Ok(Some(BrokerResponse::Lapses(lapses))) => Some(Lapses::new(cluster, lapses)),
+            Ok(Some(BrokerResponse::ExpiredLeases(lapses))) => {
+                Some(ExpiredLeases::new(cluster, lapses))
+            }
             _ => None,
         };
         if let Some(lapses) = query().await {
@@ -60,11 +65,11 @@ impl Context {
         let contacts = self.contacts(cluster, deadline).await?;
         let lease = u64::from(self.heartbeat_times().0);
         let overdue = contacts.values().filter(|it| it.silent_ms >= lease);
-        let overdue = overdue.map(|contact| Lapse {
-            session: contact.pulse.session,
+        let overdue = overdue.map(|contact| ExpiredLease {
+            session: contact.heartbeat.session,
             frozen: false,
         });
-        let estimate = Lapses::new(cluster, overdue);
+        let estimate = ExpiredLeases::new(cluster, overdue);
         Ok(query().await.unwrap_or(estimate))
     }
 }

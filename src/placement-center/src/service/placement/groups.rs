@@ -2,7 +2,7 @@
 
 use super::names::find_group;
 use super::translate;
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use protocol::placement::v1::*;
 use scheduler::entity::{GroupId, NodeId};
 use scheduler::{Command, GroupChange, NewGroup, Reply};
@@ -12,11 +12,11 @@ const PAGE: usize = 1_000;
 const PAGE_MAX: usize = 10_000;
 
 /// Validates a requested page size; 0 selects the default.
-pub(super) fn page(limit: u32) -> Result<usize, Failure> {
+pub(super) fn page(limit: u32) -> Result<usize, ServiceError> {
     match usize::try_from(limit) {
         Ok(0) => Ok(PAGE),
         Ok(limit) if limit <= PAGE_MAX => Ok(limit),
-        _ => Err(Failure::Invalid("limit must be at most 10000")),
+        _ => Err(ServiceError::Invalid("limit must be at most 10000")),
     }
 }
 
@@ -25,7 +25,7 @@ impl Context {
         &self,
         request: CreateGroupRequest,
         deadline: Deadline,
-    ) -> Result<CreateGroupResponse, Failure> {
+    ) -> Result<CreateGroupResponse, ServiceError> {
         let policy = translate::policy_from(request.policy.as_ref())?;
         let cluster = self.cluster(request.cluster, deadline).await?;
         let assignment = request
@@ -40,9 +40,9 @@ impl Context {
             shards: request.shards,
             assignment: (!assignment.is_empty()).then_some(assignment),
         });
-        let placed = self.place(&command, deadline).await?;
+        let placed = self.propose_placement(&command, deadline).await?;
         let Reply::Group(id) = placed.reply else {
-            return Err(Failure::Broken);
+            return Err(ServiceError::Internal);
         };
         Ok(CreateGroupResponse {
             group: Some(Group {
@@ -59,9 +59,9 @@ impl Context {
         &self,
         request: GetGroupRequest,
         deadline: Deadline,
-    ) -> Result<GetGroupResponse, Failure> {
+    ) -> Result<GetGroupResponse, ServiceError> {
         let cluster = self.cluster(request.cluster, deadline).await?;
-        self.consult(deadline, |state| {
+        self.read_placement(deadline, |state| {
             let group = find_group(state, cluster, &request.name)?;
             Ok(GetGroupResponse {
                 group: Some(translate::group(state, group)),
@@ -75,10 +75,10 @@ impl Context {
         &self,
         request: ListGroupsRequest,
         deadline: Deadline,
-    ) -> Result<ListGroupsResponse, Failure> {
+    ) -> Result<ListGroupsResponse, ServiceError> {
         let limit = page(request.limit)?;
         let cluster = self.cluster(request.cluster, deadline).await?;
-        self.consult(deadline, |state| {
+        self.read_placement(deadline, |state| {
             let following = state.groups_by_name(cluster, &request.after);
             let mut groups: Vec<_> = following
                 .take(limit + 1)
@@ -99,14 +99,14 @@ impl Context {
         &self,
         request: UpdateGroupRequest,
         deadline: Deadline,
-    ) -> Result<UpdateGroupResponse, Failure> {
+    ) -> Result<UpdateGroupResponse, ServiceError> {
         let policy = match &request.policy {
             None => None,
             policy => Some(translate::policy_from(policy.as_ref())?),
         };
         let cluster = self.cluster(request.cluster, deadline).await?;
         let id = self
-            .consult(deadline, |state| {
+            .read_placement(deadline, |state| {
                 find_group(state, cluster, &request.name).map(|group| group.id)
             })
             .await??;
@@ -125,7 +125,7 @@ impl Context {
                 expected_shards: None,
             }),
         };
-        let revision = self.place(&command, deadline).await?.revision;
+        let revision = self.propose_placement(&command, deadline).await?.revision;
         self.wait_for_placement(revision, deadline).await?;
         let group = self.placement().read(|state| {
             let group = state.group(id)?;
@@ -138,15 +138,15 @@ impl Context {
         &self,
         request: DeleteGroupRequest,
         deadline: Deadline,
-    ) -> Result<DeleteGroupResponse, Failure> {
+    ) -> Result<DeleteGroupResponse, ServiceError> {
         let cluster = self.cluster(request.cluster, deadline).await?;
         let group: GroupId = self
-            .consult(deadline, |state| {
+            .read_placement(deadline, |state| {
                 find_group(state, cluster, &request.name).map(|group| group.id)
             })
             .await??;
         let placed = self
-            .place(&Command::DeleteGroup { group }, deadline)
+            .propose_placement(&Command::DeleteGroup { group }, deadline)
             .await?;
         Ok(DeleteGroupResponse {
             revision: placed.revision,

@@ -4,15 +4,15 @@
 //! lease; [`crate::service::brokers`] describes what happens when heartbeats stop.
 
 use crate::auth;
-use crate::placement::{Beat, Contact, Pulse};
+use crate::placement::{Heartbeat, HeartbeatAck, LastHeartbeat};
 use crate::service::brokers::{BrokerRequest, BrokerResponse};
 use crate::service::call::Call;
 use crate::service::deadline::Interrupted;
-use crate::service::{Context, Deadline, Failure, Outcome};
+use crate::service::{Context, Deadline, Outcome, ServiceError};
 use futures::{Stream, StreamExt, stream};
 use protocol::placement::v1::{HeartbeatRequest, HeartbeatResponse};
 use scheduler::entity::{ClusterId, NodeEpoch, NodeKey};
-use scheduler::{Refusal, Session};
+use scheduler::{Rejection, Session};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 pub type Heartbeats = Pin<Box<dyn Stream<Item = Result<HeartbeatResponse, Status>> + Send>>;
 
 /// The last heartbeat of each broker, by broker and epoch.
-pub(crate) type Contacts = BTreeMap<(NodeKey, NodeEpoch), Contact>;
+pub(crate) type Contacts = BTreeMap<(NodeKey, NodeEpoch), LastHeartbeat>;
 
 /// One broker's heartbeat stream. It has no task of its own: the connection polls it when it can send.
 struct HeartbeatStream {
@@ -75,7 +75,7 @@ impl HeartbeatStream {
     async fn next_response(&mut self) -> Result<Option<HeartbeatResponse>, Status> {
         let request = tokio::select! {
             () = self.context.draining.cancelled() => {
-                return Err(Failure::Stopping(Outcome::NotApplied).into_native_status());
+                return Err(ServiceError::Stopping(Outcome::NotApplied).into_native_status());
             }
             request = self.requests.next() => request,
         };
@@ -83,26 +83,26 @@ impl HeartbeatStream {
             return Ok(None);
         };
         let response = self.handle_heartbeat(request).await;
-        response.map(Some).map_err(Failure::into_native_status)
+        response.map(Some).map_err(ServiceError::into_native_status)
     }
 
     async fn handle_heartbeat(
         &mut self,
         request: HeartbeatRequest,
-    ) -> Result<HeartbeatResponse, Failure> {
-        match self.context.readmit() {
+    ) -> Result<HeartbeatResponse, ServiceError> {
+        match self.context.reauthorize() {
             // Users and roles are unavailable while a snapshot is installed. Brokers must keep their leases meanwhile.
-            Ok(()) | Err(auth::Refusal::Loading) => {}
+            Ok(()) | Err(auth::Rejection::Loading) => {}
             Err(refusal) => return Err(refusal.into()),
         }
         let deadline = Deadline::after(self.context.limits().request_timeout);
         if request.session.is_some() {
             self.session = Some(self.context.session(request.session, deadline).await?);
         }
-        let session = self.session.ok_or(Failure::Invalid(
+        let session = self.session.ok_or(ServiceError::Invalid(
             "the first heartbeat of a stream must name the session",
         ))?;
-        let heartbeat = Pulse {
+        let heartbeat = Heartbeat {
             session,
             applied_revision: request.applied_revision,
             config_version: request.config_version,
@@ -124,14 +124,18 @@ impl Context {
     /// Renews a broker's lease on the Raft leader, which may be this member.
     ///
     /// # Errors
-    /// [`Refusal::StaleNodeEpoch`] or [`Failure::NotFound`] if the session has ended; otherwise as for reads.
-    async fn renew_lease(&self, heartbeat: Pulse, deadline: Deadline) -> Result<Beat, Failure> {
+    /// [`Refusal::StaleNodeEpoch`] or [`ServiceError::NotFound`] if the session has ended; otherwise as for reads.
+    async fn renew_lease(
+        &self,
+        heartbeat: Heartbeat,
+        deadline: Deadline,
+    ) -> Result<HeartbeatAck, ServiceError> {
         let broker_query = BrokerRequest::Heartbeats(vec![heartbeat]);
         let BrokerResponse::Heartbeats(acks) = self.broker_request(&broker_query, deadline).await?
         else {
-            return Err(Failure::Broken);
+            return Err(ServiceError::Internal);
         };
-        let ack = acks.first().ok_or(Failure::Broken)?;
+        let ack = acks.first().ok_or(ServiceError::Internal)?;
         ack.ok_or_else(|| {
             let Session { node: key, .. } = heartbeat.session;
             let known = self
@@ -139,12 +143,12 @@ impl Context {
                 .read(|state| state.node(key).map(|node| node.epoch));
             match known {
                 // The local state may lag the leader's; it only selects the error.
-                Some(current) => Refusal::StaleNodeEpoch {
+                Some(current) => Rejection::StaleNodeEpoch {
                     node: key.node,
                     current,
                 }
                 .into(),
-                None => Failure::NotFound(format!("node {} is not registered", key.node)),
+                None => ServiceError::NotFound(format!("node {} is not registered", key.node)),
             }
         })
     }
@@ -154,15 +158,15 @@ impl Context {
         &self,
         cluster: ClusterId,
         deadline: Deadline,
-    ) -> Result<Contacts, Failure> {
+    ) -> Result<Contacts, ServiceError> {
         let broker_query = BrokerRequest::Contacts(cluster);
         let BrokerResponse::Contacts(contacts) =
             self.broker_request(&broker_query, deadline).await?
         else {
-            return Err(Failure::Broken);
+            return Err(ServiceError::Internal);
         };
         let contacts = contacts.into_iter().map(|contact| {
-            let Session { node, epoch } = contact.pulse.session;
+            let Session { node, epoch } = contact.heartbeat.session;
             ((node, epoch), contact)
         });
         Ok(contacts.collect())
@@ -179,7 +183,7 @@ impl Context {
         }
         let response = self
             .forward
-            .ask_brokers(leader, broker_query.encode())
+            .forward_broker_request(leader, broker_query.encode())
             .await;
         BrokerResponse::decode(&response.ok()?.ok()?)
     }
@@ -189,7 +193,7 @@ impl Context {
         &self,
         broker_query: &BrokerRequest,
         deadline: Deadline,
-    ) -> Result<BrokerResponse, Failure> {
+    ) -> Result<BrokerResponse, ServiceError> {
         let leader_deadline = deadline.no_later_than(self.leader_wait);
         loop {
             match deadline
@@ -198,13 +202,17 @@ impl Context {
             {
                 Ok(Some(ack)) => return Ok(ack),
                 Ok(None) => {}
-                Err(Interrupted::TimedOut) => return Err(Failure::TimedOut(Outcome::NotApplied)),
-                Err(Interrupted::Stopping) => return Err(Failure::Stopping(Outcome::NotApplied)),
+                Err(Interrupted::TimedOut) => {
+                    return Err(ServiceError::TimedOut(Outcome::NotApplied));
+                }
+                Err(Interrupted::Stopping) => {
+                    return Err(ServiceError::Stopping(Outcome::NotApplied));
+                }
             }
             let next_leader = timeout(RETRY_PAUSE, self.handle.leader_changed());
             let waited = leader_deadline.within(&self.abort, next_leader).await;
             if waited.is_err() {
-                return Err(Failure::NoLeader);
+                return Err(ServiceError::NoLeader);
             }
         }
     }
@@ -214,12 +222,12 @@ impl Context {
         &self,
         revision: u64,
         deadline: Deadline,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ServiceError> {
         let reached = self.placement().reached(revision);
         match deadline.within(&self.abort, reached).await {
             Ok(()) => Ok(()),
-            Err(Interrupted::TimedOut) => Err(Failure::TimedOut(Outcome::Unknown)),
-            Err(Interrupted::Stopping) => Err(Failure::Stopping(Outcome::Unknown)),
+            Err(Interrupted::TimedOut) => Err(ServiceError::TimedOut(Outcome::Unknown)),
+            Err(Interrupted::Stopping) => Err(ServiceError::Stopping(Outcome::Unknown)),
         }
     }
 }

@@ -3,10 +3,10 @@
 use super::recovery::LOGS_MAX;
 use super::translate;
 use crate::placement::IDENTITY_FEATURE;
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use protocol::placement::v1::*;
 use scheduler::entity::{ClusterId, IdentityClaim, NodeId};
-use scheduler::{Command, Refusal, State, StrayVerdict};
+use scheduler::{Command, Rejection, State, StrayAction};
 use std::time::Duration;
 
 /// How long a request waits for the members' versions before it continues without a cluster UUID.
@@ -31,7 +31,7 @@ pub(super) fn claim(directory: Option<DataDirectory>, user: String) -> Option<Id
 
 impl Context {
     /// Checks that every member can apply the commands of [`IDENTITY_FEATURE`].
-    pub(crate) async fn require_identities(&self, deadline: Deadline) -> Result<(), Failure> {
+    pub(crate) async fn require_identities(&self, deadline: Deadline) -> Result<(), ServiceError> {
         match self.placement().read(State::has_identities) {
             true => Ok(()),
             false => self.require_feature(IDENTITY_FEATURE, deadline).await,
@@ -43,7 +43,7 @@ impl Context {
         &self,
         cluster: ClusterId,
         deadline: Deadline,
-    ) -> Result<String, Failure> {
+    ) -> Result<String, ServiceError> {
         let known = || {
             self.placement()
                 .read(|it| it.cluster_uuid(cluster).to_owned())
@@ -53,10 +53,10 @@ impl Context {
             .no_later_than(VERSIONS_TIMEOUT)
             .within(&self.abort, supported);
         if known().is_empty() && matches!(supported.await, Ok(Ok(()))) {
-            let random = replica::peer::random().map_err(|_| Failure::Broken)?;
+            let random = replica::peer::random().map_err(|_| ServiceError::Internal)?;
             let uuid = format!("{:032x}", u128::from_be_bytes(random));
             let command = Command::IdentifyCluster { cluster, uuid };
-            let placed = self.place(&command, deadline).await?;
+            let placed = self.propose_placement(&command, deadline).await?;
             self.wait_for_placement(placed.revision, deadline).await?;
         }
         Ok(known())
@@ -68,9 +68,9 @@ impl Context {
         (ClusterName { kind, name }, node): (&ClusterName, NodeId),
         claim: &IdentityClaim,
         deadline: Deadline,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ServiceError> {
         let find = |state: &State| state.cluster_named(kind, name).map(|cluster| cluster.id);
-        let cluster = self.consult(deadline, find).await?;
+        let cluster = self.read_placement(deadline, find).await?;
         if let Some(cluster) = cluster.filter(|_| !claim.cluster_uuid.is_empty()) {
             // So that a refusal can name the UUID to adopt.
             self.ensure_uuid(cluster, deadline).await?;
@@ -83,9 +83,9 @@ impl Context {
         &self,
         request: ReportStrayReplicasRequest,
         deadline: Deadline,
-    ) -> Result<ReportStrayReplicasResponse, Failure> {
+    ) -> Result<ReportStrayReplicasResponse, ServiceError> {
         if request.logs.len() > LOGS_MAX {
-            return Err(Failure::Invalid("a report has at most 1000 logs"));
+            return Err(ServiceError::Invalid("a report has at most 1000 logs"));
         }
         let session = self.session(request.node, deadline).await?;
         let (mut removed, mut shards) = (Vec::new(), Vec::new());
@@ -97,27 +97,29 @@ impl Context {
             // A broker that registered before its cluster had a UUID is known by its epoch.
             let is_registered = state.node(session.node).map(|it| it.epoch) == Some(session.epoch);
             if !is_registered {
-                return Err(Failure::NotFound("this registration has ended".to_owned()));
+                return Err(ServiceError::NotFound(
+                    "this registration has ended".to_owned(),
+                ));
             }
             if !presented.is_empty() && presented != known {
                 let text = format!("the broker belongs to cluster {presented:?}, not to {known:?}");
-                return Err(Refusal::IdentityMismatch(text).into());
+                return Err(Rejection::IdentityMismatch(text).into());
             }
             for log in &request.logs {
                 let id = translate::shard_id_from(log.shard)?;
-                match state.judge_stray(session.node, id, log.leader_epoch.max(log.last_epoch)) {
-                    StrayVerdict::Removed => removed.extend(log.shard),
-                    StrayVerdict::Candidate if log.end > 0 => shards.push(id),
-                    StrayVerdict::Candidate | StrayVerdict::Keep => {}
+                match state.classify_stray(session.node, id, log.leader_epoch.max(log.last_epoch)) {
+                    StrayAction::Removed => removed.extend(log.shard),
+                    StrayAction::Candidate if log.end > 0 => shards.push(id),
+                    StrayAction::Candidate | StrayAction::Keep => {}
                 }
             }
             Ok(())
         };
-        self.consult(deadline, classify).await??;
+        self.read_placement(deadline, classify).await??;
         if !shards.is_empty() {
             // Only a cluster with an identity has unverified shards.
             let command = Command::ClaimReplicas { session, shards };
-            self.place(&command, deadline).await?;
+            self.propose_placement(&command, deadline).await?;
         }
         Ok(ReportStrayReplicasResponse { removed })
     }

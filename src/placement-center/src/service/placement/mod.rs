@@ -22,10 +22,10 @@ mod watch;
 use super::call::Call;
 use super::feed::Feed;
 use super::metrics::Rpc;
-use super::{Context, Deadline, Failure};
-use crate::admin::noted;
+use super::{Context, Deadline, ServiceError};
+use crate::admin::audit_change;
 pub(crate) use audit::accepted_loss;
-pub(crate) use expired::Lapses;
+pub(crate) use expired::ExpiredLeases;
 use heartbeats::Heartbeats;
 use names::cluster;
 use protocol::Encoded;
@@ -55,7 +55,7 @@ impl PlacementService {
         work: impl FnOnce(Q, Deadline) -> F,
     ) -> Result<Response<A>, Status>
     where
-        F: Future<Output = Result<A, Failure>>,
+        F: Future<Output = Result<A, ServiceError>>,
     {
         let (call, request) = Call::native(&self.context, rpc, request)?;
         let result = work(request, call.deadline()).await;
@@ -70,9 +70,9 @@ impl PlacementService {
         work: impl FnOnce(Q, Deadline) -> F,
     ) -> Result<Response<A>, Status>
     where
-        F: Future<Output = Result<A, Failure>>,
+        F: Future<Output = Result<A, ServiceError>>,
     {
-        let audit = async |request, deadline| noted(&what, work(request, deadline)).await;
+        let audit = async |request, deadline| audit_change(&what, work(request, deadline)).await;
         self.handle(rpc, request, audit).await
     }
 }
@@ -472,7 +472,7 @@ impl Service for PlacementService {
         request: Request<RevertPlanRequest>,
     ) -> Result<Response<RevertPlanResponse>, Status> {
         let (id, of) = (request.get_ref().id, cluster(&request.get_ref().cluster));
-        let what = format!("plan the way back from plan {id} of cluster {of:?}");
+        let what = format!("revert plan {id} of cluster {of:?}");
         let context = &self.context;
         let work = |request, deadline| context.revert(request, deadline);
         self.audited(Rpc::RevertPlan, (request, what), work).await

@@ -1,10 +1,10 @@
 //! Manual replica moves.
 
 use super::names::{cluster, node_id};
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use protocol::placement::v1::{MoveReplicaRequest, MoveReplicaResponse};
 use scheduler::entity::{Kind, NodeId, OperatorId, ShardId};
-use scheduler::{Command, Missing, MoveRequest, Refusal, Reply, State};
+use scheduler::{Command, Missing, MoveRequest, Rejection, Reply, State};
 
 /// Describes the request for the audit log.
 pub(super) fn audit_text(request: &MoveReplicaRequest) -> String {
@@ -18,12 +18,12 @@ impl Context {
         &self,
         request: MoveReplicaRequest,
         deadline: Deadline,
-    ) -> Result<MoveReplicaResponse, Failure> {
+    ) -> Result<MoveReplicaResponse, ServiceError> {
         let nodes = (node_id(request.from)?, node_id(request.to)?);
         let cluster = self.cluster(request.cluster, deadline).await?;
         let shard = self.shard_named(cluster, &request.group, request.number, deadline);
         let expected = request.expected_shard_epoch;
-        let started = self.move_copy(shard.await?, nodes, expected, deadline);
+        let started = self.start_replica_move(shard.await?, nodes, expected, deadline);
         let (operator, revision) = started.await?;
         Ok(MoveReplicaResponse {
             operator: operator.0,
@@ -34,28 +34,30 @@ impl Context {
     /// Starts an operator that moves a shard's replica between brokers, if the shard is still at the `expected` epoch.
     ///
     /// # Errors
-    /// The reason why the move is not possible; otherwise as for [`Context::place`].
-    pub(crate) async fn move_copy(
+    /// The reason why the move is not possible; otherwise as for [`Context::propose_placement`].
+    pub(crate) async fn start_replica_move(
         &self,
         shard: ShardId,
         (from, to): (NodeId, NodeId),
         expected: Option<u64>,
         deadline: Deadline,
-    ) -> Result<(OperatorId, u64), Failure> {
+    ) -> Result<(OperatorId, u64), ServiceError> {
         let current = |state: &State| state.shard(shard).map(|shard| shard.shard_epoch);
         let expected = expected.or_else(|| self.placement().read(current));
         let request = MoveRequest {
             shard,
-            expected: expected.ok_or(Refusal::Unknown(Missing::Shard(shard)))?,
+            expected: expected.ok_or(Rejection::Unknown(Missing::Shard(shard)))?,
             kind: Kind::Manual,
             from: Some(from),
             to: Some(to),
             plan: None,
         };
-        let placed = self.place(&Command::StartMove(request), deadline).await?;
+        let placed = self
+            .propose_placement(&Command::StartMove(request), deadline)
+            .await?;
         match placed.reply {
             Reply::Operator(operator) => Ok((operator, placed.revision)),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Resolves the names in requests to ids.
 
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use protocol::placement::v1::{ClusterName, Session as WireSession};
 use scheduler::entity::{ClusterId, Group, NodeId, NodeKey};
 use scheduler::{Session, State};
@@ -9,17 +9,17 @@ use scheduler::{Session, State};
 const KIND_BYTES_MAX: usize = 64;
 
 /// Validates a required cluster name.
-pub(in crate::service) fn named(cluster: Option<ClusterName>) -> Result<ClusterName, Failure> {
-    let cluster = cluster.ok_or(Failure::Invalid("cluster is required"))?;
+pub(in crate::service) fn named(cluster: Option<ClusterName>) -> Result<ClusterName, ServiceError> {
+    let cluster = cluster.ok_or(ServiceError::Invalid("cluster is required"))?;
     let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     let length = cluster.kind.len();
     if !(1..=KIND_BYTES_MAX).contains(&length) || !cluster.kind.bytes().all(plain) {
-        return Err(Failure::Invalid(
+        return Err(ServiceError::Invalid(
             "cluster kind must be 1 to 64 characters of a-z, 0-9 and -",
         ));
     }
     if cluster.name.is_empty() {
-        return Err(Failure::Invalid("cluster name is required"));
+        return Err(ServiceError::Invalid("cluster name is required"));
     }
     Ok(cluster)
 }
@@ -30,9 +30,9 @@ pub(in crate::service) fn cluster(name: &Option<ClusterName>) -> &str {
 }
 
 /// Validates a required broker id.
-pub(in crate::service) fn node_id(node: u32) -> Result<NodeId, Failure> {
+pub(in crate::service) fn node_id(node: u32) -> Result<NodeId, ServiceError> {
     match node {
-        0 => Err(Failure::Invalid("node ids start at 1")),
+        0 => Err(ServiceError::Invalid("node ids start at 1")),
         node => Ok(NodeId(node)),
     }
 }
@@ -47,9 +47,9 @@ pub(in crate::service) fn find_group<'a>(
     state: &'a State,
     cluster: ClusterId,
     name: &str,
-) -> Result<&'a Group, Failure> {
+) -> Result<&'a Group, ServiceError> {
     let group = state.group_named(cluster, name);
-    group.ok_or_else(|| Failure::NotFound(format!("there is no group {name:?}")))
+    group.ok_or_else(|| ServiceError::NotFound(format!("there is no group {name:?}")))
 }
 
 impl Context {
@@ -63,20 +63,20 @@ impl Context {
         kind: &str,
         name: &str,
         deadline: Deadline,
-    ) -> Result<ClusterId, Failure> {
+    ) -> Result<ClusterId, ServiceError> {
         let find = |state: &State| state.cluster_named(kind, name).map(|cluster| cluster.id);
         if let Some(id) = self.placement().read(find) {
             return Ok(id);
         }
-        let found = self.consult(deadline, find).await?;
-        found.ok_or_else(|| Failure::NotFound(format!("there is no cluster {kind}/{name}")))
+        let found = self.read_placement(deadline, find).await?;
+        found.ok_or_else(|| ServiceError::NotFound(format!("there is no cluster {kind}/{name}")))
     }
 
     pub(in crate::service) async fn cluster(
         &self,
         cluster: Option<ClusterName>,
         deadline: Deadline,
-    ) -> Result<ClusterId, Failure> {
+    ) -> Result<ClusterId, ServiceError> {
         let ClusterName { kind, name } = named(cluster)?;
         self.cluster_id(&kind, &name, deadline).await
     }
@@ -85,8 +85,8 @@ impl Context {
         &self,
         session: Option<WireSession>,
         deadline: Deadline,
-    ) -> Result<Session, Failure> {
-        let session = session.ok_or(Failure::Invalid("session is required"))?;
+    ) -> Result<Session, ServiceError> {
+        let session = session.ok_or(ServiceError::Invalid("session is required"))?;
         let node = node_id(session.node)?;
         let cluster = self.cluster(session.cluster, deadline).await?;
         Ok(Session {

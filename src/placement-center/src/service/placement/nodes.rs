@@ -2,10 +2,10 @@
 
 use super::names::{named, node_id};
 use super::{identity, translate};
-use crate::service::{Context, Deadline, Failure, Outcome};
+use crate::service::{Context, Deadline, Outcome, ServiceError};
 use protocol::placement::v1::*;
 use scheduler::entity::{ClusterId, Liveness, NodeKey, Run};
-use scheduler::{Command, Description, Refusal, Registration, Reply, Session, State};
+use scheduler::{Command, Description, Registration, Rejection, Reply, Session, State};
 use std::time::Duration;
 
 /// Default broker weight.
@@ -21,11 +21,11 @@ impl Context {
         request: RegisterNodeRequest,
         user: Option<String>,
         deadline: Deadline,
-    ) -> Result<RegisterNodeResponse, Failure> {
+    ) -> Result<RegisterNodeResponse, ServiceError> {
         let node = node_id(request.node)?;
         let incarnation: [u8; 16] = request.incarnation[..]
             .try_into()
-            .map_err(|_| Failure::Invalid("incarnation must be 16 bytes"))?;
+            .map_err(|_| ServiceError::Invalid("incarnation must be 16 bytes"))?;
         let name = named(request.cluster)?;
         let claim = identity::claim(request.directory, user.unwrap_or_default());
         if let Some(claim) = &claim {
@@ -62,9 +62,9 @@ impl Context {
             Some(claim) => Command::RegisterIdentified(claim.into(), registration),
             None => Command::RegisterNode(registration),
         };
-        let placed = self.place(&command, deadline).await?;
+        let placed = self.propose_placement(&command, deadline).await?;
         let Reply::Registered { epoch, liveness } = placed.reply else {
-            return Err(Failure::Broken);
+            return Err(ServiceError::Internal);
         };
         let (lease, heartbeat) = self.heartbeat_times();
         Ok(RegisterNodeResponse {
@@ -83,22 +83,22 @@ impl Context {
         &self,
         ClusterName { kind, name }: ClusterName,
         deadline: Deadline,
-    ) -> Result<(ClusterId, bool), Failure> {
+    ) -> Result<(ClusterId, bool), ServiceError> {
         match self.cluster_id(&kind, &name, deadline).await {
-            Err(Failure::NotFound(_)) => {}
+            Err(ServiceError::NotFound(_)) => {}
             found => return Ok((found?, false)),
         }
         let command = Command::CreateCluster {
             name: name.clone(),
             kind: kind.clone(),
         };
-        match self.place(&command, deadline).await {
+        match self.propose_placement(&command, deadline).await {
             Ok(placed) => match placed.reply {
                 Reply::Cluster(id) => Ok((id, true)),
-                _ => Err(Failure::Broken),
+                _ => Err(ServiceError::Internal),
             },
             // Another broker created it first.
-            Err(Failure::Placement(Refusal::NameTaken(_))) => {
+            Err(ServiceError::Placement(Rejection::NameTaken(_))) => {
                 Ok((self.cluster_id(&kind, &name, deadline).await?, false))
             }
             Err(failure) => Err(failure),
@@ -109,12 +109,12 @@ impl Context {
         &self,
         request: RequestShutdownRequest,
         deadline: Deadline,
-    ) -> Result<RequestShutdownResponse, Failure> {
+    ) -> Result<RequestShutdownResponse, ServiceError> {
         let session = self.session(request.session, deadline).await?;
         let command = Command::RequestShutdown(session);
-        let placed = self.place(&command, deadline).await?;
+        let placed = self.propose_placement(&command, deadline).await?;
         let Reply::Shutdown { leaders, in_sync } = placed.reply else {
-            return Err(Failure::Broken);
+            return Err(ServiceError::Internal);
         };
         let is_free = leaders == 0 && in_sync == 0;
         // The command is applied. If the others' progress cannot be read now, the broker retries.
@@ -135,7 +135,7 @@ impl Context {
         session: Session,
         revision: u64,
         deadline: Deadline,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, ServiceError> {
         let cluster = session.node.cluster;
         let wait_deadline = deadline.no_later_than(PROPAGATION_WAIT);
         loop {
@@ -152,7 +152,7 @@ impl Context {
                         node: node.id,
                     };
                     let contact = contacts.get(&(key, node.epoch));
-                    contact.is_some_and(|contact| contact.pulse.applied_revision >= revision)
+                    contact.is_some_and(|contact| contact.heartbeat.applied_revision >= revision)
                 })
             });
             if all_applied {
@@ -169,14 +169,14 @@ impl Context {
         &self,
         request: UnregisterNodeRequest,
         deadline: Deadline,
-    ) -> Result<UnregisterNodeResponse, Failure> {
+    ) -> Result<UnregisterNodeResponse, ServiceError> {
         let node = node_id(request.node)?;
         let cluster = self.cluster(request.cluster, deadline).await?;
         let command = Command::Unregister {
             node: NodeKey { cluster, node },
             force: request.force,
         };
-        let placed = self.place(&command, deadline).await?;
+        let placed = self.propose_placement(&command, deadline).await?;
         Ok(UnregisterNodeResponse {
             revision: placed.revision,
         })
@@ -186,17 +186,17 @@ impl Context {
         &self,
         request: ListNodesRequest,
         deadline: Deadline,
-    ) -> Result<ListNodesResponse, Failure> {
+    ) -> Result<ListNodesResponse, ServiceError> {
         let cluster = self.cluster(request.cluster, deadline).await?;
         let contacts = self.contacts(cluster, deadline).await?;
         let lapses = self.lapses(cluster, deadline).await?;
-        self.consult(deadline, |state| {
+        self.read_placement(deadline, |state| {
             let nodes = state.nodes(cluster).map(|node| {
                 let key = NodeKey {
                     cluster,
                     node: node.id,
                 };
-                let load = state.tally(key);
+                let load = state.node_load(key);
                 let mut entry = Node {
                     replicas: load.replicas,
                     leaders: load.leaders,
@@ -221,13 +221,13 @@ impl Context {
         &self,
         request: UpdateNodeRequest,
         deadline: Deadline,
-    ) -> Result<UpdateNodeResponse, Failure> {
+    ) -> Result<UpdateNodeResponse, ServiceError> {
         let node = node_id(request.node)?;
         let is_described =
             request.weight.is_some() || request.labels.is_some() || request.caps.is_some();
         let is_marked = request.cordoned.is_some() || request.draining.is_some();
         if request.maintenance_ms.is_some() && (is_described || is_marked) {
-            return Err(Failure::Invalid(
+            return Err(ServiceError::Invalid(
                 "maintenance cannot be combined with other changes",
             ));
         }
@@ -251,14 +251,14 @@ impl Context {
         let commands = [described, maintained, cordoned, drained];
         let mut revision = None;
         for command in commands.into_iter().flatten() {
-            let placed = self.place(&command, deadline).await;
+            let placed = self.propose_placement(&command, deadline).await;
             let placed = placed.map_err(|failure| match revision {
                 Some(_) => after_partial_update(failure),
                 None => failure,
             });
             revision = Some(placed?.revision);
         }
-        let revision = revision.ok_or(Failure::Invalid("the request changes nothing"))?;
+        let revision = revision.ok_or(ServiceError::Invalid("the request changes nothing"))?;
         Ok(UpdateNodeResponse { revision })
     }
 }
@@ -278,9 +278,9 @@ fn offline_shards(state: &State, key: NodeKey) -> u32 {
 }
 
 /// Converts an error after a partial update, which must not be reported as "not applied".
-fn after_partial_update(failure: Failure) -> Failure {
-    match failure.row().outcome {
-        Outcome::NotApplied => Failure::TimedOut(Outcome::Unknown),
+fn after_partial_update(failure: ServiceError) -> ServiceError {
+    match failure.info().outcome {
+        Outcome::NotApplied => ServiceError::TimedOut(Outcome::Unknown),
         Outcome::Unknown | Outcome::Applied => failure,
     }
 }
@@ -291,10 +291,10 @@ mod tests {
 
     #[test]
     fn partial_update_reports_an_unknown_outcome() {
-        let missing = Failure::NotFound("there is no node 1".to_owned());
-        for failure in [Failure::NoLeader, missing, Failure::Broken] {
+        let missing = ServiceError::NotFound("there is no node 1".to_owned());
+        for failure in [ServiceError::NoLeader, missing, ServiceError::Internal] {
             assert_eq!(
-                after_partial_update(failure).row().outcome,
+                after_partial_update(failure).info().outcome,
                 Outcome::Unknown
             );
         }

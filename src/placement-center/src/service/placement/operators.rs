@@ -2,7 +2,7 @@
 
 use super::groups::page;
 use super::translate;
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use protocol::placement::v1::*;
 use scheduler::Command;
 use scheduler::entity::{OperatorId, Progress};
@@ -12,10 +12,10 @@ impl Context {
         &self,
         request: ListOperatorsRequest,
         deadline: Deadline,
-    ) -> Result<ListOperatorsResponse, Failure> {
+    ) -> Result<ListOperatorsResponse, ServiceError> {
         let limit = page(request.limit)?;
         let cluster = self.cluster(request.cluster, deadline).await?;
-        self.consult(deadline, |state| {
+        self.read_placement(deadline, |state| {
             let here = state.operators().rev().filter(|operator| {
                 let group = state.group(operator.shard.group);
                 let runs = operator.progress == Progress::Running;
@@ -34,12 +34,12 @@ impl Context {
         &self,
         request: CancelOperatorRequest,
         deadline: Deadline,
-    ) -> Result<CancelOperatorResponse, Failure> {
+    ) -> Result<CancelOperatorResponse, ServiceError> {
         let command = Command::CancelOperator {
             operator: OperatorId(request.id),
             reason: request.reason,
         };
-        let placed = self.place(&command, deadline).await?;
+        let placed = self.propose_placement(&command, deadline).await?;
         Ok(CancelOperatorResponse {
             revision: placed.revision,
         })

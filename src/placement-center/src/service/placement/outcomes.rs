@@ -2,12 +2,12 @@
 
 use super::translate::shard_id;
 use protocol::placement::v1 as wire;
-use scheduler::Outline;
+use scheduler::PlannerInput;
 use scheduler::entity::{Move, Plan, PlanState};
 use scheduler::planner::{self, Score};
 
 /// Converts the expected outcome of a plan that was computed from `outline`.
-pub(super) fn outcome(outline: &Outline, plan: &planner::Plan) -> wire::PlanOutcome {
+pub(super) fn outcome(outline: &PlannerInput, plan: &planner::Plan) -> wire::PlanOutcome {
     let obstacles = plan.blocked.iter().map(|blocked| {
         let example = usize::try_from(blocked.example).ok();
         let example = example.and_then(|at| outline.shards.get(at));

@@ -2,7 +2,7 @@
 //! lease.
 
 use super::translate;
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use bytes::Bytes;
 use protocol::placement::v1::{KeyOwners, LocateOwnerRequest, LocateOwnerResponse};
 use scheduler::entity::{ClusterId, NodeId, NodeKey};
@@ -20,7 +20,7 @@ impl Context {
         &self,
         mut request: LocateOwnerRequest,
         deadline: Deadline,
-    ) -> Result<LocateOwnerResponse, Failure> {
+    ) -> Result<LocateOwnerResponse, ServiceError> {
         let cluster = self.cluster(request.cluster.take(), deadline).await?;
         self.owners(cluster, &request, deadline).await
     }
@@ -34,9 +34,10 @@ impl Context {
         cluster: ClusterId,
         request: &LocateOwnerRequest,
         deadline: Deadline,
-    ) -> Result<LocateOwnerResponse, Failure> {
+    ) -> Result<LocateOwnerResponse, ServiceError> {
         check(request)?;
-        let known = self.consult(deadline, |state| (state.owners(cluster), state.revision()));
+        let known =
+            self.read_placement(deadline, |state| (state.owners(cluster), state.revision()));
         let (candidates, revision) = known.await?;
         let owners = match request.partitions {
             0 => key_owners(&candidates, request).await,
@@ -60,7 +61,7 @@ impl Context {
     }
 }
 
-fn check(request: &LocateOwnerRequest) -> Result<(), Failure> {
+fn check(request: &LocateOwnerRequest) -> Result<(), ServiceError> {
     let is_long = |key: &Bytes| key.len() > KEY_BYTES_MAX;
     let reason = if !(1..=KEYS_MAX).contains(&request.keys.len()) {
         "a request must have 1 to 100 keys"
@@ -75,7 +76,7 @@ fn check(request: &LocateOwnerRequest) -> Result<(), Failure> {
     } else {
         return Ok(());
     };
-    Err(Failure::Invalid(reason))
+    Err(ServiceError::Invalid(reason))
 }
 
 async fn key_owners(candidates: &[Owner], request: &LocateOwnerRequest) -> Vec<KeyOwners> {

@@ -2,10 +2,10 @@
 //! the cluster, on a blocking thread, for one request at a time.
 
 use crate::service::execute::not_applied;
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use scheduler::entity::{ClusterId, Domain, PlanId};
 use scheduler::planner::{self, Forecast, Plan};
-use scheduler::{Command, Missing, NewPlan, Outline, Refusal, Reply, State, WhatIf};
+use scheduler::{Command, Missing, NewPlan, PlannerInput, Rejection, Reply, State, WhatIf};
 use std::sync::Arc;
 
 /// Retries of a plan that became stale while it was computed, which is common on a busy cluster.
@@ -14,7 +14,7 @@ const REPLANS_MAX: usize = 4;
 /// A computed plan and its input.
 pub(crate) struct PlanResult {
     /// Maps the plan's indices to brokers and shards.
-    pub(crate) outline: Outline,
+    pub(crate) outline: PlannerInput,
     /// The planner's result.
     pub(crate) plan: Plan,
     /// The stored plan; `None` if nothing needs to move.
@@ -28,7 +28,7 @@ pub(crate) struct PlanResult {
 /// The result of a simulation.
 pub(crate) struct Simulation {
     /// Maps indices to brokers and shards. Added brokers follow the existing ones.
-    pub(crate) outline: Outline,
+    pub(crate) outline: PlannerInput,
     /// The predicted outcome.
     pub(crate) forecast: Forecast,
 }
@@ -37,16 +37,16 @@ impl Context {
     /// Computes the fewest moves that repair and balance a cluster, and stores the plan for approval.
     ///
     /// # Errors
-    /// As for [`Context::place`].
+    /// As for [`Context::propose_placement`].
     pub(crate) async fn plan(
         &self,
         cluster: ClusterId,
         spread: Domain,
         deadline: Deadline,
-    ) -> Result<PlanResult, Failure> {
+    ) -> Result<PlanResult, ServiceError> {
         for _ in 0..REPLANS_MAX {
             match self.plan_once(cluster, spread, deadline).await {
-                Err(Failure::Placement(Refusal::StalePlan { .. })) => {}
+                Err(ServiceError::Placement(Rejection::StalePlan { .. })) => {}
                 planned => return planned,
             }
         }
@@ -58,10 +58,10 @@ impl Context {
         cluster: ClusterId,
         spread: Domain,
         deadline: Deadline,
-    ) -> Result<PlanResult, Failure> {
+    ) -> Result<PlanResult, ServiceError> {
         let planning = self.run_planner(cluster, spread, deadline, |outline| {
             let plan = planner::plan(&outline.problem)
-                .map_err(|invalid| Refusal::Invalid(invalid.to_string()))?;
+                .map_err(|invalid| Rejection::Invalid(invalid.to_string()))?;
             let proposal = outline.proposal(&plan);
             Ok((outline, plan, proposal))
         });
@@ -86,14 +86,14 @@ impl Context {
     /// Computes the reverse of a finished plan, and stores it for approval.
     ///
     /// # Errors
-    /// As for [`Context::place`], and if no move can be reversed or would stay reversed.
+    /// As for [`Context::propose_placement`], and if no move can be reversed or would stay reversed.
     pub(crate) async fn revert_plan(
         &self,
         cluster: ClusterId,
         plan: PlanId,
         deadline: Deadline,
-    ) -> Result<(PlanId, u64), Failure> {
-        let reverse = self.consult(deadline, |state| {
+    ) -> Result<(PlanId, u64), ServiceError> {
+        let reverse = self.read_placement(deadline, |state| {
             check_plan(state, cluster, plan)?;
             state.revert(plan)
         });
@@ -104,11 +104,13 @@ impl Context {
         &self,
         plan: NewPlan,
         deadline: Deadline,
-    ) -> Result<(PlanId, u64), Failure> {
-        let placed = self.place(&Command::StorePlan(plan), deadline).await?;
+    ) -> Result<(PlanId, u64), ServiceError> {
+        let placed = self
+            .propose_placement(&Command::StorePlan(plan), deadline)
+            .await?;
         match placed.reply {
             Reply::Plan(id) => Ok((id, placed.revision)),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 
@@ -116,13 +118,13 @@ impl Context {
     ///
     /// # Errors
     /// An event names something that does not exist, or the deadline passes.
-    pub(crate) async fn foresee(
+    pub(crate) async fn simulate_events(
         &self,
         cluster: ClusterId,
         spread: Domain,
         events: Vec<WhatIf>,
         deadline: Deadline,
-    ) -> Result<Simulation, Failure> {
+    ) -> Result<Simulation, ServiceError> {
         self.run_planner(cluster, spread, deadline, move |outline| {
             let forecast = outline.simulate(&events)?;
             Ok(Simulation { outline, forecast })
@@ -136,8 +138,8 @@ impl Context {
         cluster: ClusterId,
         spread: Domain,
         deadline: Deadline,
-        work: impl FnOnce(Outline) -> Result<T, Refusal> + Send + 'static,
-    ) -> Result<T, Failure> {
+        work: impl FnOnce(PlannerInput) -> Result<T, Rejection> + Send + 'static,
+    ) -> Result<T, ServiceError> {
         self.read_barrier(deadline).await?;
         let now = self.handle.time_ms();
         let (placement, planner_slot) = (
@@ -149,24 +151,27 @@ impl Context {
             let working = tokio::task::spawn_blocking(move || {
                 // Held until the work ends, even if the request was abandoned.
                 let _permit = permit;
-                let outline = placement.read(|state| Outline::new(state, cluster, spread, now));
-                let unknown = || Refusal::Unknown(Missing::Cluster(cluster));
+                let outline =
+                    placement.read(|state| PlannerInput::new(state, cluster, spread, now));
+                let unknown = || Rejection::Unknown(Missing::Cluster(cluster));
                 work(outline.ok_or_else(unknown)?)
             });
             working.await
         };
         let result = deadline.within(&self.abort, working).await;
         // A panic has already been logged.
-        let result = result.map_err(not_applied)?.map_err(|_| Failure::Broken)?;
+        let result = result
+            .map_err(not_applied)?
+            .map_err(|_| ServiceError::Internal)?;
         Ok(result?)
     }
 }
 
 /// Checks that a plan exists and belongs to `cluster`.
-pub(super) fn check_plan(state: &State, cluster: ClusterId, id: PlanId) -> Result<(), Refusal> {
+pub(super) fn check_plan(state: &State, cluster: ClusterId, id: PlanId) -> Result<(), Rejection> {
     let plan = state.plan(id).filter(|plan| plan.cluster == cluster);
     match plan {
         Some(_) => Ok(()),
-        None => Err(Refusal::Unknown(Missing::Plan(id))),
+        None => Err(Rejection::Unknown(Missing::Plan(id))),
     }
 }

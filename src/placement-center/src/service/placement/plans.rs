@@ -3,11 +3,11 @@
 use super::outcomes::{outcome, plan};
 use super::planning::check_plan;
 use super::translate::{domain_from, shard};
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use protocol::placement::v1::*;
 use scheduler::entity::{ClusterId, PlanId};
-use scheduler::planner::Strain;
-use scheduler::{Command, Missing, Refusal, WhatIf as Event};
+use scheduler::planner::FailoverLoad;
+use scheduler::{Command, Missing, Rejection, WhatIf as Event};
 
 /// Maximum events per simulation.
 const EVENTS_MAX: usize = 1_000;
@@ -19,7 +19,7 @@ impl Context {
         &self,
         request: MakePlanRequest,
         deadline: Deadline,
-    ) -> Result<MakePlanResponse, Failure> {
+    ) -> Result<MakePlanResponse, ServiceError> {
         let spread = domain_from(request.spread)?;
         let cluster = self.cluster(request.cluster, deadline).await?;
         let made = self.plan(cluster, spread, deadline).await?;
@@ -29,7 +29,7 @@ impl Context {
                 let stored = self
                     .placement()
                     .read(|state| Some(plan(state.plan(id)?, false)));
-                Some(stored.ok_or(Failure::Broken)?)
+                Some(stored.ok_or(ServiceError::Internal)?)
             }
             None => None,
         };
@@ -37,7 +37,7 @@ impl Context {
             plan: stored,
             outcome: Some(outcome(&made.outline, &made.plan)),
             revision: made.revision,
-            left: scheduler::left_out(&made.plan) as u64,
+            left: scheduler::omitted_moves(&made.plan) as u64,
         })
     }
 
@@ -45,9 +45,9 @@ impl Context {
         &self,
         request: ListPlansRequest,
         deadline: Deadline,
-    ) -> Result<ListPlansResponse, Failure> {
+    ) -> Result<ListPlansResponse, ServiceError> {
         let cluster = self.cluster(request.cluster, deadline).await?;
-        self.consult(deadline, |state| {
+        self.read_placement(deadline, |state| {
             let plans = state.plans().rev().filter(|plan| plan.cluster == cluster);
             ListPlansResponse {
                 plans: plans.map(|known| plan(known, false)).collect(),
@@ -61,10 +61,10 @@ impl Context {
         &self,
         request: GetPlanRequest,
         deadline: Deadline,
-    ) -> Result<GetPlanResponse, Failure> {
+    ) -> Result<GetPlanResponse, ServiceError> {
         let cluster = self.cluster(request.cluster, deadline).await?;
         let id = PlanId(request.id);
-        self.consult(deadline, |state| {
+        self.read_placement(deadline, |state| {
             check_plan(state, cluster, id)?;
             Ok(GetPlanResponse {
                 plan: state.plan(id).map(|known| plan(known, true)),
@@ -75,26 +75,29 @@ impl Context {
     }
 
     /// Approves or cancels a plan; `decision` builds the command.
-    pub(crate) async fn decide(
+    pub(crate) async fn decide_plan(
         &self,
         cluster: ClusterId,
         id: PlanId,
         decision: fn(PlanId) -> Command,
         deadline: Deadline,
-    ) -> Result<u64, Failure> {
-        self.consult(deadline, |state| check_plan(state, cluster, id))
+    ) -> Result<u64, ServiceError> {
+        self.read_placement(deadline, |state| check_plan(state, cluster, id))
             .await??;
-        Ok(self.place(&decision(id), deadline).await?.revision)
+        Ok(self
+            .propose_placement(&decision(id), deadline)
+            .await?
+            .revision)
     }
 
     pub(super) async fn approve_plan(
         &self,
         request: ApprovePlanRequest,
         deadline: Deadline,
-    ) -> Result<ApprovePlanResponse, Failure> {
+    ) -> Result<ApprovePlanResponse, ServiceError> {
         let cluster = self.cluster(request.cluster, deadline).await?;
         let approve = |plan| Command::ApprovePlan { plan };
-        let decided = self.decide(cluster, PlanId(request.id), approve, deadline);
+        let decided = self.decide_plan(cluster, PlanId(request.id), approve, deadline);
         Ok(ApprovePlanResponse {
             revision: decided.await?,
         })
@@ -104,10 +107,10 @@ impl Context {
         &self,
         request: CancelPlanRequest,
         deadline: Deadline,
-    ) -> Result<CancelPlanResponse, Failure> {
+    ) -> Result<CancelPlanResponse, ServiceError> {
         let cluster = self.cluster(request.cluster, deadline).await?;
         let cancel = |plan| Command::CancelPlan { plan };
-        let decided = self.decide(cluster, PlanId(request.id), cancel, deadline);
+        let decided = self.decide_plan(cluster, PlanId(request.id), cancel, deadline);
         Ok(CancelPlanResponse {
             revision: decided.await?,
         })
@@ -117,7 +120,7 @@ impl Context {
         &self,
         request: RevertPlanRequest,
         deadline: Deadline,
-    ) -> Result<RevertPlanResponse, Failure> {
+    ) -> Result<RevertPlanResponse, ServiceError> {
         let cluster = self.cluster(request.cluster, deadline).await?;
         let reverting = self.revert_plan(cluster, PlanId(request.id), deadline);
         let (id, revision) = reverting.await?;
@@ -126,7 +129,7 @@ impl Context {
             .placement()
             .read(|state| Some(plan(state.plan(id)?, false)));
         Ok(RevertPlanResponse {
-            plan: Some(stored.ok_or(Failure::Broken)?),
+            plan: Some(stored.ok_or(ServiceError::Internal)?),
             revision,
         })
     }
@@ -135,26 +138,30 @@ impl Context {
         &self,
         request: SimulateRequest,
         deadline: Deadline,
-    ) -> Result<SimulateResponse, Failure> {
+    ) -> Result<SimulateResponse, ServiceError> {
         let spread = domain_from(request.spread)?;
         if request.events.len() > EVENTS_MAX {
-            return Err(Failure::Invalid("a simulation has at most 1000 events"));
+            return Err(ServiceError::Invalid(
+                "a simulation has at most 1000 events",
+            ));
         }
         let events = request.events.into_iter().map(event);
         let events = events.collect::<Result<_, _>>()?;
         let cluster = self.cluster(request.cluster, deadline).await?;
-        let simulation = self.foresee(cluster, spread, events, deadline).await?;
+        let simulation = self
+            .simulate_events(cluster, spread, events, deadline)
+            .await?;
         let forecast = &simulation.forecast;
         let known = simulation.outline.nodes.iter().map(|node| node.0);
         let loads = forecast.loads.iter();
         let nodes = loads.zip(known.chain(std::iter::repeat(0)));
-        let Strain {
+        let FailoverLoad {
             lost,
             survivor,
             leaders,
             thousandths,
             leaderless,
-        } = forecast.strain;
+        } = forecast.failover_load;
         Ok(SimulateResponse {
             nodes: nodes
                 .map(|(load, node)| NodeForecast {
@@ -177,17 +184,17 @@ impl Context {
         &self,
         request: ExplainShardRequest,
         deadline: Deadline,
-    ) -> Result<ExplainShardResponse, Failure> {
+    ) -> Result<ExplainShardResponse, ServiceError> {
         let cluster = self.cluster(request.cluster, deadline).await?;
         let id = self.shard_named(cluster, &request.group, request.number, deadline);
         let id = id.await?;
-        self.consult(deadline, |state| {
+        self.read_placement(deadline, |state| {
             let known = state.explain(id).zip(state.shard(id));
-            let (explanation, found) = known.ok_or(Refusal::Unknown(Missing::Shard(id)))?;
+            let (explanation, found) = known.ok_or(Rejection::Unknown(Missing::Shard(id)))?;
             let nodes = explanation.nodes.into_iter().map(|reason| NodeReason {
                 node: reason.node.0,
-                has_copy: reason.copy.is_some(),
-                reason: reason.words,
+                has_copy: reason.replica.is_some(),
+                reason: reason.text,
                 replicas: reason.replicas,
                 leaders: reason.leaders,
             });
@@ -206,8 +213,10 @@ impl Context {
     }
 }
 
-fn event(event: WhatIf) -> Result<Event, Failure> {
-    let event = event.event.ok_or(Failure::Invalid("an event is empty"))?;
+fn event(event: WhatIf) -> Result<Event, ServiceError> {
+    let event = event
+        .event
+        .ok_or(ServiceError::Invalid("an event is empty"))?;
     Ok(match event {
         what_if::Event::LoseNode(node) => Event::LoseNode(super::names::node_id(node)?),
         what_if::Event::LoseDomain(label) => Event::LoseDomain(label),

@@ -4,10 +4,10 @@ use super::names::node_id;
 use super::translate;
 use crate::placement::LogEnd;
 use crate::service::brokers::{BrokerRequest, BrokerResponse};
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use protocol::placement::v1::*;
 use scheduler::entity::ShardId;
-use scheduler::{Command, LogReport, Recovery, Refusal};
+use scheduler::{Command, LogReport, Recovery, Rejection};
 
 /// Maximum logs per report.
 pub(super) const LOGS_MAX: usize = 1_000;
@@ -17,9 +17,9 @@ impl Context {
         &self,
         request: ReportLogEndsRequest,
         deadline: Deadline,
-    ) -> Result<ReportLogEndsResponse, Failure> {
+    ) -> Result<ReportLogEndsResponse, ServiceError> {
         if request.logs.len() > LOGS_MAX {
-            return Err(Failure::Invalid("a report has at most 1000 logs"));
+            return Err(ServiceError::Invalid("a report has at most 1000 logs"));
         }
         let logs = request.logs.into_iter().map(|log| {
             Ok(LogEnd {
@@ -29,12 +29,12 @@ impl Context {
                 end: log.end,
             })
         });
-        let logs = logs.collect::<Result<_, Failure>>()?;
+        let logs = logs.collect::<Result<_, ServiceError>>()?;
         let session = self.session(request.node, deadline).await?;
         let broker_query = BrokerRequest::ReportLogEnds(session, logs);
         match self.broker_request(&broker_query, deadline).await? {
             BrokerResponse::Reported => Ok(ReportLogEndsResponse {}),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 
@@ -43,29 +43,29 @@ impl Context {
         &self,
         shard: ShardId,
         deadline: Deadline,
-    ) -> Result<Vec<LogReport>, Failure> {
+    ) -> Result<Vec<LogReport>, ServiceError> {
         let broker_query = BrokerRequest::LogEnds(shard);
         match self.broker_request(&broker_query, deadline).await? {
             BrokerResponse::LogEnds(ends) => Ok(ends),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 
     /// Like [`Context::log_ends`], but requires a report from every live replica.
     ///
     /// # Errors
-    /// [`Refusal::ReportMissing`] while a live replica has not reported: it may have the longest log.
+    /// [`Rejection::ReportMissing`] while a live replica has not reported: it may have the longest log.
     pub(crate) async fn all_log_ends(
         &self,
         shard: ShardId,
         deadline: Deadline,
-    ) -> Result<Vec<LogReport>, Failure> {
+    ) -> Result<Vec<LogReport>, ServiceError> {
         let ends = self.log_ends(shard, deadline).await?;
         let missing = self
             .placement()
-            .read(|state| state.silent_copy(shard, &ends));
+            .read(|state| state.unreported_replica(shard, &ends));
         match missing {
-            Some(node) => Err(Refusal::ReportMissing(node).into()),
+            Some(node) => Err(Rejection::ReportMissing(node).into()),
             None => Ok(ends),
         }
     }
@@ -74,11 +74,11 @@ impl Context {
         &self,
         request: RecoverShardRequest,
         deadline: Deadline,
-    ) -> Result<RecoverShardResponse, Failure> {
+    ) -> Result<RecoverShardResponse, ServiceError> {
         let provided = request.ends.iter().map(|end| {
             let node = end
                 .node
-                .ok_or(Failure::Invalid("a log end must name its node"))?;
+                .ok_or(ServiceError::Invalid("a log end must name its node"))?;
             Ok(LogReport {
                 node: node_id(node.node)?,
                 node_epoch: node.epoch,
@@ -86,7 +86,7 @@ impl Context {
                 end: end.end,
             })
         });
-        let provided = provided.collect::<Result<Vec<_>, Failure>>()?;
+        let provided = provided.collect::<Result<Vec<_>, ServiceError>>()?;
         let cluster = self.cluster(request.cluster, deadline).await?;
         let shard = self
             .shard_named(cluster, &request.group, request.number, deadline)
@@ -110,7 +110,7 @@ impl Context {
         &self,
         request: ReportRecoveredRequest,
         deadline: Deadline,
-    ) -> Result<ReportRecoveredResponse, Failure> {
+    ) -> Result<ReportRecoveredResponse, ServiceError> {
         let command = Command::Recovered {
             leader: self.session(request.leader, deadline).await?,
             shard: translate::shard_id_from(request.shard)?,

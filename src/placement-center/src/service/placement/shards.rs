@@ -4,7 +4,7 @@ use super::groups::page;
 use super::names::{any_node, find_group, node_id};
 use super::translate;
 use crate::placement::Scan;
-use crate::service::{Context, Deadline, Failure};
+use crate::service::{Context, Deadline, ServiceError};
 use protocol::placement::v1::*;
 use scheduler::entity::{self, ClusterId, NodeKey};
 use scheduler::planner::shard_of;
@@ -15,9 +15,9 @@ impl Context {
         &self,
         request: GetShardRequest,
         deadline: Deadline,
-    ) -> Result<GetShardResponse, Failure> {
+    ) -> Result<GetShardResponse, ServiceError> {
         let cluster = self.cluster(request.cluster, deadline).await?;
-        self.consult(deadline, |state| {
+        self.read_placement(deadline, |state| {
             let (id, shard) = find_shard(state, cluster, &request.group, request.number)?;
             Ok(GetShardResponse {
                 shard: Some(translate::shard(id, shard)),
@@ -31,12 +31,12 @@ impl Context {
         &self,
         request: ListShardsRequest,
         deadline: Deadline,
-    ) -> Result<ListShardsResponse, Failure> {
+    ) -> Result<ListShardsResponse, ServiceError> {
         let limit = page(request.limit)?;
         let node = any_node(request.node);
         let cluster = self.cluster(request.cluster, deadline).await?;
         let group = self
-            .consult(deadline, |state| match request.group.as_str() {
+            .read_placement(deadline, |state| match request.group.as_str() {
                 "" => Ok(None),
                 name => find_group(state, cluster, name).map(|group| Some(group.id)),
             })
@@ -56,7 +56,7 @@ impl Context {
                 revision.get_or_insert(state.revision());
                 scan.step(state, wanted, |id, shard| {
                     let is_wanted = node.is_none_or(|node| shard.slot(node).is_some())
-                        && (!request.ailing || state.is_ailing(id));
+                        && (!request.ailing || state.is_unhealthy(id));
                     if is_wanted {
                         shards.push(translate::shard(id, shard));
                     }
@@ -82,9 +82,9 @@ impl Context {
         &self,
         request: LocateKeyRequest,
         deadline: Deadline,
-    ) -> Result<LocateKeyResponse, Failure> {
+    ) -> Result<LocateKeyResponse, ServiceError> {
         let cluster = self.cluster(request.cluster, deadline).await?;
-        self.consult(deadline, |state| {
+        self.read_placement(deadline, |state| {
             let group = find_group(state, cluster, &request.group)?;
             let count = u32::try_from(state.shards(group.id).len()).unwrap_or(u32::MAX);
             let number = shard_of(&request.key, count).unwrap_or_default();
@@ -106,11 +106,11 @@ impl Context {
         &self,
         request: ReportIsrRequest,
         deadline: Deadline,
-    ) -> Result<ReportIsrResponse, Failure> {
+    ) -> Result<ReportIsrResponse, ServiceError> {
         let members = request.isr.iter();
         let isr = members.map(|member| Ok((node_id(member.node)?, member.epoch)));
         let command = Command::ReportIsr(IsrReport {
-            isr: isr.collect::<Result<_, Failure>>()?,
+            isr: isr.collect::<Result<_, ServiceError>>()?,
             leader: self.session(request.leader, deadline).await?,
             shard: translate::shard_id_from(request.shard)?,
             leader_epoch: request.leader_epoch,
@@ -127,10 +127,10 @@ impl Context {
         &self,
         request: ReportReplicaRequest,
         deadline: Deadline,
-    ) -> Result<ReportReplicaResponse, Failure> {
+    ) -> Result<ReportReplicaResponse, ServiceError> {
         let replica = request
             .replica
-            .ok_or(Failure::Invalid("replica is required"))?;
+            .ok_or(ServiceError::Invalid("replica is required"))?;
         let command = Command::ReportReplica(ReplicaReport {
             leader: self.session(request.leader, deadline).await?,
             shard: translate::shard_id_from(request.shard)?,
@@ -150,11 +150,11 @@ impl Context {
         &self,
         command: &Command,
         deadline: Deadline,
-    ) -> Result<(u64, u64), Failure> {
-        let placed = self.place(command, deadline).await?;
+    ) -> Result<(u64, u64), ServiceError> {
+        let placed = self.propose_placement(command, deadline).await?;
         match placed.reply {
             Reply::Shard { shard_epoch, .. } => Ok((shard_epoch, placed.revision)),
-            _ => Err(Failure::Broken),
+            _ => Err(ServiceError::Internal),
         }
     }
 
@@ -162,7 +162,7 @@ impl Context {
         &self,
         request: TransferLeaderRequest,
         deadline: Deadline,
-    ) -> Result<TransferLeaderResponse, Failure> {
+    ) -> Result<TransferLeaderResponse, ServiceError> {
         let cluster = self.cluster(request.cluster, deadline).await?;
         let shard = self
             .shard_named(cluster, &request.group, request.number, deadline)
@@ -182,8 +182,8 @@ impl Context {
         group: &str,
         number: u32,
         deadline: Deadline,
-    ) -> Result<entity::ShardId, Failure> {
-        self.consult(deadline, |state| {
+    ) -> Result<entity::ShardId, ServiceError> {
+        self.read_placement(deadline, |state| {
             find_shard(state, cluster, group, number).map(|(id, _)| id)
         })
         .await?
@@ -195,8 +195,11 @@ impl Context {
         id: entity::ShardId,
         command: &Command,
         deadline: Deadline,
-    ) -> Result<(Option<Shard>, u64), Failure> {
-        let revision = self.place_leader(id, command, deadline).await?.revision;
+    ) -> Result<(Option<Shard>, u64), ServiceError> {
+        let revision = self
+            .propose_leader_change(id, command, deadline)
+            .await?
+            .revision;
         self.wait_for_placement(revision, deadline).await?;
         let shard = self
             .placement()
@@ -210,14 +213,14 @@ fn find_shard<'a>(
     cluster: ClusterId,
     group: &str,
     number: u32,
-) -> Result<(entity::ShardId, &'a entity::Shard), Failure> {
+) -> Result<(entity::ShardId, &'a entity::Shard), ServiceError> {
     let found = find_group(state, cluster, group)?;
     let id = entity::ShardId {
         group: found.id,
         number,
     };
     let shard = state.shard(id);
-    let shard =
-        shard.ok_or_else(|| Failure::NotFound(format!("group {group:?} has no shard {number}")))?;
+    let shard = shard
+        .ok_or_else(|| ServiceError::NotFound(format!("group {group:?} has no shard {number}")))?;
     Ok((id, shard))
 }

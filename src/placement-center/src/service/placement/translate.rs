@@ -1,7 +1,7 @@
 //! Conversions between placement types and `placement.v1` messages.
 
-use crate::placement::{Contact, Load};
-use crate::service::Failure;
+use crate::placement::{LastHeartbeat, Load};
+use crate::service::ServiceError;
 use bytes::Bytes;
 use protocol::placement::v1::{self as wire, Unclean as WireUnclean};
 use scheduler::State;
@@ -117,17 +117,17 @@ fn incarnation_digest(incarnation: Incarnation) -> Bytes {
 }
 
 /// Adds the broker's last heartbeat.
-pub(super) fn add_contact(node: &mut wire::Node, contact: &Contact) {
+pub(super) fn add_contact(node: &mut wire::Node, contact: &LastHeartbeat) {
     node.last_contact_ms = Some(u32::try_from(contact.silent_ms).unwrap_or(u32::MAX));
-    node.applied_revision = contact.pulse.applied_revision;
-    node.config_version = contact.pulse.config_version;
+    node.applied_revision = contact.heartbeat.applied_revision;
+    node.config_version = contact.heartbeat.config_version;
     let Load {
         cpu_percent,
         disk_used_bytes,
         disk_total_bytes,
         bytes_in_per_second,
         bytes_out_per_second,
-    } = contact.pulse.load;
+    } = contact.heartbeat.load;
     node.load = Some(wire::Load {
         cpu_percent,
         disk_used_bytes,
@@ -169,12 +169,12 @@ pub(super) fn policy(policy: &Policy) -> wire::Policy {
     }
 }
 
-pub(super) fn domain_from(domain: i32) -> Result<Domain, Failure> {
+pub(super) fn domain_from(domain: i32) -> Result<Domain, ServiceError> {
     match wire::Domain::try_from(domain) {
         Ok(wire::Domain::Rack) => Ok(Domain::Rack),
         Ok(wire::Domain::Host) => Ok(Domain::Host),
         Ok(wire::Domain::Zone) => Ok(Domain::Zone),
-        Err(_) => Err(Failure::Invalid("unknown failure domain")),
+        Err(_) => Err(ServiceError::Invalid("unknown failure domain")),
     }
 }
 
@@ -185,20 +185,21 @@ pub(super) fn balance(balance: Balance) -> wire::Balance {
     }
 }
 
-pub(super) fn balance_from(balance: i32) -> Result<Balance, Failure> {
+pub(super) fn balance_from(balance: i32) -> Result<Balance, ServiceError> {
     match wire::Balance::try_from(balance) {
         Ok(wire::Balance::Automatic) => Ok(Balance::Automatic),
         Ok(wire::Balance::Manual) => Ok(Balance::Manual),
-        Err(_) => Err(Failure::Invalid("balance must be automatic or manual")),
+        Err(_) => Err(ServiceError::Invalid("balance must be automatic or manual")),
     }
 }
 
 /// Converts a policy, replacing zeros with the defaults documented in the .proto file.
-pub(super) fn policy_from(policy: Option<&wire::Policy>) -> Result<Policy, Failure> {
+pub(super) fn policy_from(policy: Option<&wire::Policy>) -> Result<Policy, ServiceError> {
     let policy = policy.copied().unwrap_or_default();
     let byte = |number: u32| {
-        u8::try_from(number)
-            .map_err(|_| Failure::Invalid("replicas, min_isr and priority must be at most 255"))
+        u8::try_from(number).map_err(|_| {
+            ServiceError::Invalid("replicas, min_isr and priority must be at most 255")
+        })
     };
     let replicas = match policy.replicas {
         0 => Policy::default().replicas,
@@ -220,7 +221,7 @@ pub(super) fn policy_from(policy: Option<&wire::Policy>) -> Result<Policy, Failu
             Ok(WireUnclean::Never) => Unclean::Never,
             Ok(WireUnclean::Allow) => Unclean::Allow,
             Err(_) => {
-                return Err(Failure::Invalid("unknown unclean election policy"));
+                return Err(ServiceError::Invalid("unknown unclean election policy"));
             }
         },
         priority: byte(policy.priority)?,
@@ -243,8 +244,8 @@ pub(super) fn shard_id(id: ShardId) -> wire::ShardId {
     }
 }
 
-pub(super) fn shard_id_from(id: Option<wire::ShardId>) -> Result<ShardId, Failure> {
-    let id = id.ok_or(Failure::Invalid("shard is required"))?;
+pub(super) fn shard_id_from(id: Option<wire::ShardId>) -> Result<ShardId, ServiceError> {
+    let id = id.ok_or(ServiceError::Invalid("shard is required"))?;
     Ok(ShardId {
         group: GroupId(id.group),
         number: id.number,

@@ -3,7 +3,7 @@
 //! codes, because clients base retries on them.
 
 use crate::service::errors::OUTCOME_METADATA;
-use crate::service::{Failure, Outcome};
+use crate::service::{Outcome, ServiceError};
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 pub(in crate::service) enum QueueError {
     /// An error common to all requests.
     #[error(transparent)]
-    Failure(#[from] Failure),
+    Service(#[from] ServiceError),
     /// The entry was deleted, or its lease expired, while it was waiting.
     #[error("mutex: session is expired")]
     EntryLost,
@@ -29,7 +29,7 @@ pub(in crate::service) enum QueueError {
 
 impl QueueError {
     pub(in crate::service) fn into_status(self) -> Status {
-        let QueueError::Failure(failure) = self else {
+        let QueueError::Service(failure) = self else {
             let mut metadata = MetadataMap::new();
             let outcome = MetadataValue::from_static(Outcome::NotApplied.as_str());
             metadata.insert(OUTCOME_METADATA, outcome);
@@ -37,11 +37,11 @@ impl QueueError {
         };
         let is_refusal = matches!(
             failure,
-            Failure::Refused(_)
-                | Failure::NoSpace
-                | Failure::Corrupt
-                | Failure::TooManyLeases
-                | Failure::TooLarge
+            ServiceError::Refused(_)
+                | ServiceError::NoSpace
+                | ServiceError::Corrupt
+                | ServiceError::TooManyLeases
+                | ServiceError::TooLarge
         );
         let status = failure.into_etcd_status();
         match is_refusal {

@@ -13,8 +13,8 @@ mod error;
 pub(super) use entry::{conditional_delete, conditional_put, has_create_revision, prefix_range};
 pub(super) use error::QueueError;
 
-use super::{Context, Deadline, Failure, Outcome};
-use crate::lease::Life;
+use super::{Context, Deadline, Outcome, ServiceError};
+use crate::lease::TimeToLive;
 use crate::watch::{Keys, Spec, Watch, WatchError};
 use bytes::Bytes;
 use cleanup::CleanupGuard;
@@ -142,7 +142,11 @@ impl Context {
                 Err(failure) if attempt < ENTRY_ATTEMPTS_MAX && is_in_doubt(&failure) => {
                     attempt += 1;
                 }
-                taken => return entry.with_reply(taken?).ok_or(Failure::Broken.into()),
+                taken => {
+                    return entry
+                        .with_reply(taken?)
+                        .ok_or(ServiceError::Internal.into());
+                }
             }
         }
     }
@@ -173,10 +177,10 @@ impl Context {
                     result = deleted(ahead) => result,
                     result = deleted(own) => result,
                     never = &mut renewing, if entry.has_own_lease => match never {},
-                    () = self.draining.cancelled() => Err(Failure::Stopping(Outcome::NotApplied)),
+                    () = self.draining.cancelled() => Err(ServiceError::Stopping(Outcome::NotApplied)),
                     // Without a leader this member may miss releases. A retry at another member with the same lease
                     // keeps the position.
-                    () = self.deserted() => Err(ProposeError::OutcomeUnknown { leader: None }.into()),
+                    () = self.leader_lost() => Err(ProposeError::OutcomeUnknown { leader: None }.into()),
                 }
             };
             let waited = deadline.within(&self.abort, waiting).await;
@@ -205,7 +209,7 @@ impl Context {
             .txn(entry.position_request(), self.step_deadline(deadline))
             .await?;
         let revision = reply.header.map_or(0, |header| header.revision);
-        let [own, ahead] = ranges(reply).ok_or(Failure::Broken)?;
+        let [own, ahead] = ranges(reply).ok_or(ServiceError::Internal)?;
         let is_there = own.kvs.first().map(|own| own.create_revision) == Some(entry.created);
         match is_there {
             true => Ok((revision, ahead.kvs.into_iter().next().map(|kv| kv.key))),
@@ -214,7 +218,7 @@ impl Context {
     }
 
     /// Watches for the deletion of a key that existed at `revision`.
-    async fn watch_deletion(&self, key: Bytes, revision: i64) -> Result<Watch, Failure> {
+    async fn watch_deletion(&self, key: Bytes, revision: i64) -> Result<Watch, ServiceError> {
         let spec = Spec {
             no_put: true,
             ..Spec::new(Keys::One(key), revision + 1)
@@ -228,7 +232,8 @@ impl Context {
             tokio::time::sleep(OWN_LEASE_RENEWAL).await;
             let deadline = Deadline::after(self.limits.request_timeout);
             // If the lease is lost, the watch on the entry's key reports it.
-            let _: Result<Vec<Life>, Failure> = self.keep_alive(&[lease], deadline).await;
+            let _: Result<Vec<TimeToLive>, ServiceError> =
+                self.keep_alive(&[lease], deadline).await;
         }
     }
 
@@ -237,7 +242,7 @@ impl Context {
         self: &Arc<Self>,
         request: TxnRequest,
         deadline: Deadline,
-    ) -> Result<(i64, bool), Failure> {
+    ) -> Result<(i64, bool), ServiceError> {
         let reply = self.txn(request, deadline).await?;
         let revision = reply.header.map_or(0, |header| header.revision);
         Ok((revision, reply.succeeded))
@@ -245,7 +250,7 @@ impl Context {
 }
 
 /// Waits until the watched key may have been deleted.
-async fn deleted(mut watch: Watch) -> Result<(), Failure> {
+async fn deleted(mut watch: Watch) -> Result<(), ServiceError> {
     match watch.next().await {
         Ok(_) | Err(WatchError::Compacted(_)) => Ok(()),
         Err(error) => Err(watch_failure(error)),
@@ -253,18 +258,18 @@ async fn deleted(mut watch: Watch) -> Result<(), Failure> {
 }
 
 /// Maps the failure of an internal watch to a request error.
-pub(super) fn watch_failure(error: WatchError) -> Failure {
+pub(super) fn watch_failure(error: WatchError) -> ServiceError {
     match error {
         // The member's watcher limit is reached.
-        WatchError::Refused(_) => Failure::Propose(ProposeError::Overloaded),
-        WatchError::Compacted(_) | WatchError::Unreadable => Failure::Store,
-        WatchError::Stopping => Failure::Stopping(Outcome::NotApplied),
+        WatchError::Refused(_) => ServiceError::Propose(ProposeError::Overloaded),
+        WatchError::Compacted(_) | WatchError::Unreadable => ServiceError::Store,
+        WatchError::Stopping => ServiceError::Stopping(Outcome::NotApplied),
     }
 }
 
 /// Whether a write may have been applied, because the leader was lost.
-fn is_in_doubt(failure: &Failure) -> bool {
-    let row = failure.row();
+fn is_in_doubt(failure: &ServiceError) -> bool {
+    let row = failure.info();
     row.outcome == Outcome::Unknown && row.code == Code::Unavailable
 }
 

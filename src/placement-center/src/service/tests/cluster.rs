@@ -1,7 +1,7 @@
 //! etcd's `Cluster` service on a single member: error texts and the responses to changes.
 
 use crate::admin::{
-    AddMember, Admin, AdminError, Answer, AuditLogs, MemberRef, MemberView, MembersView,
+    AddMember, Admin, AdminError, AdminFuture, AuditLogs, MemberRef, MemberView, MembersView,
     NodeStatus, RestartCheck,
 };
 use crate::origin::Origins;
@@ -119,35 +119,35 @@ struct IsolatedAdmin {
 }
 
 impl Admin for IsolatedAdmin {
-    fn members(&self) -> Answer<'_, MembersView> {
+    fn members(&self) -> AdminFuture<'_, MembersView> {
         match self.is_alone.load(Relaxed) {
             true => Box::pin(std::future::ready(Err(AdminError::NoLeader))),
             false => self.cluster.members(),
         }
     }
 
-    fn remove(&self, _member: MemberRef) -> Answer<'_, ()> {
+    fn remove(&self, _member: MemberRef) -> AdminFuture<'_, ()> {
         self.is_alone.store(true, Relaxed);
         Box::pin(std::future::ready(Ok(())))
     }
 
-    fn add(&self, member: AddMember) -> Answer<'_, MemberView> {
+    fn add(&self, member: AddMember) -> AdminFuture<'_, MemberView> {
         self.cluster.add(member)
     }
 
-    fn promote(&self, member: MemberRef) -> Answer<'_, MemberView> {
+    fn promote(&self, member: MemberRef) -> AdminFuture<'_, MemberView> {
         self.cluster.promote(member)
     }
 
-    fn demote(&self, member: MemberRef) -> Answer<'_, MemberView> {
+    fn demote(&self, member: MemberRef) -> AdminFuture<'_, MemberView> {
         self.cluster.demote(member)
     }
 
-    fn transfer(&self, to: Option<MemberRef>) -> Answer<'_, u64> {
+    fn transfer(&self, to: Option<MemberRef>) -> AdminFuture<'_, u64> {
         self.cluster.transfer(to)
     }
 
-    fn check(&self, member: MemberRef) -> Answer<'_, RestartCheck> {
+    fn check(&self, member: MemberRef) -> AdminFuture<'_, RestartCheck> {
         self.cluster.check(member)
     }
 
@@ -155,15 +155,15 @@ impl Admin for IsolatedAdmin {
         self.cluster.links()
     }
 
-    fn status(&self) -> Answer<'_, NodeStatus> {
+    fn status(&self) -> AdminFuture<'_, NodeStatus> {
         self.cluster.status()
     }
 
-    fn status_all(&self) -> Answer<'_, Vec<(MemberView, Result<NodeStatus, String>)>> {
+    fn status_all(&self) -> AdminFuture<'_, Vec<(MemberView, Result<NodeStatus, String>)>> {
         self.cluster.status_all()
     }
 
-    fn audit_all(&self, count: usize) -> Answer<'_, AuditLogs> {
+    fn audit_all(&self, count: usize) -> AdminFuture<'_, AuditLogs> {
         self.cluster.audit_all(count)
     }
 }

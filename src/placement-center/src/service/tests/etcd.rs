@@ -2,7 +2,7 @@
 
 use crate::service::metrics::Rpc;
 use crate::service::testing::*;
-use crate::service::{Deadline, Failure, Outcome};
+use crate::service::{Deadline, Outcome, ServiceError};
 use bytes::Bytes;
 use protocol::etcdserverpb::alarm_request::AlarmAction;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -405,14 +405,14 @@ async fn interrupted_write_reports_an_unknown_outcome() {
         match node.context.put(put(key.clone(), "v"), at_once).await {
             Ok(_) => continue,
             Err(failure) => {
-                assert_eq!(failure, Failure::TimedOut(Outcome::Unknown));
+                assert_eq!(failure, ServiceError::TimedOut(Outcome::Unknown));
                 // Unknown, and in this case applied.
                 until(|| node.context.published().revision() == revision).await;
                 break;
             }
         }
     }
-    let status = Failure::TimedOut(Outcome::Unknown).into_etcd_status();
+    let status = ServiceError::TimedOut(Outcome::Unknown).into_etcd_status();
     assert_eq!(
         (status.code(), status.message()),
         (Code::Unavailable, "etcdserver: request timed out")

@@ -38,9 +38,9 @@ async fn time_to_live(client: &mut LeaseClient<Channel>, id: i64) -> LeaseTimeTo
 /// Advances the clock past every deadline.
 fn all_due(deadlines: &mut Deadlines) {
     // Leases just granted get their deadlines first.
-    deadlines.look(0);
+    deadlines.collect_due(0);
     for _ in 0..10 {
-        deadlines.look(u64::MAX / 2);
+        deadlines.collect_due(u64::MAX / 2);
     }
 }
 
@@ -211,7 +211,7 @@ async fn only_the_unrenewed_lease_expires() {
     bounded(kv.put(attached("kept", 2))).await.expect("written");
     let mut renewing = KeepAliveStream::open(&mut leases).await;
     // Renew until the first lease is gone, which takes longer than the TTL of both.
-    let facts = |id| node.context.leases().published().deadlines().facts(id);
+    let facts = |id| node.context.leases().published().deadlines().info(id);
     bounded(async {
         while facts(1).is_some() {
             assert_eq!(renewing.renew(2).await, 1);
@@ -247,10 +247,10 @@ async fn late_renewal_waits_for_the_revocation() {
         99,
         "the others do not wait with it"
     );
-    published.deadlines().give_back(&taken);
+    published.deadlines().requeue(&taken);
     let response = renewing.next_response().await;
     assert_eq!((response.id, response.ttl), (1, 0));
-    assert!(published.deadlines().facts(1).is_none(), "it ended first");
+    assert!(published.deadlines().info(1).is_none(), "it ended first");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -281,12 +281,12 @@ async fn renewal_clears_the_checkpoint_before_responding() {
     let mut leases = node.lease().await;
     granted(&mut leases, 1, 3600).await;
     let published = node.context.leases().published();
-    let facts = || published.deadlines().facts(1).expect("it lives");
+    let facts = || published.deadlines().info(1).expect("it lives");
     // As if ten minutes had passed.
     {
         let mut deadlines = published.deadlines();
-        deadlines.look(0);
-        deadlines.look(600_000);
+        deadlines.collect_due(0);
+        deadlines.collect_due(600_000);
     }
     until(|| facts().remaining_ms > 0).await;
     let mut renewing = KeepAliveStream::open(&mut leases).await;

@@ -2,7 +2,7 @@
 
 use crate::service::queue::{Bid, QueueError};
 use crate::service::testing::*;
-use crate::service::{Deadline, Failure, Outcome};
+use crate::service::{Deadline, Outcome, ServiceError};
 use bytes::Bytes;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest};
 use protocol::v3lockpb::lock_client::LockClient;
@@ -145,7 +145,7 @@ async fn entry_is_removed_when_both_requests_are_cancelled() {
     let mut again = self::client(&node).await;
     let again = Waiter::new(async move { again.lock(lock("l", 2)).await });
     // Each waiter watches two entries.
-    let watchers = &node.context.watches().figures().watchers;
+    let watchers = &node.context.watches().metrics().watchers;
     until(|| watchers.load(Relaxed) == 6).await;
     drop(first);
     until(|| watchers.load(Relaxed) == 4).await;
@@ -229,7 +229,7 @@ async fn shutdown_fails_waiters() {
     let waiter = Waiter::new(async move { context.wait_for_head(bid, deadline).await.map(drop) });
     until(|| node.context.published().keys() == 2).await;
     node.stop.cancel();
-    let stopping = QueueError::Failure(Failure::Stopping(Outcome::NotApplied));
+    let stopping = QueueError::Service(ServiceError::Stopping(Outcome::NotApplied));
     assert_eq!(waiter.result().await, Err(stopping));
     node.stopped().await;
 }

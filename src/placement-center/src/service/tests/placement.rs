@@ -85,7 +85,7 @@ async fn earlier_incarnation_is_rejected() {
     let old = rig.sessions[&1].clone();
     let mut client = rig.client().await;
     let refused = client.register_node(rig::registration(1, 99)).await;
-    let text = "node 1 is alive in another process; its lease has to end first";
+    let text = "broker 1 is running in another process; wait until its lease expires";
     assert_eq!(
         error_of(refused),
         not_applied(Code::FailedPrecondition, text)
@@ -99,7 +99,7 @@ async fn earlier_incarnation_is_rejected() {
     };
     assert!(registered.epoch > old.epoch);
     let mut zombie = rig.heartbeats(1, old.epoch).await;
-    let text = format!("node 1 is at epoch {} by now", registered.epoch);
+    let text = format!("stale epoch: broker 1 is at epoch {}", registered.epoch);
     // Until the controller sees the new registration, the old incarnation is reported as fenced.
     let refused = loop {
         match zombie.beat(0).await {
@@ -145,7 +145,10 @@ async fn leader_reports_isr_and_leadership_can_be_transferred() {
         .unwrap()
         .into_inner();
     assert_eq!(reported.shard_epoch, shard.shard_epoch + 1);
-    let text = format!("the shard is at epoch {} by now", reported.shard_epoch);
+    let text = format!(
+        "stale epoch: the shard is at epoch {}",
+        reported.shard_epoch
+    );
     assert_eq!(
         error_of(client.report_isr(report).await),
         not_applied(Code::Aborted, &text)

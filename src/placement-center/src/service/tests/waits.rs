@@ -4,7 +4,7 @@ use crate::machine;
 use crate::service::etcd::kv::KvService;
 use crate::service::metrics::Rpc;
 use crate::service::testing::*;
-use crate::service::{Deadline, Failure, LONG_READS_MAX, Outcome};
+use crate::service::{Deadline, LONG_READS_MAX, Outcome, ServiceError};
 use protocol::etcdserverpb::kv_server::Kv;
 use protocol::etcdserverpb::{CompactionRequest, RangeRequest};
 use std::sync::Arc;
@@ -22,7 +22,10 @@ async fn long_reads_queue_and_short_ones_do_not() {
         .unwrap();
     let soon = || Deadline::after(Duration::from_millis(50));
     let long = node.context.range(range("k", "l"), soon()).await;
-    assert_eq!(long.unwrap_err(), Failure::TimedOut(Outcome::NotApplied));
+    assert_eq!(
+        long.unwrap_err(),
+        ServiceError::TimedOut(Outcome::NotApplied)
+    );
     let short = RangeRequest {
         limit: 2,
         ..range("k", "l")

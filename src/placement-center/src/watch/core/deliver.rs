@@ -40,7 +40,7 @@ impl Core {
 
     fn offer_all(&mut self, found: &mut Vec<WatcherId>, revision: &Arc<Revision>) {
         #[cfg(feature = "mutants")]
-        if crate::mutation::is_planted(crate::mutation::Mutation::RevisionInParts) {
+        if crate::mutation::is_mutant_active(crate::mutation::Mutation::RevisionInParts) {
             return self.offer_parts(found, revision);
         }
         for id in found.drain(..) {
@@ -82,13 +82,13 @@ impl Core {
         let is_queued = stream.outbox.push(batch).is_ok();
         #[cfg(feature = "mutants")]
         let is_queued =
-            is_queued || crate::mutation::is_planted(crate::mutation::Mutation::FullMisses);
+            is_queued || crate::mutation::is_mutant_active(crate::mutation::Mutation::FullMisses);
         if is_queued {
             watcher.next = number + 1;
             watcher.is_idle = false;
         } else {
             watcher.next = number;
-            increment(&self.figures.fell_behind);
+            increment(&self.metrics.fell_behind);
             self.set_state(id, SyncState::Parked);
         }
     }
@@ -109,7 +109,7 @@ impl Core {
             if let Some(watcher) = self.watchers.get_mut(&id) {
                 watcher.next = watcher.next.max(first);
                 #[cfg(feature = "mutants")]
-                if crate::mutation::is_planted(crate::mutation::Mutation::LastAgain) {
+                if crate::mutation::is_mutant_active(crate::mutation::Mutation::LastAgain) {
                     watcher.next = (first - 1).max(watcher.spec.start);
                 }
             }

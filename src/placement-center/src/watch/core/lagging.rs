@@ -4,7 +4,7 @@ use super::{Core, StreamId, SyncState, WatcherId};
 use crate::watch::catch_up::{LaggingWatcher, RevisionSpan, Source, Step, StepResult};
 use crate::watch::metrics::increment;
 use crate::watch::outbox::{Batch, Cause, Revisions};
-use crate::watch::recent::Recent;
+use crate::watch::recent::RevisionBuffer;
 use std::sync::Arc;
 
 /// Candidates examined per group slot. Keeps selection cheap when many watchers lag at distant revisions.
@@ -18,13 +18,13 @@ impl Core {
 
     /// The next step, if any of the longest-waiting watchers can catch up. Those without room are parked, so the next
     /// call considers others.
-    pub(in crate::watch) fn next_step(&mut self, recent: &Recent) -> Option<Step> {
+    pub(in crate::watch) fn next_step(&mut self, recent: &RevisionBuffer) -> Option<Step> {
         let group = self.choose()?;
         let from = group.iter().map(|lagging| lagging.next).min()?;
         let source = match recent.since(from, self.tuning.step_revisions_max) {
             Some(revisions) => Source::Memory(revisions),
             None => {
-                increment(&self.figures.replays);
+                increment(&self.metrics.replays);
                 Source::Store
             }
         };

@@ -8,7 +8,7 @@ pub const LISTED_MAX: usize = 1000;
 
 /// Selects a page of watchers.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SurveyRequest {
+pub struct ListRequest {
     /// Start after this stream and watch id.
     pub after: Option<(u64, i64)>,
     /// Maximum number of watchers.
@@ -49,9 +49,9 @@ pub struct WatcherView {
 
 impl Core {
     /// Builds a listing. Scans all watchers.
-    pub(in crate::watch) fn survey(&self, request: SurveyRequest) -> WatcherList {
+    pub(in crate::watch) fn list_watchers(&self, request: ListRequest) -> WatcherList {
         let limit = request.limit.min(LISTED_MAX);
-        let mut survey = WatcherList {
+        let mut list_watchers = WatcherList {
             count: self.watchers.len(),
             revision: self.newest,
             ..WatcherList::default()
@@ -63,20 +63,20 @@ impl Core {
                     continue;
                 };
                 let view = self.view(*id, watcher, waiting);
-                survey.lag_max = survey.lag_max.max(view.lag);
+                list_watchers.lag_max = list_watchers.lag_max.max(view.lag);
                 if request
                     .after
                     .is_some_and(|after| (id.0, *watch_id) <= after)
                 {
                     continue;
                 }
-                match survey.watchers.len() < limit {
-                    true => survey.watchers.push(view),
-                    false => survey.more = true,
+                match list_watchers.watchers.len() < limit {
+                    true => list_watchers.watchers.push(view),
+                    false => list_watchers.more = true,
                 }
             }
         }
-        survey
+        list_watchers
     }
 
     /// Describes a watcher. `waiting` is the revision of the oldest batch in its stream's outbox.

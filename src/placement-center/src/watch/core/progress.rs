@@ -56,7 +56,7 @@ fn interval(stream: StreamId, limits: &Limits) -> Duration {
 
 impl Core {
     /// Records a progress request. It is served once all of the stream's watchers are synced.
-    pub(in crate::watch) fn ask_progress(&mut self, stream: StreamId) {
+    pub(in crate::watch) fn request_progress(&mut self, stream: StreamId) {
         if self.streams.contains_key(&stream) {
             self.progress.requested.insert(stream, None);
         }
@@ -85,7 +85,7 @@ impl Core {
     fn min_stream_progress(&self, stream: StreamId) -> Option<i64> {
         let open = self.streams.get(&stream)?;
         #[cfg(feature = "mutants")]
-        if crate::mutation::is_planted(crate::mutation::Mutation::ProgressAhead) {
+        if crate::mutation::is_mutant_active(crate::mutation::Mutation::ProgressAhead) {
             return Some(0);
         }
         if open.unsynced > 0 {

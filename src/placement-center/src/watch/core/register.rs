@@ -3,7 +3,7 @@
 use super::{Core, StreamId, SyncState, Watcher, WatcherId};
 use crate::watch::metrics::increment;
 use crate::watch::outbox::{Cause, Notice};
-use crate::watch::spec::{Refusal, Spec};
+use crate::watch::spec::{Rejection, Spec};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ pub(in crate::watch) struct CreateRequest {
     /// Its id within the stream; `None` lets the hub choose.
     pub(in crate::watch) watch_id: Option<i64>,
     /// The watch parameters, or an earlier rejection to report in order.
-    pub(in crate::watch) spec: Result<Spec, Refusal>,
+    pub(in crate::watch) spec: Result<Spec, Rejection>,
     /// The store's lowest readable revision.
     pub(in crate::watch) compacted: i64,
     /// Time since the hub started.
@@ -56,25 +56,25 @@ impl Core {
         stream: StreamId,
         watch_id: Option<i64>,
         spec: Spec,
-    ) -> Result<(i64, Spec), Refusal> {
+    ) -> Result<(i64, Spec), Rejection> {
         let limits = self.limits;
         let Some(stream) = self.streams.get_mut(&stream) else {
-            return Err(Refusal::StreamFull(0));
+            return Err(Rejection::StreamFull(0));
         };
         if spec.start < 0 {
-            return Err(Refusal::NegativeStart);
+            return Err(Rejection::NegativeStart);
         }
         if watch_id.is_some_and(|id| stream.watchers.contains_key(&id)) {
-            return Err(Refusal::DuplicateId);
+            return Err(Rejection::DuplicateId);
         }
         if spec.keys.bytes() > limits.key_bytes_max {
-            return Err(Refusal::KeyTooLong(limits.key_bytes_max));
+            return Err(Rejection::KeyTooLong(limits.key_bytes_max));
         }
         if stream.watchers.len() >= limits.watchers_per_stream_max {
-            return Err(Refusal::StreamFull(limits.watchers_per_stream_max));
+            return Err(Rejection::StreamFull(limits.watchers_per_stream_max));
         }
         if self.watchers.len() >= limits.watchers_max {
-            return Err(Refusal::NodeFull(limits.watchers_max));
+            return Err(Rejection::NodeFull(limits.watchers_max));
         }
         let watch_id = watch_id.unwrap_or_else(|| {
             while stream.watchers.contains_key(&stream.next_id) {
@@ -104,15 +104,15 @@ impl Core {
             is_idle: true,
         };
         self.watchers.insert(id, watcher);
-        increment(&self.figures.watchers);
+        increment(&self.metrics.watchers);
         if let Some(stream) = self.streams.get_mut(&stream) {
             stream.watchers.insert(watch_id, id);
         }
         self.progress.invalidate(stream);
         let is_behind = next <= self.distributed;
         #[cfg(feature = "mutants")]
-        let is_behind =
-            is_behind && !crate::mutation::is_planted(crate::mutation::Mutation::PastForgotten);
+        let is_behind = is_behind
+            && !crate::mutation::is_mutant_active(crate::mutation::Mutation::PastForgotten);
         if is_behind {
             self.fall_behind(id);
         }
@@ -124,7 +124,7 @@ impl Core {
             return;
         };
         if let Some(id) = open.watchers.get(&watch_id).copied() {
-            let cause = Cause::Asked {
+            let cause = Cause::Requested {
                 revision: self.newest,
             };
             self.cancel_for(id, cause);

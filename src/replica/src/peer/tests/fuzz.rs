@@ -9,7 +9,7 @@
 use super::super::frame;
 use super::{TIMEOUT, until};
 use bytes::{BufMut, Bytes, BytesMut};
-use consensus::simulation::{HARD_STATE, glance, kind_name};
+use consensus::simulation::{HARD_STATE, kind_name, summarize};
 use consensus::{
     ApplyContext, Config, Group, Handle, Links, MachineError, MemberChange, Membership, Message,
     PeerHandle, Peers, StateMachine, Status, Tuning, peer_channel,
@@ -269,7 +269,7 @@ impl Stats {
             assert!(batch.is_err(), "{message:?} is not the liar's");
             return false;
         }
-        if glance(&message).term > term {
+        if summarize(&message).term > term {
             self.later += 1;
             return false;
         }

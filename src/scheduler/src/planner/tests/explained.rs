@@ -55,7 +55,11 @@ fn forecast_predicts_moves_and_loads() {
     assert_eq!(lost.plan.copies(), 300);
     assert_eq!(lost.plan.copies(), lost.plan.lower_bound);
     assert_eq!(lost.loads[5], Load::default());
-    assert!(lost.strain.thousandths < 1200, "{:?}", lost.strain);
+    assert!(
+        lost.failover_load.thousandths < 1200,
+        "{:?}",
+        lost.failover_load
+    );
     let rack = forecast(&problem, &[Event::LoseRack(1)]).unwrap();
     assert_eq!(rack.plan.after.crowded, 0);
     // The last replica may need another to make room first.

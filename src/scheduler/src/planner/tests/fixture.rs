@@ -10,12 +10,12 @@ pub fn cluster(racks: u32, per_rack: u32, shards: u32, replicas: u32) -> Problem
 
 /// Nodes with one group placed on them.
 pub fn filled(nodes: Vec<Node>, shards: u32, replicas: u32) -> Problem {
-    let seat = |node: &Node| Seat {
+    let candidate = |node: &Node| Candidate {
         node: *node,
         replicas: 0,
         leaders: 0,
     };
-    let seats: Vec<Seat> = nodes.iter().map(seat).collect();
+    let candidates: Vec<Candidate> = nodes.iter().map(candidate).collect();
     let racks = Racks::Strict;
     let group = NewGroup {
         shards,
@@ -23,7 +23,7 @@ pub fn filled(nodes: Vec<Node>, shards: u32, replicas: u32) -> Problem {
         racks,
         seed: 1,
     };
-    let placed = place(&seats, group).unwrap();
+    let placed = place(&candidates, group).unwrap();
     let mut problem = Problem {
         nodes,
         groups: vec![Group { replicas, racks }],

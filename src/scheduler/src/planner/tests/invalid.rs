@@ -63,7 +63,7 @@ fn empty_problem_gives_empty_plan() {
         ..Problem::default()
     };
     assert_eq!(plan(&idle).unwrap().moves, []);
-    assert_eq!(strain(&Problem::default()), Strain::default());
+    assert_eq!(failover_load(&Problem::default()), FailoverLoad::default());
 }
 
 #[test]

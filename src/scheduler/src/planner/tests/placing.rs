@@ -3,13 +3,13 @@
 use super::fixture::*;
 use crate::planner::*;
 
-fn seats(nodes: &[Node], replicas: u32) -> Vec<Seat> {
-    let seat = |node: &Node| Seat {
+fn candidates(nodes: &[Node], replicas: u32) -> Vec<Candidate> {
+    let candidate = |node: &Node| Candidate {
         node: *node,
         replicas,
         leaders: 0,
     };
-    nodes.iter().map(seat).collect()
+    nodes.iter().map(candidate).collect()
 }
 
 const GROUP: NewGroup = NewGroup {
@@ -50,7 +50,7 @@ fn failed_node_shares_shards_with_many_others() {
         shards: 3000,
         ..GROUP
     };
-    let placed = place(&seats(&nodes, 0), group).unwrap();
+    let placed = place(&candidates(&nodes, 0), group).unwrap();
     let with_first = placed.chunks(3).filter(|shard| shard.contains(&0));
     let mut shared = [0; 30];
     for node in with_first.flatten() {
@@ -66,20 +66,20 @@ fn failed_node_shares_shards_with_many_others() {
 #[test]
 fn a_new_node_does_not_get_a_whole_group() {
     let nodes: Vec<Node> = (0..6).map(|node| Node::new(1, node % 3)).collect();
-    let mut seats = seats(&nodes, 1000);
-    seats[0].replicas = 0;
-    let placed = place(&seats, GROUP).unwrap();
+    let mut candidates = candidates(&nodes, 1000);
+    candidates[0].replicas = 0;
+    let placed = place(&candidates, GROUP).unwrap();
     assert_eq!(placed.iter().filter(|node| **node == 0).count(), 6);
 }
 
 #[test]
 fn a_single_shard_goes_to_the_emptiest_nodes() {
     let nodes: Vec<Node> = (0..6).map(|node| Node::new(1, node % 3)).collect();
-    let mut seats = seats(&nodes, 10);
+    let mut candidates = candidates(&nodes, 10);
     for node in [1, 3, 5] {
-        seats[node].replicas = 9;
+        candidates[node].replicas = 9;
     }
-    let mut placed = place(&seats, NewGroup { shards: 1, ..GROUP }).unwrap();
+    let mut placed = place(&candidates, NewGroup { shards: 1, ..GROUP }).unwrap();
     placed.sort_unstable();
     assert_eq!(placed, [1, 3, 5]);
 }
@@ -87,21 +87,21 @@ fn a_single_shard_goes_to_the_emptiest_nodes() {
 #[test]
 fn unplaceable_group_is_rejected_with_the_reason() {
     let mut nodes: Vec<Node> = (0..4).map(|node| Node::new(1, node % 2)).collect();
-    let refused = |nodes: &[Node], group| place(&seats(nodes, 0), group).unwrap_err();
+    let refused = |nodes: &[Node], group| place(&candidates(nodes, 0), group).unwrap_err();
     let too_many = NewGroup {
         replicas: 5,
         ..GROUP
     };
     assert_eq!(
         refused(&nodes, too_many),
-        Refusal::Nodes {
+        Rejection::Nodes {
             replicas: 5,
             nodes: 4
         }
     );
     assert_eq!(
         refused(&[], GROUP),
-        Refusal::Nodes {
+        Rejection::Nodes {
             replicas: 3,
             nodes: 0
         }
@@ -112,7 +112,7 @@ fn unplaceable_group_is_rejected_with_the_reason() {
     };
     assert!(matches!(
         refused(&nodes, none),
-        Refusal::Invalid(Invalid::Replicas { .. })
+        Rejection::Invalid(Invalid::Replicas { .. })
     ));
     nodes[3].accepts = false;
     let four = NewGroup {
@@ -121,7 +121,7 @@ fn unplaceable_group_is_rejected_with_the_reason() {
     };
     assert_eq!(
         refused(&nodes, four),
-        Refusal::Nodes {
+        Rejection::Nodes {
             replicas: 4,
             nodes: 3
         }
@@ -130,16 +130,19 @@ fn unplaceable_group_is_rejected_with_the_reason() {
         node.replicas_max = 10;
     }
     let wanted = 36;
-    assert_eq!(refused(&nodes, GROUP), Refusal::Room { lacking: 6, wanted });
+    assert_eq!(
+        refused(&nodes, GROUP),
+        Rejection::Room { lacking: 6, wanted }
+    );
     nodes[0].weight = 0;
     assert!(matches!(
         refused(&nodes, GROUP),
-        Refusal::Invalid(Invalid::Weight { .. })
+        Rejection::Invalid(Invalid::Weight { .. })
     ));
     let empty = NewGroup { shards: 0, ..GROUP };
     assert_eq!(
         place(
-            &seats(&nodes[1..3], 0),
+            &candidates(&nodes[1..3], 0),
             NewGroup {
                 replicas: 2,
                 ..empty
@@ -159,7 +162,7 @@ fn leaders_of_a_new_group_are_balanced() {
             seed,
             ..GROUP
         };
-        let placed = place(&seats(&nodes, 0), group).unwrap();
+        let placed = place(&candidates(&nodes, 0), group).unwrap();
         let mut leads = vec![0; nodes.len()];
         for shard in placed.chunks(3) {
             leads[shard[0] as usize] += 1;

@@ -188,19 +188,19 @@ proptest! {
         loads in vec(0_u32..20, 14),
         (shards, replicas, strict, seed) in (0_u32..40, 1_u32..6, any::<bool>(), any::<u64>())
     ) {
-        let seat = |(node, replicas): (&Node, u32)| Seat { node: *node, replicas, leaders: 0 };
-        let seats: Vec<Seat> = nodes.iter().zip(loads).map(seat).collect();
+        let candidate = |(node, replicas): (&Node, u32)| Candidate { node: *node, replicas, leaders: 0 };
+        let candidates: Vec<Candidate> = nodes.iter().zip(loads).map(candidate).collect();
         let racks = if strict { Racks::Strict } else { Racks::Preferred };
         let group = NewGroup { shards, replicas, racks, seed };
-        let Ok(placed) = place(&seats, group) else {
+        let Ok(placed) = place(&candidates, group) else {
             return Ok(());
         };
         prop_assert_eq!(placed.len() as u32, shards * replicas);
-        let room = |seat: &Seat| match seat.node.takes_replicas() {
-            true => seat.node.replicas_max.saturating_sub(seat.replicas),
+        let room = |candidate: &Candidate| match candidate.node.takes_replicas() {
+            true => candidate.node.replicas_max.saturating_sub(candidate.replicas),
             false => 0,
         };
-        let open = seats.iter().map(|seat| Node { replicas_max: room(seat), ..seat.node });
+        let open = candidates.iter().map(|candidate| Node { replicas_max: room(candidate), ..candidate.node });
         let open: Vec<Node> = open.collect();
         for (at, node) in (0..).zip(&open) {
             let taken = placed.iter().filter(|it| **it == at).count() as u32;

@@ -148,7 +148,12 @@ impl World {
         }
         self.follow(&outcome.changes);
         for (node, broker) in &mut self.brokers {
-            let of = |state: &State| (state.node(key(node.0)).cloned(), state.tally(key(node.0)));
+            let of = |state: &State| {
+                (
+                    state.node(key(node.0)).cloned(),
+                    state.node_load(key(node.0)),
+                )
+            };
             if of(&self.state) != of(self.previous.state()) {
                 broker.changed = self.state.revision();
             }
@@ -353,8 +358,8 @@ impl World {
     }
 
     /// The Raft leader's liveness observations.
-    fn soft(&self) -> Soft {
-        let mut soft = Soft::default();
+    fn observed(&self) -> Observations {
+        let mut observed = Observations::default();
         for (node, broker) in &self.brokers {
             let Some(known) = self.state.node(key(node.0)) else {
                 continue;
@@ -364,11 +369,11 @@ impl World {
                 epoch: known.epoch,
             };
             if !broker.up || !broker.reachable || broker.epoch != known.epoch {
-                soft.lapsed.push(session);
+                observed.expired.push(session);
             } else if broker.caught_up
                 && (known.liveness != Liveness::Fenced || broker.acted_on >= broker.changed)
             {
-                soft.caught_up.push(session);
+                observed.caught_up.push(session);
             }
         }
         for (session, _) in self.state.deposed_leaders() {
@@ -379,15 +384,16 @@ impl World {
                 .filter(|known| known.epoch == session.epoch);
             let leased = known.is_some_and(|known| known.liveness == Liveness::Serving);
             let acts = broker.up && broker.epoch == session.epoch && leased;
-            soft.ceased
+            observed
+                .stepped_down
                 .push((session, if acts { broker.acted_on } else { u64::MAX }));
         }
-        soft
+        observed
     }
 
     /// Runs the checkers and applies their commands, or queues them if `delayed`.
     pub fn tick(&mut self, delayed: bool) {
-        let commands = checkers(&self.state, &self.soft(), self.now);
+        let commands = checkers(&self.state, &self.observed(), self.now);
         if delayed {
             self.wire.extend(commands);
         } else {
@@ -399,7 +405,7 @@ impl World {
 
     /// Runs the checkers and applies their commands in reverse order.
     pub fn tick_backwards(&mut self) {
-        for command in checkers(&self.state, &self.soft(), self.now)
+        for command in checkers(&self.state, &self.observed(), self.now)
             .into_iter()
             .rev()
         {
@@ -410,11 +416,11 @@ impl World {
     /// Runs an automatic rebalance after a stable period.
     pub fn rebalance(&mut self) {
         self.now += 60_000;
-        if self.state.calm(CLUSTER, self.now).is_none() {
+        if self.state.stable_fingerprint(CLUSTER, self.now).is_none() {
             return;
         }
-        let outlines = self.state.outlines(CLUSTER, self.now);
-        if let Some(plan) = outlines.iter().find_map(Outline::rebalance) {
+        let inputs = self.state.planner_inputs(CLUSTER, self.now);
+        if let Some(plan) = inputs.iter().find_map(PlannerInput::rebalance) {
             self.apply(Command::Rebalance(plan));
         }
         self.tick(false);

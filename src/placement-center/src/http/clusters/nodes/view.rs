@@ -1,7 +1,7 @@
 //! A broker as the HTTP API shows it.
 
-use crate::placement::{Contact, Load};
-use crate::service::Lapses;
+use crate::placement::{LastHeartbeat, Load};
+use crate::service::ExpiredLeases;
 use scheduler::Intent;
 use scheduler::entity::*;
 use serde::Serialize;
@@ -31,7 +31,7 @@ pub(in crate::http::clusters) enum NodeStatus {
 }
 
 impl NodeStatus {
-    pub(in crate::http::clusters) fn of(node: &Node, lapses: &Lapses) -> NodeStatus {
+    pub(in crate::http::clusters) fn of(node: &Node, lapses: &ExpiredLeases) -> NodeStatus {
         let is_expired = lapses.is_expired(node);
         match node.liveness {
             Liveness::Removed => NodeStatus::Removed,
@@ -97,8 +97,8 @@ impl NodeView {
     pub(super) fn of(
         state: &scheduler::State,
         (key, node): (NodeKey, &Node),
-        contact: Option<&Contact>,
-        lapses: &Lapses,
+        contact: Option<&LastHeartbeat>,
+        lapses: &ExpiredLeases,
         intents: &[Intent],
     ) -> Self {
         let identity = state.node_identity(key);
@@ -106,7 +106,7 @@ impl NodeView {
             identity.map(field).filter(|it| !it.is_empty()).cloned()
         };
         let intents = intents.iter().filter(|it| it.node == Some(node.id));
-        let tally = state.tally(key);
+        let tally = state.node_load(key);
         NodeView {
             id: node.id,
             alias: node.alias.clone(),
@@ -131,7 +131,7 @@ impl NodeView {
             in_sync: tally.in_sync,
             epoch: node.epoch,
             last_contact_ms: contact.map(|contact| contact.silent_ms),
-            load: contact.map(|contact| contact.pulse.load),
+            load: contact.map(|contact| contact.heartbeat.load),
         }
     }
 }

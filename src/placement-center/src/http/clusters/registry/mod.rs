@@ -13,7 +13,7 @@ use crate::http::ApiError;
 use crate::http::condition::etag;
 use crate::http::decode::{AFTER, LIMIT, Query};
 use crate::http::reference::{Api, Parameter, RouteDoc, Values, about};
-use crate::service::Failure;
+use crate::service::ServiceError;
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
@@ -179,6 +179,6 @@ async fn one(
         Some(entry::Entry::Claim(claim)) => Some(etag(claim.token)),
         _ => None,
     };
-    let view = EntryView::of(found).ok_or(Failure::Broken)?;
+    let view = EntryView::of(found).ok_or(ServiceError::Internal)?;
     Ok((tag, Json(view)))
 }

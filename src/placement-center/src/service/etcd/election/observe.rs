@@ -3,11 +3,11 @@
 //! current leader.
 
 use super::oldest;
-use crate::auth::Asked;
-use crate::kv::Refusal;
+use crate::auth::AccessRequest;
+use crate::kv::Rejection;
 use crate::service::call::Call;
 use crate::service::queue::{prefix_range, watch_failure};
-use crate::service::{Context, Deadline, Failure, Outcome};
+use crate::service::{Context, Deadline, Outcome, ServiceError};
 use crate::watch::{Keys, Spec, Watch, WatchError};
 use bytes::Bytes;
 use futures::stream::{self, Stream};
@@ -76,24 +76,25 @@ async fn next(
 
 impl Observer {
     /// Returns the leader's next value, or the next leader.
-    async fn leader(&mut self) -> Result<(i64, KeyValue), Failure> {
+    async fn leader(&mut self) -> Result<(i64, KeyValue), ServiceError> {
         loop {
             if let Some(pending) = self.pending.pop_front() {
                 // The user may have lost the permission since the stream began.
-                self.context.allow(Asked::Range(&pending.1.key, &[]))?;
+                self.context
+                    .authorize(AccessRequest::Range(&pending.1.key, &[]))?;
                 return Ok(pending);
             }
             let context = Arc::clone(&self.context);
             tokio::select! {
                 state = self.follow() => self.state = state?,
-                () = context.draining.cancelled() => return Err(Failure::Stopping(Outcome::NotApplied)),
-                () = context.deserted() => return Err(Failure::NoLeader),
+                () = context.draining.cancelled() => return Err(ServiceError::Stopping(Outcome::NotApplied)),
+                () = context.leader_lost() => return Err(ServiceError::NoLeader),
             }
         }
     }
 
     /// Waits for the next event and returns the next state.
-    async fn follow(&mut self) -> Result<ObserveState, Failure> {
+    async fn follow(&mut self) -> Result<ObserveState, ServiceError> {
         let mut watch = match std::mem::replace(&mut self.state, ObserveState::Lookup { at: 0 }) {
             ObserveState::Lookup { at } => return self.find(at).await,
             ObserveState::Candidates(mut watch) => return self.first(&mut watch).await,
@@ -114,7 +115,7 @@ impl Observer {
         Ok(ObserveState::Leader(watch))
     }
 
-    async fn find(&mut self, at: i64) -> Result<ObserveState, Failure> {
+    async fn find(&mut self, at: i64) -> Result<ObserveState, ServiceError> {
         let deadline = Deadline::after(self.context.limits().request_timeout);
         let request = RangeRequest {
             revision: at,
@@ -123,14 +124,16 @@ impl Observer {
             ..oldest(&self.name)
         };
         let reply = match self.context.range(request, deadline).await {
-            Err(Failure::Refused(Refusal::Compacted)) => return Ok(ObserveState::Lookup { at: 0 }),
+            Err(ServiceError::Refused(Rejection::Compacted)) => {
+                return Ok(ObserveState::Lookup { at: 0 });
+            }
             reply => reply?,
         };
         let newest = reply.header.map_or(0, |header| header.revision);
         let at = if at > 0 { at } else { newest };
         let Some(kv) = reply.kvs.into_iter().next() else {
             let all = prefix_range(&self.name);
-            let keys = Keys::new(all.key, all.range_end).map_err(|_| Failure::Broken)?;
+            let keys = Keys::new(all.key, all.range_end).map_err(|_| ServiceError::Internal)?;
             let spec = Spec {
                 no_delete: true,
                 ..Spec::new(keys, at + 1)
@@ -143,7 +146,7 @@ impl Observer {
     }
 
     /// Waits for the first candidate of an election without a leader.
-    async fn first(&mut self, watch: &mut Watch) -> Result<ObserveState, Failure> {
+    async fn first(&mut self, watch: &mut Watch) -> Result<ObserveState, ServiceError> {
         match watch.next().await {
             Err(WatchError::Compacted(_)) => Ok(ObserveState::Lookup { at: 0 }),
             Err(error) => Err(watch_failure(error)),
@@ -154,7 +157,7 @@ impl Observer {
         }
     }
 
-    async fn watch(&self, spec: Spec) -> Result<Watch, Failure> {
+    async fn watch(&self, spec: Spec) -> Result<Watch, ServiceError> {
         self.context
             .watches()
             .watch(spec)

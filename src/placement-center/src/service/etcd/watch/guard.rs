@@ -1,16 +1,16 @@
 //! Authorizes watchers, on creation and again for every batch of events, because a watcher can outlive its user's
 //! permission.
 
-use crate::auth::{self, Asked};
-use crate::service::{Context, Failure};
-use crate::watch::{Batch, Refusal, Spec};
+use crate::auth::{self, AccessRequest};
+use crate::service::{Context, ServiceError};
+use crate::watch::{Batch, Rejection, Spec};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// Tracks the watchers of one stream that are being cancelled for lack of permission.
 pub(super) struct Guard {
     context: Arc<Context>,
-    denied: BTreeMap<i64, auth::Refusal>,
+    denied: BTreeMap<i64, auth::Rejection>,
     /// Denied watchers whose cancellation has not been sent to the hub.
     unsent: VecDeque<i64>,
 }
@@ -25,25 +25,25 @@ impl Guard {
     }
 
     /// Returns `spec` if the caller may watch its keys.
-    pub(super) fn check(&self, spec: Spec) -> Result<Spec, Refusal> {
+    pub(super) fn check(&self, spec: Spec) -> Result<Spec, Rejection> {
         match self.authorize(&spec) {
             Ok(()) => Ok(spec),
-            Err(refusal) => Err(Refusal::Denied(refusal)),
+            Err(refusal) => Err(Rejection::Denied(refusal)),
         }
     }
 
-    fn authorize(&self, spec: &Spec) -> Result<(), auth::Refusal> {
-        let authorized = self.context.allow(Asked::Watch(&spec.keys));
+    fn authorize(&self, spec: &Spec) -> Result<(), auth::Rejection> {
+        let authorized = self.context.authorize(AccessRequest::Watch(&spec.keys));
         authorized.map_err(|failure| match failure {
-            Failure::Auth(refusal) => refusal,
-            _ => auth::Refusal::PermissionDenied,
+            ServiceError::Auth(refusal) => refusal,
+            _ => auth::Rejection::PermissionDenied,
         })
     }
 
     /// Whether users and roles are being reloaded, so that nothing can be authorized.
     pub(super) fn must_wait(&self) -> bool {
         let auth = self.context.auth();
-        auth.is_restricted() && auth.state().is_none()
+        auth.is_enforced() && auth.state().is_none()
     }
 
     /// Whether the caller may see these events. If not, their watcher is queued for cancellation.
@@ -72,7 +72,7 @@ impl Guard {
     }
 
     /// Returns the reason if this guard cancelled the watcher, and frees its id.
-    pub(super) fn take_denial(&mut self, watch_id: i64) -> Option<Refusal> {
-        self.denied.remove(&watch_id).map(Refusal::Denied)
+    pub(super) fn take_denial(&mut self, watch_id: i64) -> Option<Rejection> {
+        self.denied.remove(&watch_id).map(Rejection::Denied)
     }
 }

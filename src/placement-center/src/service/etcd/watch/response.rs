@@ -1,7 +1,7 @@
 //! Converts hub notices into etcd watch responses, including the details that individual clients depend on.
 
 use crate::service::Context;
-use crate::watch::{Batch, Cause, Notice, Refusal};
+use crate::watch::{Batch, Cause, Notice, Rejection};
 use bytes::Bytes;
 use protocol::WatchResponse;
 use protocol::etcdserverpb::ResponseHeader;
@@ -60,7 +60,7 @@ impl Responses {
     }
 
     /// Queues the cancellation of a watcher whose user lost permission.
-    pub(super) fn add_denied(&mut self, watch_id: i64, refusal: &Refusal) {
+    pub(super) fn add_denied(&mut self, watch_id: i64, refusal: &Rejection) {
         self.ready.push_back(WatchResponse {
             watch_id,
             canceled: true,
@@ -71,7 +71,7 @@ impl Responses {
 
     fn canceled(&self, watch_id: i64, cause: Cause) -> WatchResponse {
         let response = match cause {
-            Cause::Asked { revision } => self.at(revision),
+            Cause::Requested { revision } => self.at(revision),
             // etcd omits the header revision here, and clients ignore it.
             Cause::Compacted { revision } => WatchResponse {
                 compact_revision: revision,

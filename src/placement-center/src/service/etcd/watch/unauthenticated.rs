@@ -5,8 +5,8 @@
 
 use super::response::Responses;
 use crate::auth;
-use crate::service::{Context, Failure};
-use crate::watch::{End, Notice, Refusal};
+use crate::service::{Context, ServiceError};
+use crate::watch::{End, Notice, Rejection};
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use http::{HeaderMap, header};
@@ -20,17 +20,17 @@ use tonic::{Request, Response, Status, Streaming};
 /// Refuses every watcher for one reason. It has no access to the watch hub.
 pub(in crate::service) struct UnauthenticatedWatch {
     context: Arc<Context>,
-    refusal: auth::Refusal,
+    refusal: auth::Rejection,
 }
 
 impl UnauthenticatedWatch {
     /// The service for a Watch request that was not admitted; `None` if the stream itself is to fail.
     pub(in crate::service) fn new(
         context: &Arc<Context>,
-        refusal: auth::Refusal,
+        refusal: auth::Rejection,
         headers: &HeaderMap,
     ) -> Option<UnauthenticatedWatch> {
-        use auth::Refusal::{InvalidToken, OldRevision, PermissionDenied, UserEmpty};
+        use auth::Rejection::{InvalidToken, OldRevision, PermissionDenied, UserEmpty};
         let is_in_stream = matches!(
             refusal,
             InvalidToken | OldRevision | PermissionDenied | UserEmpty
@@ -67,7 +67,7 @@ impl Watch for UnauthenticatedWatch {
                     let response = refuse_next(context, &mut requests, refusal).await;
                     // A stream that ends without asking for a watcher must not look like a success.
                     let failure =
-                        || is_first.then(|| Err(Failure::from(refusal).into_etcd_status()));
+                        || is_first.then(|| Err(ServiceError::from(refusal).into_etcd_status()));
                     Some((response.transpose().or_else(failure)?, (requests, false)))
                 }
             },
@@ -80,7 +80,7 @@ impl Watch for UnauthenticatedWatch {
 async fn refuse_next(
     context: Arc<Context>,
     requests: &mut Streaming<WatchRequest>,
-    refusal: auth::Refusal,
+    refusal: auth::Rejection,
 ) -> Result<Option<WatchResponse>, Status> {
     loop {
         let request = context.draining.run_until_cancelled(requests.message());
@@ -93,7 +93,7 @@ async fn refuse_next(
             let mut responses = Responses::new(context);
             responses.add(Notice::Refused {
                 revision,
-                refusal: Refusal::Denied(refusal),
+                refusal: Rejection::Denied(refusal),
             });
             return Ok(responses.next());
         }

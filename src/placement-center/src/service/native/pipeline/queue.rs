@@ -2,12 +2,12 @@
 
 use super::reads::{Read, Reads};
 use super::timer::Timer;
-use crate::auth::Asked;
+use crate::auth::AccessRequest;
 use crate::kv;
 use crate::machine::Reply;
 use crate::service::native::translate;
 use crate::service::write::PendingWrite;
-use crate::service::{Context, Failure, Outcome};
+use crate::service::{Context, Outcome, ServiceError};
 use protocol::placement::v1 as pb;
 use protocol::placement::v1::operation_result::Result as Answer;
 use protocol::placement::v1::{OperationError, OperationResult};
@@ -72,14 +72,14 @@ impl Queue {
                 Slot::Write(..) => Outcome::Unknown,
                 Slot::Read(_) => Outcome::NotApplied,
             };
-            *slot = Slot::Done(failed(Failure::Stopping(outcome)));
+            *slot = Slot::Done(failed(ServiceError::Stopping(outcome)));
         }
     }
 
     /// Fails the reads with tickets `after + 1 ..= up_to`, and passes their keys to `on_failed`.
     pub(super) fn fail_reads(
         &mut self,
-        failure: &Failure,
+        failure: &ServiceError,
         after: u64,
         up_to: u64,
         mut on_failed: impl FnMut(&[u8]),
@@ -115,7 +115,7 @@ impl Queue {
                         write_result(reply, *kind)
                     }
                     Poll::Pending if timer.has_passed(*deadline) => {
-                        failed(Failure::TimedOut(Outcome::Unknown))
+                        failed(ServiceError::TimedOut(Outcome::Unknown))
                     }
                     Poll::Pending => break,
                 },
@@ -129,7 +129,7 @@ impl Queue {
                 }
                 Slot::Read(read) if timer.has_passed(*deadline) => {
                     reads.done(&read.range.key);
-                    failed(Failure::TimedOut(Outcome::NotApplied))
+                    failed(ServiceError::TimedOut(Outcome::NotApplied))
                 }
                 Slot::Read(_) => break,
             };
@@ -145,7 +145,7 @@ impl Queue {
 }
 
 fn write_result(reply: Result<Reply, consensus::ProposeError>, kind: WriteKind) -> OperationResult {
-    let reply = reply.map_err(Failure::from).and_then(Reply::permitted);
+    let reply = reply.map_err(ServiceError::from).and_then(Reply::permitted);
     let outcome = reply.and_then(|reply| match kind {
         WriteKind::Set => translate::set_response(reply).map(Answer::Set),
         WriteKind::Delete => translate::delete_response(reply).map(Answer::Delete),
@@ -155,7 +155,7 @@ fn write_result(reply: Result<Reply, consensus::ProposeError>, kind: WriteKind) 
 
 fn read_result(context: &Context, read: &Read, view: &View) -> OperationResult {
     let range = &read.range;
-    let claim = context.claim(Asked::Range(&range.key, &range.range_end));
+    let claim = context.claim(AccessRequest::Range(&range.key, &range.range_end));
     let authorized = context
         .check_integrity()
         .and_then(|()| context.authorize_read(&claim, view));
@@ -166,7 +166,7 @@ fn read_result(context: &Context, read: &Read, view: &View) -> OperationResult {
     }))
 }
 
-fn result(outcome: Result<Answer, Failure>) -> OperationResult {
+fn result(outcome: Result<Answer, ServiceError>) -> OperationResult {
     match outcome {
         Ok(outcome) => OperationResult {
             result: Some(outcome),
@@ -176,8 +176,8 @@ fn result(outcome: Result<Answer, Failure>) -> OperationResult {
 }
 
 /// The result of an operation that failed.
-pub(super) fn failed(failure: Failure) -> OperationResult {
-    let row = failure.row();
+pub(super) fn failed(failure: ServiceError) -> OperationResult {
+    let row = failure.info();
     let outcome = match row.outcome {
         Outcome::NotApplied => pb::Outcome::NotApplied,
         // `Applied` cannot occur in a pipeline; `Unknown` would be the safe report for it.

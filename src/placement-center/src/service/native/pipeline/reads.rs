@@ -5,7 +5,7 @@
 
 use super::queue::{Queue, ReadKind};
 use crate::machine::Reply;
-use crate::service::Failure;
+use crate::service::ServiceError;
 use bytes::Bytes;
 use consensus::{Handle, ReadError};
 use protocol::etcdserverpb::RangeRequest;
@@ -125,7 +125,7 @@ impl Reads {
                 Err(error) => {
                     let keys = &mut self.keys;
                     let on_failed = |key: &[u8]| keys.remove(key);
-                    queue.fail_reads(&Failure::from(error), self.passed, serves, on_failed);
+                    queue.fail_reads(&ServiceError::from(error), self.passed, serves, on_failed);
                 }
             }
             self.passed = serves;

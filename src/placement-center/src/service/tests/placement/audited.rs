@@ -118,7 +118,7 @@ async fn administrative_changes_are_audited() {
         "plan for cluster \"audited\"",
         "approve plan 4 of cluster \"audited\"",
         "cancel plan 4 of cluster \"audited\"",
-        "plan the way back from plan 4 of cluster \"audited\"",
+        "revert plan 4 of cluster \"audited\"",
     ] {
         assert!(is_recorded(words), "{words}");
     }

@@ -87,12 +87,12 @@ async fn groups_are_checked() {
         (
             group("a", 0),
             invalid,
-            "invalid: 1 to 10000 shards are made at a time",
+            "invalid: 1 to 10000 shards can be created at a time",
         ),
         (
             group("a", u32::MAX),
             invalid,
-            "invalid: 1 to 10000 shards are made at a time",
+            "invalid: 1 to 10000 shards can be created at a time",
         ),
         (
             with(Policy {
@@ -125,12 +125,12 @@ async fn groups_are_checked() {
                 ..Policy::default()
             }),
             invalid,
-            "invalid: from 1 to 1 copies can be asked for a commit",
+            "invalid: min_isr must be from 1 to 1",
         ),
         (
             group("a", 1),
             Code::FailedPrecondition,
-            "3 copies need as many nodes, 1 may take one",
+            "not enough brokers for 3 replicas: 1 eligible",
         ),
     ];
     for (request, code, text) in cases {

@@ -25,9 +25,17 @@ async fn replica_move_starts_unless_a_constraint_forbids_it() {
         expected_shard_epoch: Some(shard.shard_epoch),
     };
     for (from, to, reason) in [
-        (free, from, format!("node {free}: has no copy that counts")),
-        (from, other, format!("node {other}: has a copy")),
-        (from, 9, "node 9: unknown".to_owned()),
+        (
+            free,
+            from,
+            format!("broker {free}: has no replica, or only a learner"),
+        ),
+        (
+            from,
+            other,
+            format!("broker {other}: already has a replica"),
+        ),
+        (from, 9, "broker 9: unknown".to_owned()),
     ] {
         let refused = error_of(client.move_replica(request(from, to)).await);
         assert_eq!(refused, not_applied(Code::FailedPrecondition, &reason));
@@ -45,6 +53,9 @@ async fn replica_move_starts_unless_a_constraint_forbids_it() {
         ("manual", from, free)
     );
     let late = error_of(client.move_replica(request(from, free)).await);
-    let text = format!("the shard is at epoch {} by now", shard.shard_epoch + 1);
+    let text = format!(
+        "stale epoch: the shard is at epoch {}",
+        shard.shard_epoch + 1
+    );
     assert_eq!(late, not_applied(Code::Aborted, &text));
 }

@@ -72,7 +72,7 @@ async fn plan_is_created_read_approved_and_cancelled() {
         cluster: cluster(),
         id: plan.id,
     };
-    let text = "the center balances the cluster by itself: make its balance manual first";
+    let text = "the cluster is rebalanced automatically: set its balance to manual first";
     let back = error_of(client.revert_plan(revert.clone()).await);
     assert_eq!(back, not_applied(Code::FailedPrecondition, text));
     let manual = SetBalanceRequest {
@@ -80,7 +80,7 @@ async fn plan_is_created_read_approved_and_cancelled() {
         balance: Balance::Manual.into(),
     };
     client.set_balance(manual).await.unwrap();
-    let text = "invalid: nothing that the plan has moved can be brought back";
+    let text = "invalid: the plan has no moves that can be reverted";
     let back = error_of(client.revert_plan(revert).await);
     assert_eq!(back, not_applied(Code::InvalidArgument, text));
     let list = ListPlansRequest { cluster: cluster() };
@@ -103,7 +103,7 @@ async fn stale_plan_is_rejected() {
     let refused = error_of(client.approve_plan(approve).await);
     assert_eq!(refused.0, Code::Aborted);
     let text = format!(
-        "the plan was made on revision {}, the cluster is at ",
+        "stale plan: computed at revision {}, but the cluster is at ",
         plan.base
     );
     assert!(refused.1.starts_with(&text), "{refused:?}");
@@ -155,9 +155,9 @@ async fn simulate_and_explain_describe_the_cluster() {
     let leader = explanation.shard.unwrap().leader;
     for node in explanation.nodes {
         let words = if node.node == leader {
-            "leads, as is preferred; the only copy"
+            "leads as the preferred replica; the only replica"
         } else {
-            "could get a copy"
+            "eligible target"
         };
         assert_eq!(
             (node.reason.as_str(), node.has_copy),

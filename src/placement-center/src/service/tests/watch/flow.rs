@@ -223,7 +223,7 @@ async fn slow_reader_delays_no_others_and_misses_nothing() {
         let received = quick.events(0).await;
         assert_eq!(brief(&received[0]).3, number as i64 + 2, "at once");
     }
-    let figures = node.context.watches().figures();
+    let figures = node.context.watches().metrics();
     let load =
         |counter: &std::sync::atomic::AtomicU64| counter.load(std::sync::atomic::Ordering::Relaxed);
     assert!(load(&figures.fell_behind) > 0, "the outbox was full");

@@ -12,7 +12,7 @@ use crate::machine::{self, Reply};
 use crate::placement;
 use checks::Checks;
 use consensus::{Handle, Priority, Role};
-use registry::entity::{ClusterId, Key, NodeId, Place};
+use registry::entity::{ClusterId, EntryKey, Key, NodeId};
 use registry::{Command, State};
 use scheduler::entity::{Liveness, NodeKey};
 use std::collections::BTreeSet;
@@ -30,16 +30,16 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 const COMMANDS_MAX: usize = 128;
 
 /// The dependencies of the registry controller.
-pub struct Upkeep {
+pub struct RegistryController {
     handle: Handle<Reply>,
     registry: Arc<Published>,
-    placement: Arc<placement::Published>,
+    placement: Arc<placement::PlacementReader>,
 }
 
 impl Context {
     /// Returns the dependencies of the registry controller.
-    pub fn upkeep(&self) -> Upkeep {
-        Upkeep {
+    pub fn registry_controller(&self) -> RegistryController {
+        RegistryController {
             // Vital priority, so that a client that fills the proposal queue cannot keep its own entries from expiring.
             handle: self.handle.with_priority(Priority::Vital),
             registry: Arc::clone(&self.published.coordination),
@@ -49,7 +49,10 @@ impl Context {
 }
 
 /// Runs the registry controller until `stop` is cancelled.
-pub async fn look_after(upkeep: Upkeep, stop: CancellationToken) -> Result<(), Infallible> {
+pub async fn run_registry_controller(
+    registry_controller: RegistryController,
+    stop: CancellationToken,
+) -> Result<(), Infallible> {
     let mut checks = Checks::default();
     let (mut protecting, mut known) = (BTreeSet::new(), 0);
     loop {
@@ -57,37 +60,37 @@ pub async fn look_after(upkeep: Upkeep, stop: CancellationToken) -> Result<(), I
             () = stop.cancelled() => return Ok(()),
             () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
         }
-        let status = upkeep.handle.status();
+        let status = registry_controller.handle.status();
         if status.role != Role::Leader {
             // Only the leader checks. Start over if this member leads again.
             checks = Checks::default();
             (protecting, known) = (BTreeSet::new(), 0);
             continue;
         }
-        let revision = upkeep.registry.revision();
+        let revision = registry_controller.registry.revision();
         if std::mem::replace(&mut known, revision) != revision {
-            upkeep.log_protection_changes(&mut protecting);
+            registry_controller.log_protection_changes(&mut protecting);
         }
-        let mut commands = upkeep.registry.read(|state| {
+        let mut commands = registry_controller.registry.read(|state| {
             let mut commands = Vec::new();
             if state
                 .next_due()
-                .is_some_and(|due| due <= upkeep.handle.time_ms())
+                .is_some_and(|due| due <= registry_controller.handle.time_ms())
             {
                 commands.push(Command::Expire);
             }
             commands.extend(checks.poll(state));
             commands
         });
-        commands.extend(upkeep.restarts());
+        commands.extend(registry_controller.restarts());
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            () = upkeep.propose(commands) => {}
+            () = registry_controller.propose(commands) => {}
         }
     }
 }
 
-impl Upkeep {
+impl RegistryController {
     /// Returns a `Proceed` for each rolling restart whose current broker is back and healthy.
     fn restarts(&self) -> Vec<Command> {
         let returned = self.registry.read(|state| {
@@ -120,7 +123,7 @@ impl Upkeep {
                 let group = state.group(shard.group);
                 group.is_some_and(|group| group.cluster == cluster)
             };
-            serves && !state.ailing().any(is_own)
+            serves && !state.unhealthy_shards().any(is_own)
         })
     }
 
@@ -148,7 +151,7 @@ impl Upkeep {
     }
 
     /// Logs the services that have entered or left protection mode.
-    fn log_protection_changes(&self, known: &mut BTreeSet<Place>) {
+    fn log_protection_changes(&self, known: &mut BTreeSet<EntryKey>) {
         let now = self.registry.read(protecting);
         for place in now.difference(known) {
             log::error!(
@@ -167,8 +170,8 @@ impl Upkeep {
 }
 
 /// The services in protection mode, because too few of their instances are healthy.
-pub fn protecting(state: &State) -> BTreeSet<Place> {
-    let services = state.told_services();
+pub fn protecting(state: &State) -> BTreeSet<EntryKey> {
+    let services = state.configured_services();
     let services = services.filter(|(_, service)| service.is_protecting());
     services.map(|(place, _)| place.clone()).collect()
 }
@@ -178,7 +181,7 @@ fn log_outcome(command: &Command, reply: &registry::Reply) {
         (_, registry::Reply::Refused(refusal)) => {
             log::debug!("{command:?} was rejected: {refusal}")
         }
-        (Command::Examined(finding), _) => {
+        (Command::ReportHealth(finding), _) => {
             let health = if finding.is_healthy {
                 "healthy"
             } else {
@@ -198,7 +201,7 @@ fn log_outcome(command: &Command, reply: &registry::Reply) {
     }
 }
 
-fn service_label(place: &Place) -> String {
+fn service_label(place: &EntryKey) -> String {
     let name = match &place.key {
         Key::Service(name) => name.as_str(),
         _ => "",

@@ -1,7 +1,7 @@
 //! Runs the health checks of service instances when they are due, with bounded concurrency.
 
 use super::probe;
-use crate::coordination::{Look, Trials};
+use crate::coordination::{DueCheck, HealthCheckSchedule};
 use registry::{Command, State};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -13,15 +13,15 @@ const RUNNING_MAX: usize = 256;
 #[derive(Debug)]
 pub(super) struct Checks {
     started: Instant,
-    trials: Trials,
-    running: JoinSet<(Look, probe::CheckResult)>,
+    trials: HealthCheckSchedule,
+    running: JoinSet<(DueCheck, probe::CheckResult)>,
 }
 
 impl Default for Checks {
     fn default() -> Self {
         Checks {
             started: Instant::now(),
-            trials: Trials::default(),
+            trials: HealthCheckSchedule::default(),
             running: JoinSet::new(),
         }
     }
