@@ -90,7 +90,7 @@ async fn secrets_are_not_persisted_or_logged() -> Result<()> {
     ensure!(found_marker, "the search did not find the marker key");
     let audit = server.everything_logged();
     for line in [
-        "somebody at 127.0.0.1:",
+        "anonymous at 127.0.0.1:",
         "add user \"ann\": done",
         "log in as \"ann\": authentication failed",
         "\"root\" at 127.0.0.1:",

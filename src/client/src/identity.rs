@@ -11,7 +11,10 @@ static IDENTITY: LazyLock<Identity> = LazyLock::new(|| {
     // Without randomness the incarnation is empty; the center then identifies the process by id and start time.
     let drawn = random::fill(&mut incarnation);
     // An upper bound on the start time, for display. No timeout depends on it.
-    #[allow(clippy::disallowed_methods)]
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "the start time is only displayed"
+    )]
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     let now = now.unwrap_or_default().as_millis();
     Identity {

@@ -5,6 +5,8 @@ use tonic::{Code, ConnectError, Status};
 
 /// Metadata key: whether a failed request was applied.
 const OUTCOME: &str = "placement-outcome";
+/// Metadata key: whether a request that was not applied is worth retrying.
+const RETRY: &str = "placement-retry";
 /// Metadata key: the URL of the leader's gRPC API.
 const LEADER: &str = "placement-leader-address";
 
@@ -64,6 +66,16 @@ pub(crate) fn wants_login(text: &str) -> bool {
 
 /// Classifies a status that is marked as not applied.
 pub(crate) fn not_applied(status: &Status) -> RetryDecision {
+    match status.metadata().get(RETRY).map(|value| value.as_bytes()) {
+        Some(b"yes") => RetryDecision::NotApplied,
+        Some(b"after-login") => RetryDecision::LogInAgain,
+        Some(b"no") => RetryDecision::Refused,
+        _ => classify_by_text(status),
+    }
+}
+
+/// The fallback for servers of version 0.1.0 and for errors inside a pipeline, which have no retry metadata.
+fn classify_by_text(status: &Status) -> RetryDecision {
     let says = |text: &str| status.message().contains(text);
     match status.code() {
         Code::Unauthenticated => RetryDecision::LogInAgain,
@@ -116,6 +128,26 @@ mod tests {
         let mut metadata = MetadataMap::new();
         metadata.insert(OUTCOME, outcome.parse().expect("ascii"));
         Status::with_metadata(code, message, metadata)
+    }
+
+    #[test]
+    fn retry_metadata_overrides_the_text() {
+        for (retry, text, expected) in [
+            ("yes", "reworded", RetryDecision::NotApplied),
+            ("after-login", "reworded", RetryDecision::LogInAgain),
+            ("no", "too many requests", RetryDecision::Refused),
+            (
+                "a future value",
+                "too many requests",
+                RetryDecision::NotApplied,
+            ),
+        ] {
+            let mut status = status(Code::ResourceExhausted, text, "not-applied");
+            status
+                .metadata_mut()
+                .insert(RETRY, retry.parse().expect("ascii"));
+            assert_eq!(classify(&status), expected, "{retry}");
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Current Unix time in seconds; 0 if the clock is before 1970.
-#[allow(clippy::disallowed_methods)] // this is the clock module
+#[allow(clippy::disallowed_methods, reason = "this is the clock module")]
 pub fn unix_seconds() -> u64 {
     seconds_since_epoch(SystemTime::now())
 }

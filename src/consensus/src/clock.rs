@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::time::{Interval, MissedTickBehavior};
 
 /// Wall clock in ms since the Unix epoch; 0 if the system clock is earlier.
-#[allow(clippy::disallowed_methods)] // this is the clock module
+#[allow(clippy::disallowed_methods, reason = "this is the clock module")]
 pub(crate) fn wall_ms() -> u64 {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
@@ -22,7 +22,7 @@ pub(crate) struct Stopwatch(Instant);
 
 impl Stopwatch {
     /// Starts measuring now.
-    #[allow(clippy::disallowed_methods)] // this is the clock module
+    #[allow(clippy::disallowed_methods, reason = "this is the clock module")]
     pub(crate) fn start() -> Self {
         Stopwatch(Instant::now())
     }

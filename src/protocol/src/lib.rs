@@ -16,7 +16,7 @@ pub use watch::WatchResponse;
 macro_rules! generated {
     ($(#[$doc:meta])* $name:ident, $($file:literal),+) => {
         $(#[$doc])*
-        #[allow(missing_docs, clippy::all, clippy::unwrap_used, clippy::large_futures)]
+        #[allow(missing_docs, clippy::all, clippy::unwrap_used, clippy::large_futures, clippy::too_many_lines, clippy::allow_attributes_without_reason, reason = "generated code")]
         pub mod $name {
             $(tonic::include_proto!($file);)+
         }

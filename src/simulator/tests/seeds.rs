@@ -69,7 +69,10 @@ fn invariants_hold_and_every_fault_occurs() {
 }
 
 /// Fails if any seed violates an invariant. Returns the combined counters.
-#[allow(clippy::disallowed_methods)] // measures how many seeds a minute takes
+#[allow(
+    clippy::disallowed_methods,
+    reason = "measures how many seeds a minute takes"
+)]
 fn run_seeds(default: u64) -> Counters {
     let (first, seeds) = (number("SIM_FIRST", 0), number("SIM_SEEDS", default));
     let (next, totals) = (AtomicU64::new(first), Mutex::new(Totals::default()));

@@ -60,7 +60,7 @@ pub fn check_access(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.click("Sign in")?;
     browser.closed()?;
     browser.go("audit")?;
-    browser.sees(&["restrict access", "root", "authentication failed"])?;
+    browser.sees(&["enable authentication", "root", "authentication failed"])?;
     browser.screenshot("audit-users")?;
     browser.go("users")?;
     browser.confirm("", "Disable authentication", "Disable authentication")?;

@@ -212,7 +212,7 @@ mod tests {
                 ),
             ),
             (
-                r#"somebody at [::1]:50: log in as "x": authentication failed"#,
+                r#"anonymous at [::1]:50: log in as "x": authentication failed"#,
                 (
                     "anonymous",
                     "[::1]:50",

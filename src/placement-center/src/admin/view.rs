@@ -197,7 +197,7 @@ pub struct MemberStats {
 pub struct AuditEntry {
     /// Timestamp, as written in the log.
     pub time: String,
-    /// The user; `somebody` while authentication is disabled.
+    /// The user; `anonymous` while authentication is disabled.
     pub who: String,
     /// The client's address.
     pub address: String,

@@ -74,7 +74,8 @@ async fn watch(
     let created = event(Some(seen.cast_unsigned()), &created);
     let watcher = Watcher {
         context,
-        caller: Caller::current().ok_or(ServiceError::Internal)?,
+        caller: Caller::current()
+            .ok_or_else(|| ServiceError::internal("the request has no caller"))?,
         keys,
         watch,
     };

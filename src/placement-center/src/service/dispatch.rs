@@ -363,7 +363,9 @@ where
             response
         }
         Some(Err(never)) => match never {},
-        None => ServiceError::Internal.into_etcd_status().into_http(),
+        None => ServiceError::internal("the handler panicked")
+            .into_etcd_status()
+            .into_http(),
     }
 }
 

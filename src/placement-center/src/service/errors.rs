@@ -14,6 +14,7 @@ mod administration;
 mod limits;
 mod placement;
 mod registry;
+mod store;
 
 use crate::admin::AdminError;
 use crate::{auth, kv};
@@ -30,6 +31,8 @@ pub const OUTCOME_METADATA: &str = "placement-outcome";
 pub const LEADER_METADATA: &str = "placement-leader";
 /// Metadata key that gives the URL of the leader's gRPC API, beside [`LEADER_METADATA`].
 pub const LEADER_ADDRESS_METADATA: &str = "placement-leader-address";
+/// Metadata key: whether a request that was not applied is worth retrying: `yes`, `after-login` or `no`.
+const RETRY_METADATA: &str = "placement-retry";
 
 /// Prefix of every error text of the etcd services.
 const ETCD_PREFIX: &str = "etcdserver: ";
@@ -108,8 +111,10 @@ pub enum ServiceError {
     SweepPending,
     /// The local store could not be read. The cause is in the log.
     Store,
-    /// A bug: consensus returned the wrong kind of reply, or a handler panicked.
-    Internal,
+    /// This member verifies JWTs but has no key to sign them.
+    NoSigningKey,
+    /// A bug, with its cause, which clients do not see. Create it with [`ServiceError::internal`].
+    Internal(String),
 }
 
 /// How an error is presented to clients.
@@ -132,16 +137,31 @@ pub struct ErrorInfo {
 }
 
 const HINT_LEADER: &str = "retry at the leader, named by placement-leader when it is known";
+const HINT_OTHER_MEMBER: &str = "retry at another member";
 const HINT_RETRY: &str = "retry later";
 const HINT_READ_FIRST: &str = "read the key before retrying: the request may have been applied";
 const HINT_FIX: &str = "correct the request";
 
 impl ServiceError {
+    /// Logs a bug with its cause and source location, and returns the error for it.
+    #[track_caller]
+    pub fn internal(cause: impl fmt::Display) -> ServiceError {
+        let cause = format!("{cause} ({})", std::panic::Location::caller());
+        log::error!(target: super::server::LOG_TARGET, "internal error: {cause}");
+        ServiceError::Internal(cause)
+    }
+
+    /// The reply belongs to another kind of request. It is not logged, because it may contain user data.
+    #[track_caller]
+    pub fn unexpected_reply() -> ServiceError {
+        ServiceError::internal("unexpected kind of reply")
+    }
+
     /// Returns how this error is presented to clients.
     pub fn info(&self) -> ErrorInfo {
         use Outcome::{NotApplied, Unknown};
         match self {
-            ServiceError::Refused(refusal) => refused(*refusal),
+            ServiceError::Refused(refusal) => store::refused(*refusal),
             ServiceError::Placement(refusal) => placement::refused(refusal),
             ServiceError::Registry(refusal) => registry::refused(refusal),
             ServiceError::NotFound(message) => placement::not_found(message.clone()),
@@ -194,7 +214,14 @@ impl ServiceError {
                 "store_failed",
                 "see the log of this node",
             ),
-            ServiceError::Internal => row(
+            ServiceError::NoSigningKey => row(
+                Code::Unimplemented,
+                "this member signs no tokens: log in at another one",
+                StatusCode::NOT_IMPLEMENTED,
+                "not_supported",
+                HINT_OTHER_MEMBER,
+            ),
+            ServiceError::Internal(_) => row(
                 Code::Internal,
                 "internal error",
                 StatusCode::INTERNAL_SERVER_ERROR,
@@ -296,6 +323,19 @@ impl ErrorInfo {
         }
     }
 
+    /// The value of [`RETRY_METADATA`].
+    fn retry(&self) -> &'static str {
+        match (self.error_code, self.code) {
+            ("user_missing" | "invalid_token" | "user_changed", _) => "after-login",
+            ("overloaded", _) => "yes",
+            (_, Code::Unavailable | Code::DeadlineExceeded | Code::Internal | Code::DataLoss) => {
+                "yes"
+            }
+            _ if self.hint == HINT_OTHER_MEMBER => "yes",
+            _ => "no",
+        }
+    }
+
     fn with_hint(self, hint: &'static str) -> ErrorInfo {
         ErrorInfo { hint, ..self }
     }
@@ -364,74 +404,6 @@ fn overloaded() -> ErrorInfo {
     )
 }
 
-fn refused(refusal: kv::Rejection) -> ErrorInfo {
-    use kv::Rejection::*;
-    let (code, status, error_code, hint) = match refusal {
-        EmptyKey | KeyNotFound | ValueProvided | LeaseProvided | DuplicateKey
-        | InvalidSortOption => (
-            Code::InvalidArgument,
-            StatusCode::BAD_REQUEST,
-            "invalid_argument",
-            HINT_FIX,
-        ),
-        TooManyOperations => (
-            Code::InvalidArgument,
-            StatusCode::BAD_REQUEST,
-            "too_many_operations",
-            "split the transaction, or raise limits.txn_ops_max",
-        ),
-        Compacted => (
-            Code::OutOfRange,
-            StatusCode::GONE,
-            "compacted",
-            "read a newer revision",
-        ),
-        FutureRevision => (
-            Code::OutOfRange,
-            StatusCode::BAD_REQUEST,
-            "future_revision",
-            "read a revision that exists",
-        ),
-        LeaseNotFound => (
-            Code::NotFound,
-            StatusCode::NOT_FOUND,
-            "lease_not_found",
-            "grant the lease first",
-        ),
-        LeaseExists => (
-            Code::FailedPrecondition,
-            StatusCode::CONFLICT,
-            "lease_exists",
-            "choose another id, or 0 to have one assigned",
-        ),
-        LeaseTtlTooLarge => (
-            Code::OutOfRange,
-            StatusCode::BAD_REQUEST,
-            "ttl_too_large",
-            "the maximum TTL is 9000000000 seconds",
-        ),
-        Fenced => (
-            Code::FailedPrecondition,
-            StatusCode::CONFLICT,
-            "fenced",
-            "stop leading, and register again",
-        ),
-        ResponseTooLarge => (
-            Code::ResourceExhausted,
-            StatusCode::PAYLOAD_TOO_LARGE,
-            "answer_too_long",
-            "read the range separately, or delete without prev_kv",
-        ),
-        TooManyKeys => (
-            Code::InvalidArgument,
-            StatusCode::BAD_REQUEST,
-            "too_many_operations",
-            "delete the range in parts",
-        ),
-    };
-    row(code, refusal.to_string(), status, error_code, hint)
-}
-
 fn propose(error: &ProposeError) -> ErrorInfo {
     match error {
         ProposeError::Overloaded => overloaded(),
@@ -475,6 +447,9 @@ fn metadata(row: &ErrorInfo) -> MetadataMap {
         OUTCOME_METADATA,
         MetadataValue::from_static(row.outcome.as_str()),
     );
+    if row.outcome == Outcome::NotApplied {
+        metadata.insert(RETRY_METADATA, MetadataValue::from_static(row.retry()));
+    }
     if let Some(leader) = row.leader {
         metadata.insert(LEADER_METADATA, MetadataValue::<Ascii>::from(leader));
     }

@@ -35,7 +35,7 @@ impl Context {
         kv::check_put(&request)?;
         match self.write(machine::encode_put(request), deadline).await? {
             Reply::Put(reply) => Ok(reply?),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 
@@ -54,7 +54,7 @@ impl Context {
             .await?
         {
             Reply::DeleteRange(reply) => Ok(reply?),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 
@@ -85,7 +85,7 @@ impl Context {
         self.published.kv.skipped().mark_reads(&mut request);
         match self.write(machine::encode_txn(request), deadline).await? {
             Reply::Txn(reply) => Ok(reply?),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 
@@ -103,7 +103,7 @@ impl Context {
             .await?
         {
             Reply::Compact(reply) => reply?,
-            _ => return Err(ServiceError::Internal),
+            _ => return Err(ServiceError::unexpected_reply()),
         };
         if request.physical {
             // The compaction is applied, so no error from here on may say otherwise.
@@ -189,7 +189,7 @@ impl Context {
         let permit = permit
             .await
             .map_err(not_applied)?
-            .map_err(|_| ServiceError::Internal)?;
+            .map_err(|error| ServiceError::internal(error))?;
         let context = Arc::clone(self);
         let reading = tokio::task::spawn_blocking(move || {
             // The read runs to completion even if its client is gone, so it keeps the permit.
@@ -202,7 +202,7 @@ impl Context {
             .within(&self.abort, reading)
             .await
             .map_err(not_applied)?;
-        result.map_err(|_| ServiceError::Internal)?
+        result.map_err(|error| ServiceError::internal(error))?
     }
 }
 

@@ -70,7 +70,7 @@ impl Context {
             match self.write(command, deadline).await? {
                 Reply::LeaseGrant(Err(Rejection::LeaseExists)) if request.id == 0 => {}
                 Reply::LeaseGrant(reply) => return Ok(reply?),
-                _ => return Err(ServiceError::Internal),
+                _ => return Err(ServiceError::unexpected_reply()),
             }
         }
         Err(Rejection::LeaseExists.into())
@@ -88,7 +88,7 @@ impl Context {
         let command = machine::encode_lease_revoke(LeaseRevokeRequest { id });
         match self.write(command, deadline).await? {
             Reply::LeaseRevoke(reply) => Ok(reply?),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 
@@ -284,8 +284,7 @@ impl Context {
 fn random_id() -> Result<i64, ServiceError> {
     let random: Result<[u8; 8], _> = crate::peer::random();
     let random = random.map_err(|error| {
-        log::error!("cannot generate a lease id: {error}");
-        ServiceError::Internal
+        ServiceError::internal(format_args!("cannot generate a lease id: {error}"))
     })?;
     let id = i64::from_be_bytes(random) & i64::MAX;
     Ok(id.max(1))

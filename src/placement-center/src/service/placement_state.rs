@@ -46,7 +46,7 @@ impl Context {
                 ..
             }) => Err(refusal.into()),
             Reply::Placed(placed) => Ok(placed),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 

@@ -28,7 +28,7 @@ impl Context {
             .await?;
         match self.write(machine::encode_skip(target), deadline).await? {
             Reply::Compact(reply) => Ok(reply?),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 }

@@ -40,13 +40,10 @@ impl Context {
         audit_result(&what, author.as_ref());
         let author = author?;
         if let Some(jwt) = &self.jwt {
-            return jwt.sign(&author).ok_or(ServiceError::Unsupported(
-                "this member signs no tokens: log in at another one",
-            ));
+            return jwt.sign(&author).ok_or(ServiceError::NoSigningKey);
         }
         let token = Token::random().map_err(|error| {
-            log::error!("cannot generate a token: {error}");
-            ServiceError::Internal
+            ServiceError::internal(format_args!("cannot generate a token: {error}"))
         })?;
         let time_ms = self.handle.wall_ms();
         let login = Login {
@@ -165,7 +162,7 @@ impl Context {
     async fn write_change(&self, change: Change, deadline: Deadline) -> Result<(), ServiceError> {
         match self.write(machine::encode_auth(change), deadline).await? {
             Reply::Auth(Ok(())) => Ok(()),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 }
@@ -174,7 +171,7 @@ impl From<PasswordsError> for ServiceError {
     fn from(error: PasswordsError) -> ServiceError {
         match error {
             PasswordsError::Busy => consensus::ProposeError::Overloaded.into(),
-            PasswordsError::Broken => ServiceError::Internal,
+            PasswordsError::Broken => ServiceError::internal("the password hasher failed"),
         }
     }
 }

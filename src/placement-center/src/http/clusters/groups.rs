@@ -240,7 +240,7 @@ async fn create(
     };
     let placed = shared.change(&what, command).await?;
     let Reply::Group(id) = placed.reply else {
-        return Err(ServiceError::Internal.into());
+        return Err(ServiceError::unexpected_reply().into());
     };
     let created = Created {
         name: creation.name,

@@ -79,7 +79,10 @@ impl RecoveryRequest {
         reported: Vec<LogReport>,
     ) -> Result<Command, ApiError> {
         let (id, shard) = find_shard(state, cluster, group, number)?;
-        let cluster = state.group(id.group).ok_or(ServiceError::Internal)?.cluster;
+        let cluster = state
+            .group(id.group)
+            .ok_or_else(|| ServiceError::internal("the shard has no group"))?
+            .cluster;
         if self.copies.is_empty() && reported.is_empty() && shard.leader.is_none() {
             let message = "no broker has reported its log end";
             return Err(ApiError::bad_request(message, HINT));

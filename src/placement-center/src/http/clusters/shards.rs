@@ -249,7 +249,7 @@ impl Transferred {
                 shard_epoch,
                 revision: placed.revision,
             }),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 }

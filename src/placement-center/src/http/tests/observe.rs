@@ -261,7 +261,7 @@ impl AuditLog for FakeLogging {
         }
         let lines = [
             r#"2026-12-18T15:43:36.123Z "ann" at 127.0.0.1:50: drain node 3: done"#,
-            "2026-12-18T15:43:37.001Z somebody at 127.0.0.1:51: drain node 4: there is no node 4",
+            "2026-12-18T15:43:37.001Z anonymous at 127.0.0.1:51: drain node 4: there is no node 4",
         ];
         let skipped = lines.len().saturating_sub(count);
         Ok(lines[skipped..]

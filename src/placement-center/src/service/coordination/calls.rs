@@ -52,7 +52,7 @@ impl Context {
                 epoch,
                 revision: applied.revision,
             }),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 
@@ -104,7 +104,7 @@ impl Context {
                 value,
                 revision: applied.revision,
             }),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 
@@ -187,7 +187,7 @@ impl Context {
         let applied = self.propose_registry(command, deadline).await?;
         match applied.reply {
             Reply::Created(id) => Ok((id, applied.revision)),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 

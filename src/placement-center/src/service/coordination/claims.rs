@@ -43,7 +43,7 @@ impl Context {
             claim,
         } = applied.reply
         else {
-            return Err(ServiceError::Internal);
+            return Err(ServiceError::unexpected_reply());
         };
         let (mut claim, mut revision) = (Some(claim), applied.revision);
         if !acquired && bid.waits {
@@ -159,7 +159,7 @@ impl Context {
                 released,
                 revision: applied.revision,
             }),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 }

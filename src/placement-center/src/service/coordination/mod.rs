@@ -81,7 +81,7 @@ impl Context {
                 ..
             }) => Err(ServiceError::Registry(refusal)),
             Reply::Answered(applied) => Ok(applied),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 }

@@ -98,7 +98,7 @@ impl hyper::body::Body for PanicGuardBody {
 /// The trailers that end a response after a panic.
 fn internal_error_trailers() -> Result<Frame<Bytes>, Status> {
     let mut trailers = HeaderMap::new();
-    let status = ServiceError::Internal.into_etcd_status();
+    let status = ServiceError::internal("the response stream panicked").into_etcd_status();
     status.add_header(&mut trailers)?;
     Ok(Frame::trailers(trailers))
 }

@@ -105,7 +105,8 @@ fn table() -> Vec<Expected> {
         (ServiceError::Stopping(Outcome::Unknown), Unavailable, "etcdserver: server stopped", 503, "stopping", Outcome::Unknown, None),
         (ServiceError::SweepPending, DeadlineExceeded, "etcdserver: compaction is applied, but the compacted versions are still being removed", 504, "sweep_pending", Applied, None),
         (ServiceError::Store, Internal, "etcdserver: the local store could not be read", 500, "store_failed", NotApplied, None),
-        (ServiceError::Internal, Internal, "etcdserver: internal error", 500, "internal", Outcome::Unknown, None),
+        (ServiceError::NoSigningKey, Unimplemented, "etcdserver: this member signs no tokens: log in at another one", 501, "not_supported", NotApplied, None),
+        (ServiceError::internal("a secret cause"), Internal, "etcdserver: internal error", 500, "internal", Outcome::Unknown, None),
     ]
 }
 
@@ -179,12 +180,13 @@ fn kind(failure: &ServiceError) -> &'static str {
         ServiceError::Stopping(_) => "stopping",
         ServiceError::SweepPending => "sweep pending",
         ServiceError::Store => "store",
-        ServiceError::Internal => "internal",
+        ServiceError::NoSigningKey => "no signing key",
+        ServiceError::Internal(_) => "internal",
     }
 }
 
 /// Number of cases in [`kind`]. A new one also needs a row in the table above.
-const KINDS: usize = 73;
+const KINDS: usize = 74;
 
 #[test]
 fn every_error_matches_the_table() {
@@ -262,5 +264,39 @@ fn no_applied_request_is_called_unavailable() {
             outcome != Outcome::Applied || code != Code::Unavailable,
             "{failure:?}"
         );
+    }
+}
+
+#[test]
+fn internal_error_keeps_its_cause_and_location() {
+    let ServiceError::Internal(cause) = ServiceError::unexpected_reply() else {
+        panic!("not an internal error");
+    };
+    assert!(cause.starts_with("unexpected kind of reply"), "{cause}");
+    assert!(cause.contains(file!()), "{cause}");
+}
+
+/// The released client decides by code and text, so both must lead to the same decision as the metadata.
+#[test]
+fn retry_metadata_agrees_with_the_texts_that_released_clients_match() {
+    for (error, _, text, _, _, outcome, _) in table() {
+        let has = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
+        let status = error.clone().into_native_status();
+        let expected = match status.code() {
+            _ if outcome != Outcome::NotApplied => None,
+            _ if has(&[
+                "user name is empty",
+                "auth store is old",
+                "invalid auth token",
+            ]) =>
+            {
+                Some("after-login")
+            }
+            _ if has(&["too many requests", "signs no tokens"]) => Some("yes"),
+            Code::Unavailable | Code::DeadlineExceeded | Code::Internal => Some("yes"),
+            _ => Some("no"),
+        };
+        let retry = status.metadata().get(RETRY_METADATA);
+        assert_eq!(retry.and_then(|it| it.to_str().ok()), expected, "{error:?}");
     }
 }

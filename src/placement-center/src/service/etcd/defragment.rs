@@ -24,7 +24,7 @@ impl Context {
         match deadline.within(&self.abort, working).await {
             Ok(Ok(Ok(()))) | Err(_) => Ok(()),
             Ok(Ok(Err(error))) => Err(crate::kv::ReadFailure::from(error).into()),
-            Ok(Err(_)) => Err(ServiceError::Internal),
+            Ok(Err(error)) => Err(ServiceError::internal(error)),
         }
     }
 }

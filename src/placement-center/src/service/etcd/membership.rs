@@ -97,7 +97,7 @@ impl Context {
         });
         let updating = async {
             let Reply::UpdateMember(updated) = self.write(update, deadline).await? else {
-                return Err(ServiceError::Internal);
+                return Err(ServiceError::unexpected_reply());
             };
             let refused = match updated {
                 Updated::Done => return Ok(()),

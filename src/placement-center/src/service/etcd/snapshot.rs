@@ -154,8 +154,9 @@ impl BackupSender {
                     self.remaining = length;
                 }
                 Some(ReaderMessage::Chunk(chunk)) => self.chunk = chunk,
-                // The reader panicked.
-                None if self.remaining > 0 => return Err(ServiceError::Internal),
+                None if self.remaining > 0 => {
+                    return Err(ServiceError::internal("the snapshot reader panicked"));
+                }
                 None => {
                     let hash = self.hash.take();
                     return Ok(hash.map(|hash| Bytes::copy_from_slice(&hash.finalize())));

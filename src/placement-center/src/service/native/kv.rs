@@ -93,7 +93,7 @@ impl KvService {
         let command = fenced(machine::encode_delete_range(request), fence);
         match self.context.write(command, deadline).await? {
             Reply::DeleteRange(reply) => Ok(reply?),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 

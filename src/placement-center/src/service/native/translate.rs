@@ -101,7 +101,7 @@ pub(super) fn set_response(reply: Reply) -> Result<SetResponse, ServiceError> {
                 written: txn.succeeded,
             })
             .map_err(ServiceError::from),
-        _ => Err(ServiceError::Internal),
+        _ => Err(ServiceError::unexpected_reply()),
     }
 }
 
@@ -122,7 +122,7 @@ pub(super) fn delete_response(reply: Reply) -> Result<DeleteResponse, ServiceErr
                 deleted: deleted_any(&txn),
             })
         }
-        _ => Err(ServiceError::Internal),
+        _ => Err(ServiceError::unexpected_reply()),
     }
 }
 

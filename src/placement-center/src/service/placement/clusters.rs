@@ -20,7 +20,7 @@ impl Context {
         let command = Command::CreateCluster { name, kind };
         let placed = self.propose_placement(&command, deadline).await?;
         let Reply::Cluster(id) = placed.reply else {
-            return Err(ServiceError::Internal);
+            return Err(ServiceError::unexpected_reply());
         };
         // The cluster exists either way. Without a UUID it gets one when a broker registers.
         if let Err(failure) = self.ensure_uuid(id, deadline).await {

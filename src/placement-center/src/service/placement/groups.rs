@@ -42,7 +42,7 @@ impl Context {
         });
         let placed = self.propose_placement(&command, deadline).await?;
         let Reply::Group(id) = placed.reply else {
-            return Err(ServiceError::Internal);
+            return Err(ServiceError::unexpected_reply());
         };
         Ok(CreateGroupResponse {
             group: Some(Group {

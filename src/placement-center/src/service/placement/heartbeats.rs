@@ -133,9 +133,11 @@ impl Context {
         let broker_query = BrokerRequest::Heartbeats(vec![heartbeat]);
         let BrokerResponse::Heartbeats(acks) = self.broker_request(&broker_query, deadline).await?
         else {
-            return Err(ServiceError::Internal);
+            return Err(ServiceError::unexpected_reply());
         };
-        let ack = acks.first().ok_or(ServiceError::Internal)?;
+        let ack = acks
+            .first()
+            .ok_or_else(|| ServiceError::internal("the leader acknowledged no heartbeat"))?;
         ack.ok_or_else(|| {
             let Session { node: key, .. } = heartbeat.session;
             let known = self
@@ -163,7 +165,7 @@ impl Context {
         let BrokerResponse::Contacts(contacts) =
             self.broker_request(&broker_query, deadline).await?
         else {
-            return Err(ServiceError::Internal);
+            return Err(ServiceError::unexpected_reply());
         };
         let contacts = contacts.into_iter().map(|contact| {
             let Session { node, epoch } = contact.heartbeat.session;

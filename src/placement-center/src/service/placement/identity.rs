@@ -53,7 +53,7 @@ impl Context {
             .no_later_than(VERSIONS_TIMEOUT)
             .within(&self.abort, supported);
         if known().is_empty() && matches!(supported.await, Ok(Ok(()))) {
-            let random = replica::peer::random().map_err(|_| ServiceError::Internal)?;
+            let random = replica::peer::random().map_err(|error| ServiceError::internal(error))?;
             let uuid = format!("{:032x}", u128::from_be_bytes(random));
             let command = Command::IdentifyCluster { cluster, uuid };
             let placed = self.propose_placement(&command, deadline).await?;

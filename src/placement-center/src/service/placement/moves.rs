@@ -57,7 +57,7 @@ impl Context {
             .await?;
         match placed.reply {
             Reply::Operator(operator) => Ok((operator, placed.revision)),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 }

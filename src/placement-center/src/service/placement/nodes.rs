@@ -64,7 +64,7 @@ impl Context {
         };
         let placed = self.propose_placement(&command, deadline).await?;
         let Reply::Registered { epoch, liveness } = placed.reply else {
-            return Err(ServiceError::Internal);
+            return Err(ServiceError::unexpected_reply());
         };
         let (lease, heartbeat) = self.heartbeat_times();
         Ok(RegisterNodeResponse {
@@ -95,7 +95,7 @@ impl Context {
         match self.propose_placement(&command, deadline).await {
             Ok(placed) => match placed.reply {
                 Reply::Cluster(id) => Ok((id, true)),
-                _ => Err(ServiceError::Internal),
+                _ => Err(ServiceError::unexpected_reply()),
             },
             // Another broker created it first.
             Err(ServiceError::Placement(Rejection::NameTaken(_))) => {
@@ -114,7 +114,7 @@ impl Context {
         let command = Command::RequestShutdown(session);
         let placed = self.propose_placement(&command, deadline).await?;
         let Reply::Shutdown { leaders, in_sync } = placed.reply else {
-            return Err(ServiceError::Internal);
+            return Err(ServiceError::unexpected_reply());
         };
         let is_free = leaders == 0 && in_sync == 0;
         // The command is applied. If the others' progress cannot be read now, the broker retries.
@@ -292,7 +292,11 @@ mod tests {
     #[test]
     fn partial_update_reports_an_unknown_outcome() {
         let missing = ServiceError::NotFound("there is no node 1".to_owned());
-        for failure in [ServiceError::NoLeader, missing, ServiceError::Internal] {
+        for failure in [
+            ServiceError::NoLeader,
+            missing,
+            ServiceError::internal("a test"),
+        ] {
             assert_eq!(
                 after_partial_update(failure).info().outcome,
                 Outcome::Unknown

@@ -110,7 +110,7 @@ impl Context {
             .await?;
         match placed.reply {
             Reply::Plan(id) => Ok((id, placed.revision)),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 
@@ -162,7 +162,7 @@ impl Context {
         // A panic has already been logged.
         let result = result
             .map_err(not_applied)?
-            .map_err(|_| ServiceError::Internal)?;
+            .map_err(|error| ServiceError::internal(error))?;
         Ok(result?)
     }
 }

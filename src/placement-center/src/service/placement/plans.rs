@@ -29,7 +29,7 @@ impl Context {
                 let stored = self
                     .placement()
                     .read(|state| Some(plan(state.plan(id)?, false)));
-                Some(stored.ok_or(ServiceError::Internal)?)
+                Some(stored.ok_or_else(|| ServiceError::internal("the plan was not stored"))?)
             }
             None => None,
         };
@@ -129,7 +129,7 @@ impl Context {
             .placement()
             .read(|state| Some(plan(state.plan(id)?, false)));
         Ok(RevertPlanResponse {
-            plan: Some(stored.ok_or(ServiceError::Internal)?),
+            plan: Some(stored.ok_or_else(|| ServiceError::internal("the plan was not stored"))?),
             revision,
         })
     }

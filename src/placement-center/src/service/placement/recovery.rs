@@ -34,7 +34,7 @@ impl Context {
         let broker_query = BrokerRequest::ReportLogEnds(session, logs);
         match self.broker_request(&broker_query, deadline).await? {
             BrokerResponse::Reported => Ok(ReportLogEndsResponse {}),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 
@@ -47,7 +47,7 @@ impl Context {
         let broker_query = BrokerRequest::LogEnds(shard);
         match self.broker_request(&broker_query, deadline).await? {
             BrokerResponse::LogEnds(ends) => Ok(ends),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 

@@ -154,7 +154,7 @@ impl Context {
         let placed = self.propose_placement(command, deadline).await?;
         match placed.reply {
             Reply::Shard { shard_epoch, .. } => Ok((shard_epoch, placed.revision)),
-            _ => Err(ServiceError::Internal),
+            _ => Err(ServiceError::unexpected_reply()),
         }
     }
 

@@ -143,9 +143,9 @@ impl Context {
                     attempt += 1;
                 }
                 taken => {
-                    return entry
-                        .with_reply(taken?)
-                        .ok_or(ServiceError::Internal.into());
+                    return entry.with_reply(taken?).ok_or_else(|| {
+                        ServiceError::internal("the transaction has an unexpected reply").into()
+                    });
                 }
             }
         }
@@ -209,7 +209,8 @@ impl Context {
             .txn(entry.position_request(), self.step_deadline(deadline))
             .await?;
         let revision = reply.header.map_or(0, |header| header.revision);
-        let [own, ahead] = ranges(reply).ok_or(ServiceError::Internal)?;
+        let [own, ahead] = ranges(reply)
+            .ok_or_else(|| ServiceError::internal("the transaction has an unexpected reply"))?;
         let is_there = own.kvs.first().map(|own| own.create_revision) == Some(entry.created);
         match is_there {
             true => Ok((revision, ahead.kvs.into_iter().next().map(|kv| kv.key))),

@@ -179,6 +179,7 @@ async fn one(
         Some(entry::Entry::Claim(claim)) => Some(etag(claim.token)),
         _ => None,
     };
-    let view = EntryView::of(found).ok_or(ServiceError::Internal)?;
+    let view = EntryView::of(found)
+        .ok_or_else(|| ServiceError::internal("the registry entry has no JSON form"))?;
     Ok((tag, Json(view)))
 }

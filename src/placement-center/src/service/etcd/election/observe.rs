@@ -133,7 +133,8 @@ impl Observer {
         let at = if at > 0 { at } else { newest };
         let Some(kv) = reply.kvs.into_iter().next() else {
             let all = prefix_range(&self.name);
-            let keys = Keys::new(all.key, all.range_end).map_err(|_| ServiceError::Internal)?;
+            let keys =
+                Keys::new(all.key, all.range_end).map_err(|error| ServiceError::internal(error))?;
             let spec = Spec {
                 no_delete: true,
                 ..Spec::new(keys, at + 1)

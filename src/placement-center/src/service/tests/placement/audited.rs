@@ -112,7 +112,7 @@ async fn administrative_changes_are_audited() {
         "change node 7 of cluster \"audited\": weight 300, labels (rack \"a\"), drain: there is no cluster",
         "change settings \"other\", \"password\" for node 7 of cluster \"audited\"",
         "make the balance of cluster \"audited\" \"manual\"",
-        "have node 2 lead shard orders/3 of cluster \"audited\"",
+        "transfer leadership of shard orders/3 of cluster \"audited\" to node 2",
         "accept the loss of records of shard orders/3 of cluster \"audited\" and go on with a copy on node 5",
         "cancel operator 777",
         "plan for cluster \"audited\"",
