@@ -12,7 +12,7 @@ const LINES_MAX: usize = 800;
 pub fn is_test_file(path: &str) -> bool {
     let root = ["tests/", "benches/"]
         .iter()
-        .any(|folder| path.starts_with(folder));
+        .any(|directory| path.starts_with(directory));
     let file = ["/tests.rs", "/testing.rs"]
         .iter()
         .any(|name| path.ends_with(name));

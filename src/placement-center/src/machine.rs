@@ -62,21 +62,21 @@ const fn families() -> [Family; FAMILIES_COUNT] {
 
 /// Read handles for use outside the apply thread. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Published {
+pub struct StateReaders {
     /// Key-value store statistics.
     pub kv: Arc<kv::KvReader>,
     /// The leases.
     pub leases: Arc<lease::LeaseReader>,
     /// The members of the center.
-    pub members: Arc<members::Published>,
+    pub members: Arc<members::MembersReader>,
     /// Placement state.
     pub placement: Arc<placement::PlacementReader>,
     /// Registry state: names, locks, services and so on.
-    pub coordination: Arc<coordination::Published>,
+    pub coordination: Arc<coordination::RegistryReader>,
     /// Users and roles.
     pub auth: Arc<auth::AuthReader>,
     /// Alarms and the results of corruption checks.
-    pub integrity: Arc<crate::integrity::Published>,
+    pub integrity: Arc<crate::integrity::IntegrityReader>,
     /// Recent key changes, for watchers.
     pub recent: Arc<RevisionBuffer>,
 }
@@ -91,7 +91,7 @@ pub struct Machine {
     coordination: coordination::Store,
     auth: auth::Store,
     integrity: crate::integrity::Store,
-    published: Published,
+    published: StateReaders,
 }
 
 impl Machine {
@@ -99,7 +99,7 @@ impl Machine {
     ///
     /// # Errors
     /// When the state cannot be read or contradicts itself.
-    pub fn open(state: &StateStore) -> Result<(Machine, Published), storage::Error> {
+    pub fn open(state: &StateStore) -> Result<(Machine, StateReaders), storage::Error> {
         Machine::open_tuned(state, &Tuning::default())
     }
 
@@ -110,7 +110,7 @@ impl Machine {
     pub fn open_tuned(
         state: &StateStore,
         tuning: &Tuning,
-    ) -> Result<(Machine, Published), storage::Error> {
+    ) -> Result<(Machine, StateReaders), storage::Error> {
         let view = state.view();
         let kv = kv::Store::open(&view)?;
         let leases = lease::Store::open(&view)?;
@@ -119,7 +119,7 @@ impl Machine {
         let coordination = coordination::Store::open(&view)?;
         let auth = auth::Store::open(&view)?;
         let integrity = crate::integrity::Store::open(state)?;
-        let published = Published {
+        let published = StateReaders {
             kv: Arc::new(kv.published()),
             leases: Arc::new(leases.published()),
             members: Arc::new(members.published()),
@@ -208,7 +208,7 @@ impl StateMachine for Machine {
             command::Command::Placement(command) => {
                 Reply::Placed(self.apply_placement((&command, author.as_ref()), context, batch)?)
             }
-            command::Command::Registry(command) => Reply::Answered(self.apply_coordination(
+            command::Command::Registry(command) => Reply::RegistryReply(self.apply_coordination(
                 (&command, author.as_ref()),
                 context,
                 batch,
@@ -307,7 +307,7 @@ pub enum Reply {
     /// Reply to a placement command.
     Placed(placement::Placed),
     /// Reply to a coordination command.
-    Answered(coordination::Answered),
+    RegistryReply(coordination::RegistryReply),
     /// Reply to a change of users, roles or alarms, or to any command that was denied.
     Auth(Result<(), auth::Rejection>),
 }

@@ -5,7 +5,7 @@ use crate::model::{CLUSTER, Coordination};
 use crate::rng::Rng;
 use crate::watches::Broken;
 use crate::world::Run;
-use placement_center::coordination::{Follower, Part, Payload, Published, RegistryFilter};
+use placement_center::coordination::{Follower, Part, Payload, RegistryFilter, RegistryReader};
 use registry::Event;
 use registry::entity::{Entry, EntryKey, Key};
 use std::collections::BTreeMap;
@@ -93,7 +93,7 @@ impl Monitor {
     /// Fetches the next part and checks it against the model.
     pub(crate) fn poll(
         &mut self,
-        published: &Published,
+        published: &RegistryReader,
         past: &Coordination,
     ) -> Result<PollResult, Broken> {
         let Some(follower) = &mut self.follower else {

@@ -226,7 +226,7 @@ impl Peer {
         };
         match (request, reply) {
             (Request::Write(Change::Registry(Command::Release { .. })), _) => self.claim = None,
-            (_, Reply::Answered(answered)) => {
+            (_, Reply::RegistryReply(answered)) => {
                 if let registry::Reply::Created(id) = answered.reply {
                     self.broadcast = id;
                 }

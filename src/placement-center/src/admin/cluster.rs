@@ -6,7 +6,7 @@ use super::{
     MemberRole, MemberStats, MemberView, MembersView, NodeStatus, ProgressView, RestartCheck,
     audit,
 };
-use crate::machine::{Published, Reply};
+use crate::machine::{Reply, StateReaders};
 use crate::members::{MemberRecord, Members};
 use crate::node::peers::{ADMINISTRATION, Requester};
 use crate::peer::{LinkState, LinkStatus, Transport};
@@ -43,7 +43,7 @@ pub struct Cluster {
     /// The read side of the state.
     pub(crate) state: StateStore,
     /// Read handles of the state machine.
-    pub(crate) published: Published,
+    pub(crate) published: StateReaders,
     /// Sends requests to other members.
     pub(crate) requester: Requester,
     /// Timeout of every request.

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::config::AuthConfig;
-use crate::machine::{self, Machine, Published as Shown, Reply};
+use crate::machine::{self, Machine, Reply, StateReaders};
 use bytes::Bytes;
 use consensus::{ApplyContext, StateMachine};
 use jsonwebtoken::get_current_timestamp;
@@ -17,7 +17,7 @@ use storage::{Applied, Stores};
 struct Fixture {
     stores: Stores,
     machine: Machine,
-    shown: Shown,
+    shown: StateReaders,
 }
 
 impl Fixture {

@@ -3,7 +3,7 @@
 //! A follower holds only a revision and the data not yet delivered. It does no I/O and never waits: the transport pulls
 //! the next part when it has room.
 
-use super::{Published, history};
+use super::{RegistryReader, history};
 use registry::entity::{ClusterId, Entry, EntryKey, Key};
 use registry::{Event, State};
 use std::collections::VecDeque;
@@ -85,7 +85,11 @@ impl Follower {
     }
 
     /// The next part, or `None` if there is nothing to deliver now. [`Follower::known`] may advance either way.
-    pub fn next(&mut self, published: &Published, filter: &impl RegistryFilter) -> Option<Part> {
+    pub fn next(
+        &mut self,
+        published: &RegistryReader,
+        filter: &impl RegistryFilter,
+    ) -> Option<Part> {
         loop {
             if let Some(part) = self.part() {
                 return Some(part);

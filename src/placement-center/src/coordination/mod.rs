@@ -6,13 +6,13 @@ mod follow;
 mod health_checks;
 mod history;
 mod owners;
-mod published;
+mod reader;
 mod store;
 
 pub use follow::{Follower, Part, Payload, RegistryFilter};
 pub use health_checks::{DueCheck, HealthCheckSchedule};
 pub use history::Delta;
-pub use published::Published;
+pub use reader::RegistryReader;
 pub use store::{Store, raise_revision};
 
 use crate::versioned::{decode, encode};
@@ -28,7 +28,7 @@ pub const FAMILIES: &[Family] = &[REGISTRY];
 
 /// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answered {
+pub struct RegistryReply {
     /// The registry's reply.
     pub reply: Reply,
     /// The registry revision after the command; unchanged if the command changed nothing.
@@ -41,14 +41,14 @@ pub fn encode_command(command: &Command) -> Bytes {
 }
 
 /// Encodes a result for the member that forwarded the command.
-pub fn encode_result(answered: &Answered) -> Bytes {
+pub fn encode_result(answered: &RegistryReply) -> Bytes {
     encode(&(&answered.reply, answered.revision)).into()
 }
 
 /// Decodes the result of a forwarded command; `None` if it is malformed.
-pub fn decode_result(bytes: &[u8]) -> Option<Answered> {
+pub fn decode_result(bytes: &[u8]) -> Option<RegistryReply> {
     let (reply, revision) = decode(bytes).ok()?;
-    Some(Answered { reply, revision })
+    Some(RegistryReply { reply, revision })
 }
 
 #[cfg(test)]

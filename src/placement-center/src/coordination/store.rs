@@ -1,7 +1,7 @@
 //! The single writer of the registry state: applies commands, persists their changes, and reloads after a snapshot.
 
 use super::owners::{OWNERS, Owners};
-use super::{Answered, Published, REGISTRY};
+use super::{REGISTRY, RegistryReader, RegistryReply};
 use crate::versioned::{DecodeError, decode, encode};
 use consensus::{ApplyContext, MachineError};
 use registry::entity::{ClusterId, EntryKey, Owner, Presence};
@@ -17,7 +17,7 @@ const COUNTERS: &[u8] = &[0];
 /// dropped instead of committed.
 #[derive(Debug)]
 pub struct Store {
-    published: Arc<Published>,
+    published: Arc<RegistryReader>,
     owners: Owners,
     changed: bool,
 }
@@ -30,14 +30,14 @@ impl Store {
     pub fn open<R: Read>(reader: &R) -> Result<Store> {
         let (state, owners) = load(reader)?;
         Ok(Store {
-            published: Arc::new(Published::new(state)),
+            published: Arc::new(RegistryReader::new(state)),
             owners,
             changed: false,
         })
     }
 
     /// What readers share with this store.
-    pub fn published(&self) -> Arc<Published> {
+    pub fn published(&self) -> Arc<RegistryReader> {
         Arc::clone(&self.published)
     }
 
@@ -50,7 +50,7 @@ impl Store {
         turn: &CommandContext<'_>,
         (command, user): (&[u8], Option<&str>),
         batch: &mut ApplyBatch<'_>,
-    ) -> std::result::Result<Answered, MachineError> {
+    ) -> std::result::Result<RegistryReply, MachineError> {
         let command: Command = decode(command)
             .map_err(|error| MachineError::Command(format!("of coordination: {error}")))?;
         let (acts_for, revision) = self
@@ -58,13 +58,13 @@ impl Store {
             .read(|state| (command.acts_for(state), state.revision()));
         if acts_for.is_some_and(|(cluster, owner)| !self.owners.admits(user, cluster, owner)) {
             let reply = Reply::Refused(Rejection::NotYours);
-            return Ok(Answered { reply, revision });
+            return Ok(RegistryReply { reply, revision });
         }
         let (reply, revision) = self.change(batch, |state| {
             let outcome = state.apply(turn, command);
             ((outcome.reply, state.revision()), outcome.events)
         });
-        Ok(Answered { reply, revision })
+        Ok(RegistryReply { reply, revision })
     }
 
     /// Records that `user` was granted a lease.

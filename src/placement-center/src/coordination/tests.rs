@@ -57,7 +57,7 @@ impl Rig {
         done
     }
 
-    fn apply(&mut self, command: &Command) -> Answered {
+    fn apply(&mut self, command: &Command) -> RegistryReply {
         let bytes = encode_command(command);
         let answered = self.turn(|store, turn, batch| store.apply(turn, (&bytes, None), batch));
         answered.expect("a command of this version")

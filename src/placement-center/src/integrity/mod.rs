@@ -12,7 +12,7 @@ mod store;
 pub use alarms::{Alarm, AlarmKind};
 pub use hash::StateHash;
 pub use monitor::Monitor;
-pub use store::{Published, Store, clear_alarms};
+pub use store::{IntegrityReader, Store, clear_alarms};
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,6 +1,6 @@
 //! The task that scans this member's data, compares the members' hashes on the leader, and acts on corruption.
 
-use super::{Alarm, Published, StateHash, hash};
+use super::{Alarm, IntegrityReader, StateHash, hash};
 use crate::admin::{Admin, NodeStatus};
 use crate::machine;
 use crate::service::{Context, Deadline, ServiceError};
@@ -44,7 +44,7 @@ impl Monitor {
         }
     }
 
-    fn integrity(&self) -> &Published {
+    fn integrity(&self) -> &IntegrityReader {
         self.context.integrity()
     }
 

@@ -27,7 +27,7 @@ pub struct Store {
     alarms: BTreeSet<Alarm>,
     changed: bool,
     hash_requested: bool,
-    published: Arc<Published>,
+    published: Arc<IntegrityReader>,
 }
 
 impl fmt::Debug for Store {
@@ -67,7 +67,7 @@ impl Store {
     }
 
     /// What readers share with this store.
-    pub fn published(&self) -> Arc<Published> {
+    pub fn published(&self) -> Arc<IntegrityReader> {
         Arc::clone(&self.published)
     }
 
@@ -127,7 +127,7 @@ impl Store {
 
 /// Alarms and the results of this member's checks.
 #[derive(Debug, Default)]
-pub struct Published {
+pub struct IntegrityReader {
     /// Whether there is any alarm or fault, so that requests take no lock while there is none.
     is_alarmed: AtomicBool,
     findings: Mutex<Findings>,
@@ -144,7 +144,7 @@ struct Findings {
     state_hash: Option<StateHash>,
 }
 
-impl Published {
+impl IntegrityReader {
     fn update(&self, change: impl FnOnce(&mut Findings)) {
         let mut findings = self.findings.lock();
         change(&mut findings);

@@ -19,7 +19,7 @@ type Outcome<T> = std::result::Result<T, Rejection>;
 struct Fixture {
     stores: Stores,
     machine: Machine,
-    published: machine::Published,
+    published: machine::StateReaders,
     index: u64,
 }
 

@@ -2,7 +2,7 @@
 
 use super::{Machine, encode};
 use crate::auth::Author;
-use crate::coordination::{self, Answered};
+use crate::coordination::{self, RegistryReply};
 use crate::placement::Placed;
 use bytes::Bytes;
 use consensus::{ApplyContext, MachineError};
@@ -43,7 +43,7 @@ impl Machine {
         (command, author): (&[u8], Option<&Author>),
         context: ApplyContext,
         batch: &mut ApplyBatch<'_>,
-    ) -> Result<Answered, MachineError> {
+    ) -> Result<RegistryReply, MachineError> {
         let user = self.restricted_user(author);
         let leases = &self.leases;
         let lives = |lease| leases.exists(lease);

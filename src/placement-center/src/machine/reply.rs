@@ -52,7 +52,9 @@ pub fn encode_reply(outcome: Result<Reply, ProposeError>) -> Bytes {
         Ok(Reply::LeaseGrant(reply)) => wire(LEASE_GRANT, reply, Wire::LeaseGrant),
         Ok(Reply::LeaseRevoke(reply)) => wire(LEASE_REVOKE, reply, Wire::LeaseRevoke),
         Ok(Reply::Placed(placed)) => Wire::Placement(placement::encode_placed(&placed)),
-        Ok(Reply::Answered(answered)) => Wire::Registry(coordination::encode_result(&answered)),
+        Ok(Reply::RegistryReply(answered)) => {
+            Wire::Registry(coordination::encode_result(&answered))
+        }
         Ok(Reply::Auth(reply)) => Wire::Auth(reply.err().map_or(0, auth::Rejection::number)),
         // Only the leader proposes these, so a forwarder gets no details.
         Ok(Reply::Decided(_)) => Wire::Failed(Failed {
@@ -88,7 +90,7 @@ pub fn decode_reply(bytes: Bytes) -> Result<Result<Reply, ProposeError>, NotUnde
             Reply::Placed(placement::decode_placed(&placed).ok_or(NotUnderstood)?)
         }
         Wire::Registry(answered) => {
-            Reply::Answered(coordination::decode_result(&answered).ok_or(NotUnderstood)?)
+            Reply::RegistryReply(coordination::decode_result(&answered).ok_or(NotUnderstood)?)
         }
         Wire::Auth(0) => Reply::Auth(Ok(())),
         Wire::Auth(refusal) => Reply::Auth(Err(
@@ -217,7 +219,7 @@ mod tests {
                 reply: scheduler::Reply::Refused(scheduler::Rejection::Ended),
                 revision: 7,
             }),
-            Reply::Answered(coordination::Answered {
+            Reply::RegistryReply(coordination::RegistryReply {
                 reply: registry::Reply::Created(3),
                 revision: 7,
             }),

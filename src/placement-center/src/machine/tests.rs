@@ -4,7 +4,7 @@ use storage::Stores;
 struct Node {
     stores: Stores,
     machine: Machine,
-    published: Published,
+    published: StateReaders,
 }
 
 fn node() -> Node {

@@ -3,10 +3,10 @@
 //! Voting membership is Raft state, kept by `consensus`. A record is created by the membership change that adds the
 //! member, or by an initial member's first announcement, and is deleted by the change that removes it.
 
-mod published;
+mod reader;
 mod store;
 
-pub use published::{Admission, Members, Published};
+pub use reader::{Admission, Members, MembersReader};
 pub use store::{Configuration, Store};
 
 pub use protocol::placement::internal::v1::command_reply::{Announced, Updated};

@@ -1,7 +1,7 @@
 //! The members state machine. Deterministic: the effect of a command depends only on the log.
 
 use super::{
-    Admission, Announced, MEMBERS, MemberRecord, Members, Published, RemovedMember, Updated,
+    Admission, Announced, MEMBERS, MemberRecord, Members, MembersReader, RemovedMember, Updated,
 };
 use super::{INSTANCE_BYTES, is_well_formed};
 use prost::Message;
@@ -71,8 +71,8 @@ impl Store {
     }
 
     /// A read handle, kept current by [`Store::publish`].
-    pub fn published(&self) -> Published {
-        Published::new(self.members.clone())
+    pub fn published(&self) -> MembersReader {
+        MembersReader::new(self.members.clone())
     }
 
     /// Whether the id belonged to a member that was removed.
@@ -81,14 +81,14 @@ impl Store {
     }
 
     /// Publishes the committed state to readers.
-    pub fn publish(&mut self, published: &Published) {
+    pub fn publish(&mut self, published: &MembersReader) {
         if std::mem::take(&mut self.changed) {
             published.publish(&self.members);
         }
     }
 
     /// Publishes unconditionally, after the state was replaced.
-    pub fn publish_all(&mut self, published: &Published) {
+    pub fn publish_all(&mut self, published: &MembersReader) {
         self.changed = false;
         published.publish(&self.members);
     }

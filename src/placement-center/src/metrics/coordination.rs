@@ -1,11 +1,11 @@
 //! Metrics of the coordination registry.
 
 use super::text::{Kind, Page};
-use crate::coordination::Published;
+use crate::coordination::RegistryReader;
 use crate::service::registry_controller;
 
 /// Writes the number of registry entries, and of services with too few healthy instances.
-pub fn coordination(page: &mut Page, published: &Published) {
+pub fn coordination(page: &mut Page, published: &RegistryReader) {
     let (entries, protecting) = published.read(|state| {
         (
             state.entries().len(),

@@ -15,7 +15,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Announces this member until the cluster accepts it, then waits for `stop`. `listener` is the bound peer address, or
 /// `None` if `advertise_peer` is set.
 pub(super) async fn announce(
-    (context, members): (Arc<Context>, Arc<members::Published>),
+    (context, members): (Arc<Context>, Arc<members::MembersReader>),
     (record, listener): (MemberRecord, Option<SocketAddr>),
     stop: CancellationToken,
 ) -> Result<(), NotAMember> {
@@ -57,7 +57,7 @@ pub(super) async fn announce(
 
 async fn announce_once(
     context: &Context,
-    members: &members::Published,
+    members: &members::MembersReader,
     mut record: MemberRecord,
     listener: Option<SocketAddr>,
 ) -> Result<Reply, ServiceError> {

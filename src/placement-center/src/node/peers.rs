@@ -69,7 +69,7 @@ impl Forward for Requester {
 /// Handles requests from other members.
 pub(super) struct NodeHost {
     pub(super) handle: Handle<Reply>,
-    pub(super) members: Arc<members::Published>,
+    pub(super) members: Arc<members::MembersReader>,
     pub(super) cluster: Arc<Cluster>,
     pub(super) leases: Arc<Leases>,
     pub(super) brokers: Arc<Brokers>,

@@ -62,7 +62,7 @@ fn stays_learner(members: &Members, id: u64) -> bool {
 /// Promotes learners until stopped.
 pub(super) async fn promote<R: Send + 'static>(
     handle: Handle<R>,
-    members: Arc<members::Published>,
+    members: Arc<members::MembersReader>,
     stop: CancellationToken,
 ) -> Result<(), std::convert::Infallible> {
     let mut tracker = PromotionTracker::default();

@@ -16,7 +16,7 @@ use crate::auth::Jwt;
 use crate::config::{Config, PlacementConfig, TlsFiles};
 use crate::http::{self, LogLevel};
 use crate::integrity::Monitor;
-use crate::machine::{self, Machine, Published, Reply};
+use crate::machine::{self, Machine, Reply, StateReaders};
 use crate::members::{self, MemberRecord};
 use crate::origin::Origins;
 use crate::peer;
@@ -41,7 +41,7 @@ struct Opened {
     group: Group,
     state: StateStore,
     log: LogStore,
-    published: Published,
+    published: StateReaders,
     leases: Arc<Leases>,
     brokers: Arc<Brokers>,
     wire: Wire,

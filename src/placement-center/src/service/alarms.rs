@@ -16,7 +16,7 @@ const BARRIER_TIME: Duration = Duration::from_millis(500);
 
 impl Context {
     /// Alarms and the results of the corruption checks.
-    pub fn integrity(&self) -> &integrity::Published {
+    pub fn integrity(&self) -> &integrity::IntegrityReader {
         &self.published.integrity
     }
 

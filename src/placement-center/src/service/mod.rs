@@ -54,7 +54,7 @@ use crate::admin::Admin;
 use crate::auth::{Jwt, Passwords};
 use crate::config::LimitsConfig;
 use crate::kv;
-use crate::machine::{Published, Reply};
+use crate::machine::{Reply, StateReaders};
 use crate::members::Members;
 use crate::origin::Origins;
 use crate::watch;
@@ -106,7 +106,7 @@ pub struct Parts {
     /// The read side of the state.
     pub state: StateStore,
     /// The state machine's readable state.
-    pub published: Published,
+    pub published: StateReaders,
     /// Lease timekeeping.
     pub leases: Arc<Leases>,
     /// Broker liveness tracking.
@@ -143,7 +143,7 @@ pub struct Parts {
 pub struct Context {
     handle: consensus::Handle<Reply>,
     state: StateStore,
-    published: Published,
+    published: StateReaders,
     leases: Arc<Leases>,
     brokers: Arc<Brokers>,
     broker_times: (Duration, Duration),

@@ -4,7 +4,7 @@
 use super::Checker;
 use crate::model::cluster_key;
 use crate::queue::Micros;
-use placement_center::coordination::Published;
+use placement_center::coordination::RegistryReader;
 use registry::entity::{Check, EntryKey, Health, Holder, Instance, Key, Owner, Purpose};
 use registry::health::successes_needed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -104,7 +104,12 @@ impl Checker {
     }
 
     /// After a node applies a batch, checks that nothing in its registry belongs to an ended owner.
-    pub(crate) fn coordinated(&mut self, node: usize, applied: Applied, published: &Published) {
+    pub(crate) fn coordinated(
+        &mut self,
+        node: usize,
+        applied: Applied,
+        published: &RegistryReader,
+    ) {
         let known = &self.committed.model.coordination;
         let last_scan = &mut self.nodes[node].last_scan;
         let dead = published.read(|state| {
@@ -153,7 +158,7 @@ impl Checker {
     }
 
     /// Checks a node's registry against the model.
-    pub(crate) fn compare_registry(&mut self, id: u64, published: &Published) {
+    pub(crate) fn compare_registry(&mut self, id: u64, published: &RegistryReader) {
         let expected = self.committed.model.coordination.registry();
         let equal = published.read(|state| state == expected);
         self.require(equal, "the registry matches the model", || {

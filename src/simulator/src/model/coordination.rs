@@ -4,7 +4,7 @@
 
 use super::Model;
 use crate::counters::Count;
-use placement_center::coordination::Answered;
+use placement_center::coordination::RegistryReply;
 use placement_center::placement::Placed;
 use registry::entity::{ClusterId, Entry, EntryKey, Key, Owner, Presence};
 use registry::invariants::{Previous, Violation};
@@ -123,7 +123,7 @@ impl Model {
     }
 
     /// Applies a registry command.
-    pub(super) fn coordinate(&mut self, command: &registry::Command) -> Answered {
+    pub(super) fn coordinate(&mut self, command: &registry::Command) -> RegistryReply {
         let (index, time) = (self.index(), self.time_ms);
         let leases = &self.leases;
         let lease_lives = |lease| leases.lives(lease);
@@ -135,7 +135,7 @@ impl Model {
         let own = &mut self.coordination;
         let outcome = own.registry.apply(&turn, command.clone());
         own.record_events(&outcome.events, lease_lives);
-        Answered {
+        RegistryReply {
             reply: outcome.reply,
             revision: own.registry.revision(),
         }

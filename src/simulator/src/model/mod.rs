@@ -134,7 +134,7 @@ impl Model {
                 let counts = *term == position.term;
                 Reply::Decided(counts && self.leases.apply_checkpoints(checkpoints))
             }
-            Change::Registry(command) => Reply::Answered(self.coordinate(command)),
+            Change::Registry(command) => Reply::RegistryReply(self.coordinate(command)),
             Change::Placement(command) => Reply::Placed(self.apply_placement(command)),
         }
     }
@@ -328,7 +328,7 @@ pub(crate) fn same(a: &Reply, b: &Reply) -> bool {
         (Reply::LeaseGrant(a), Reply::LeaseGrant(b)) => a == b,
         (Reply::LeaseRevoke(a), Reply::LeaseRevoke(b)) => a == b,
         (Reply::Decided(a), Reply::Decided(b)) => a == b,
-        (Reply::Answered(a), Reply::Answered(b)) => a == b,
+        (Reply::RegistryReply(a), Reply::RegistryReply(b)) => a == b,
         (Reply::Placed(a), Reply::Placed(b)) => a == b,
         _ => false,
     }

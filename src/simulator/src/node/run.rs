@@ -14,7 +14,7 @@ use crate::rng::Rng;
 use crate::world::{Env, Event, Run};
 use consensus::core::{Committed, CommittedKind, Core, Effects, Message, Position, StepError};
 use consensus::simulation::{self, Directory, Kind};
-use placement_center::machine::{Machine, Published, Reply};
+use placement_center::machine::{Machine, Reply, StateReaders};
 use std::collections::VecDeque;
 use storage::{Applied, LogStore, StateStore, StateWriter, Stores};
 
@@ -28,7 +28,7 @@ pub(super) struct Parts {
     pub(super) applied: Applied,
     pub(super) stores: Stores,
     pub(super) machine: Machine,
-    pub(super) published: Published,
+    pub(super) published: StateReaders,
     pub(super) directory: Directory,
     pub(super) tick: Micros,
     pub(super) wall_ms: i64,
@@ -63,7 +63,7 @@ pub(crate) struct Running {
     pub(crate) state: StateStore,
     pub(super) writer: StateWriter,
     pub(super) machine: Machine,
-    pub(super) published: Published,
+    pub(super) published: StateReaders,
     pub(super) directory: Directory,
     pub(super) tick: Micros,
     pub(crate) wall_ms: i64,
@@ -307,7 +307,7 @@ impl Running {
     }
 
     /// This node's registry.
-    pub(crate) fn registry(&self) -> &placement_center::coordination::Published {
+    pub(crate) fn registry(&self) -> &placement_center::coordination::RegistryReader {
         &self.published.coordination
     }
 

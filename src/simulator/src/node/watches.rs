@@ -5,7 +5,7 @@ use crate::counters::Count;
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::rng::Rng;
 use crate::world::{Env, Event};
-use placement_center::machine::Published;
+use placement_center::machine::StateReaders;
 use placement_center::watch::simulation::SimulatedHub;
 use placement_center::watch::{Hub, Limits, Parts, Spec, Subscription, Tuning};
 use std::collections::BTreeMap;
@@ -50,7 +50,11 @@ struct Stream {
 }
 
 impl Watches {
-    pub(super) fn new(state: &StateStore, published: &Published, parts: (Tuning, Rng)) -> Watches {
+    pub(super) fn new(
+        state: &StateStore,
+        published: &StateReaders,
+        parts: (Tuning, Rng),
+    ) -> Watches {
         let (tuning, rng) = parts;
         let (hub, driver) = SimulatedHub::new(Parts {
             state: state.clone(),

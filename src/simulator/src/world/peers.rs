@@ -55,7 +55,7 @@ impl World {
         if let Request::Write(Change::Registry(Command::Acquire(bid))) = request
             && bid.purpose != Purpose::Election
             && let OpResult::Written {
-                reply: Reply::Answered(answered),
+                reply: Reply::RegistryReply(answered),
                 ..
             } = result
             && let registry::Reply::Claim {

@@ -1,7 +1,7 @@
 //! A restored cluster's tokens and epochs exceed all that the old cluster issued after the backup.
 
 use super::*;
-use crate::machine::{Published, encode_placement, encode_registry};
+use crate::machine::{StateReaders, encode_placement, encode_registry};
 use crate::placement::Interest;
 use scheduler::entity::{Caps, ClusterId, ConfigScope, GroupId, Labels, NodeId, NodeKey, Policy};
 use scheduler::{Command, ConfigChange, NewGroup, Registration, Session};
@@ -67,7 +67,7 @@ fn commands() -> Vec<Bytes> {
 }
 
 /// The lowest and highest of the state's epochs, versions and revisions.
-fn counters(published: &Published) -> (u64, u64) {
+fn counters(published: &StateReaders) -> (u64, u64) {
     let mut counters = published.placement.read(|state| {
         let shards = state.shards(GroupId(1)).iter();
         let epochs = shards.flat_map(|shard| [shard.leader_epoch, shard.shard_epoch]);
@@ -113,8 +113,8 @@ fn restore_never_reissues_tokens_or_epochs() {
     // Every initial member has the same state.
     let (same, other) = restored(3, 1);
     assert_eq!(same, cluster);
-    let clusters = |published: &Published| published.placement.read(scheduler::State::clone);
-    let registry = |published: &Published| published.coordination.read(registry::State::clone);
+    let clusters = |published: &StateReaders| published.placement.read(scheduler::State::clone);
+    let registry = |published: &StateReaders| published.coordination.read(registry::State::clone);
     assert_eq!(clusters(&first), clusters(&other));
     assert_eq!(registry(&first), registry(&other));
     // A second attempt with the same backup.

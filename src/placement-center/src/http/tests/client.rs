@@ -10,13 +10,13 @@ pub const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A parsed response.
 #[derive(Debug)]
-pub struct Answer {
+pub struct TestResponse {
     pub status: u16,
     pub head: String,
     pub body: Vec<u8>,
 }
 
-impl Answer {
+impl TestResponse {
     pub fn json(&self) -> serde_json::Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
@@ -57,7 +57,7 @@ pub async fn send(
     path: &str,
     headers: &[&str],
     body: &[u8],
-) -> Answer {
+) -> TestResponse {
     let mut stream = TcpStream::connect(address).await.expect("connect");
     let mut head = format!(
         "{method} {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\ncontent-length: {}\r\n",
@@ -75,7 +75,7 @@ pub async fn send(
 }
 
 /// `send` without body and extra headers.
-pub async fn get(address: SocketAddr, path: &str) -> Answer {
+pub async fn get(address: SocketAddr, path: &str) -> TestResponse {
     send(address, "GET", path, &[], b"").await
 }
 
@@ -91,7 +91,7 @@ pub async fn send_raw(address: SocketAddr, bytes: &[u8]) -> (TcpStream, Vec<u8>)
 }
 
 /// Reads until the server closes, then parses.
-pub async fn read_answer(stream: &mut TcpStream) -> Answer {
+pub async fn read_answer(stream: &mut TcpStream) -> TestResponse {
     let mut received = Vec::new();
     // A reset after the response counts as a close.
     let _ = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut received))
@@ -101,7 +101,7 @@ pub async fn read_answer(stream: &mut TcpStream) -> Answer {
 }
 
 /// Splits head and body, undoing chunked encoding.
-pub fn parse(received: &[u8]) -> Answer {
+pub fn parse(received: &[u8]) -> TestResponse {
     let text = String::from_utf8_lossy(received);
     let end = text
         .find("\r\n\r\n")
@@ -117,7 +117,7 @@ pub fn parse(received: &[u8]) -> Answer {
         .to_ascii_lowercase()
         .contains("transfer-encoding: chunked");
     let body = if chunked { unchunk(&body) } else { body };
-    Answer { status, head, body }
+    TestResponse { status, head, body }
 }
 
 fn unchunk(mut rest: &[u8]) -> Vec<u8> {

@@ -1,6 +1,6 @@
 //! Tests `/v1/clusters` against a real server, with brokers that register and send heartbeats only until they serve.
 
-use super::client::{Answer, PATIENCE, send};
+use super::client::{PATIENCE, TestResponse, send};
 use super::server::TestNode;
 use crate::config::Config;
 use crate::http::FacadeLevel;
@@ -91,7 +91,7 @@ impl Center {
         self.0.stop().await;
     }
 
-    pub(super) async fn ask(&self, method: &str, path: &str, body: &str) -> Answer {
+    pub(super) async fn ask(&self, method: &str, path: &str, body: &str) -> TestResponse {
         let headers: &[&str] = if body.is_empty() { &[] } else { &[JSON] };
         let path = format!("/v1/clusters{path}");
         send(self.0.http, method, &path, headers, body.as_bytes()).await

@@ -1,6 +1,6 @@
 //! Tests what the console relies on: its files, origin checks and the event stream.
 
-use super::client::{Answer, PATIENCE, send};
+use super::client::{PATIENCE, TestResponse, send};
 use super::server::TestNode;
 use crate::config::Config;
 use crate::http::FacadeLevel;
@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 const JSON: &str = "content-type: application/json";
 
-async fn create_cluster(node: &TestNode, cluster: &str) -> Answer {
+async fn create_cluster(node: &TestNode, cluster: &str) -> TestResponse {
     let body = json!({ "kind": "log", "name": cluster }).to_string();
     send(node.http, "POST", "/v1/clusters", &[JSON], body.as_bytes()).await
 }
@@ -74,7 +74,7 @@ async fn allowed_origin_passes_preflight_and_writes() {
         "origin: https://a.example",
         "access-control-request-method: PUT",
     ];
-    let allowed = |answer: &Answer| answer.header("access-control-allow-origin");
+    let allowed = |answer: &TestResponse| answer.header("access-control-allow-origin");
     let response = send(node.http, "OPTIONS", "/v1/kv/a", &preflight, b"").await;
     assert_eq!(response.status, 204);
     assert_eq!(allowed(&response).as_deref(), Some("https://a.example"));

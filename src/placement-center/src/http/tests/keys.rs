@@ -1,6 +1,6 @@
 //! `/v1/kv`: good and bad requests against a real store.
 
-use super::client::{Answer, send};
+use super::client::{TestResponse, send};
 use super::server::TestNode;
 use crate::config::Config;
 use crate::http::FacadeLevel;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-fn assert_error(response: &Answer, status: u16, code: &str) {
+fn assert_error(response: &TestResponse, status: u16, code: &str) {
     assert_eq!(
         (response.status, response.error_code().as_str()),
         (status, code),
@@ -16,7 +16,7 @@ fn assert_error(response: &Answer, status: u16, code: &str) {
     );
 }
 
-fn revision(response: &Answer) -> i64 {
+fn revision(response: &TestResponse) -> i64 {
     assert_eq!(response.status, 200, "{response:?}");
     response.json()["revision"].as_i64().expect("a revision")
 }

@@ -1,6 +1,6 @@
 //! Tests the administration routes against a fake [`Admin`].
 
-use super::client::{Answer, PATIENCE, send};
+use super::client::{PATIENCE, TestResponse, send};
 use crate::admin::testing::{is_recorded, record};
 use crate::admin::*;
 use crate::http::layers::Counters;
@@ -166,7 +166,7 @@ impl Server {
         }
     }
 
-    async fn ask(&self, method: &str, path: &str, headers: &[&str], body: &str) -> Answer {
+    async fn ask(&self, method: &str, path: &str, headers: &[&str], body: &str) -> TestResponse {
         send(self.address, method, path, headers, body.as_bytes()).await
     }
 

@@ -1,6 +1,6 @@
 //! A complete server in a temporary directory, for route tests.
 
-use super::client::{Answer, PATIENCE, send};
+use super::client::{PATIENCE, TestResponse, send};
 use crate::config::Config;
 use crate::http::{FacadeLevel, LogLevel};
 use crate::node::{Listeners, Node};
@@ -53,19 +53,19 @@ impl TestNode {
         }
     }
 
-    pub async fn get(&self, path: &str) -> Answer {
+    pub async fn get(&self, path: &str) -> TestResponse {
         send(self.http, "GET", path, &[], b"").await
     }
 
-    pub async fn put(&self, path: &str, value: &[u8]) -> Answer {
+    pub async fn put(&self, path: &str, value: &[u8]) -> TestResponse {
         send(self.http, "PUT", path, &[], value).await
     }
 
-    pub async fn put_if(&self, path: &str, condition: &str, value: &[u8]) -> Answer {
+    pub async fn put_if(&self, path: &str, condition: &str, value: &[u8]) -> TestResponse {
         send(self.http, "PUT", path, &[condition], value).await
     }
 
-    pub async fn delete(&self, path: &str) -> Answer {
+    pub async fn delete(&self, path: &str) -> TestResponse {
         send(self.http, "DELETE", path, &[], b"").await
     }
 

@@ -1,6 +1,6 @@
 //! Tests every limit of the listener and the middleware, without a store.
 
-use super::client::{Answer, PATIENCE, get, parse, read_answer, send, send_raw};
+use super::client::{PATIENCE, TestResponse, get, parse, read_answer, send, send_raw};
 use crate::config::{TlsConfig, TlsFiles};
 use crate::http::layers::{Counters, read_body};
 use crate::http::timeout_extension::TimeoutExtension;
@@ -263,7 +263,7 @@ async fn slow_handler_times_out() {
 #[tokio::test]
 async fn rejected_write_reports_not_applied() {
     let server = start(Bounds::with_connections(100), Duration::from_millis(200)).await;
-    let outcome = |response: &Answer| response.header("placement-outcome");
+    let outcome = |response: &TestResponse| response.header("placement-outcome");
     let half =
         b"PUT /length HTTP/1.1\r\nhost: t\r\nconnection: close\r\ncontent-length: 9\r\n\r\nhalf";
     let late = parse(&send_raw(server.address, half).await.1);

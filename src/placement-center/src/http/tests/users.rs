@@ -1,6 +1,6 @@
 //! Tests `/v1/users` and `/v1/roles`, and that the other routes enforce them.
 
-use super::client::{Answer, PATIENCE, read_answer, send};
+use super::client::{PATIENCE, TestResponse, read_answer, send};
 use super::server::TestNode;
 use crate::admin::testing::{is_recorded, record};
 use serde_json::{Value, json};
@@ -14,7 +14,12 @@ pub(super) const ROOT: &str = "authorization: Basic cm9vdDpyb290";
 pub(super) const ANN: &str = "authorization: Basic YW5uOmFubg==";
 const WRONG: &str = "authorization: Basic YW5uOmJvYg==";
 
-pub(super) async fn ask(node: &TestNode, line: &str, credentials: &[&str], body: &str) -> Answer {
+pub(super) async fn ask(
+    node: &TestNode,
+    line: &str,
+    credentials: &[&str],
+    body: &str,
+) -> TestResponse {
     let (method, path) = line.split_once(' ').expect("method and path");
     let headers = [credentials, &[JSON]].concat();
     send(node.http, method, path, &headers, body.as_bytes()).await

@@ -12,7 +12,7 @@ use super::feed::Feed;
 use super::metrics::Rpc;
 use super::{Context, Deadline, ServiceError};
 use crate::admin::{Line, audit_change};
-use crate::coordination::{Answered, Published};
+use crate::coordination::{RegistryReader, RegistryReply};
 use crate::machine::{self, Reply};
 use audit::Audited;
 use filter::Filter;
@@ -59,7 +59,7 @@ impl CoordinationService {
 
 impl Context {
     /// The registry as of the newest entry that this member has applied.
-    pub fn coordination(&self) -> &Published {
+    pub fn coordination(&self) -> &RegistryReader {
         &self.published.coordination
     }
 
@@ -73,14 +73,14 @@ impl Context {
         &self,
         command: &Command,
         deadline: Deadline,
-    ) -> Result<Answered, ServiceError> {
+    ) -> Result<RegistryReply, ServiceError> {
         let encoded = machine::encode_registry(command);
         match self.write(encoded, deadline).await? {
-            Reply::Answered(Answered {
+            Reply::RegistryReply(RegistryReply {
                 reply: registry::Reply::Refused(refusal),
                 ..
             }) => Err(ServiceError::Registry(refusal)),
-            Reply::Answered(applied) => Ok(applied),
+            Reply::RegistryReply(applied) => Ok(applied),
             _ => Err(ServiceError::unexpected_reply()),
         }
     }

@@ -7,7 +7,7 @@ mod checks;
 mod probe;
 
 use super::Context;
-use crate::coordination::Published;
+use crate::coordination::RegistryReader;
 use crate::machine::{self, Reply};
 use crate::placement;
 use checks::Checks;
@@ -32,7 +32,7 @@ const COMMANDS_MAX: usize = 128;
 /// The dependencies of the registry controller.
 pub struct RegistryController {
     handle: Handle<Reply>,
-    registry: Arc<Published>,
+    registry: Arc<RegistryReader>,
     placement: Arc<placement::PlacementReader>,
 }
 
@@ -135,7 +135,7 @@ impl RegistryController {
             for (command, pending) in commands.iter().zip(pending) {
                 let reply = async { pending?.await };
                 match timeout(PROPOSAL_TIMEOUT, reply).await {
-                    Ok(Ok(Reply::Answered(answered))) => log_outcome(command, &answered.reply),
+                    Ok(Ok(Reply::RegistryReply(answered))) => log_outcome(command, &answered.reply),
                     Ok(Ok(_)) => {}
                     Ok(Err(error)) => {
                         log::debug!("registry controller: proposal failed: {error}");

@@ -1,7 +1,7 @@
 //! The JSON gateway on the gRPC port: responses, errors, limits and both HTTP versions.
 
 use crate::config::LimitsConfig;
-use crate::http::tests::client::{Answer, get, send, send_raw};
+use crate::http::tests::client::{TestResponse, get, send, send_raw};
 use crate::service::metrics::Rpc;
 use crate::service::testing::*;
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use tokio::net::TcpStream;
 use tonic::Code;
 
-async fn post(node: &Fixture, path: &str, body: &str) -> Answer {
+async fn post(node: &Fixture, path: &str, body: &str) -> TestResponse {
     send(node.address, "POST", path, &[], body.as_bytes()).await
 }
 
@@ -28,7 +28,7 @@ async fn call(node: &Fixture, path: &str, body: Value) -> Value {
 }
 
 /// The status, code and text of an error. Checks that the body has the fields of all etcd versions.
-fn error(response: &Answer) -> (u16, i64, String) {
+fn error(response: &TestResponse) -> (u16, i64, String) {
     let json = response.json();
     assert_eq!(json["error"], json["message"], "{response:?}");
     let code = json["code"].as_i64().unwrap();

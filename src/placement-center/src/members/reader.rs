@@ -102,13 +102,13 @@ impl Members {
 
 /// The latest committed members. Cheap to read, and supports subscriptions.
 #[derive(Debug)]
-pub struct Published {
+pub struct MembersReader {
     newest: watch::Sender<Arc<Members>>,
 }
 
-impl Published {
-    pub(super) fn new(members: Members) -> Published {
-        Published {
+impl MembersReader {
+    pub(super) fn new(members: Members) -> MembersReader {
+        MembersReader {
             newest: watch::Sender::new(Arc::new(members)),
         }
     }

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 /// The registry state as of the last applied command.
 #[derive(Debug)]
-pub struct Published {
+pub struct RegistryReader {
     inner: RwLock<Inner>,
     /// Revision of the newest change that is committed to the state store.
     revision: watch::Sender<u64>,
@@ -30,9 +30,9 @@ impl Inner {
     }
 }
 
-impl Published {
-    pub(super) fn new(state: State) -> Published {
-        Published {
+impl RegistryReader {
+    pub(super) fn new(state: State) -> RegistryReader {
+        RegistryReader {
             revision: watch::Sender::new(state.revision()),
             inner: RwLock::new(Inner::new(state)),
         }
