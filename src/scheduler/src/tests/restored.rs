@@ -89,7 +89,9 @@ proptest! {
         }
         for id in world.shard_ids() {
             let leader = elect(&mut center, &world, id);
-            prop_assert!(world.data[&id].is_complete(leader), "{id} is led by {leader}");
+            let data = &world.data[&id];
+            let log = data.logs.get(&leader).map_or(&[][..], Vec::as_slice);
+            prop_assert!(log.starts_with(&data.confirmed), "{id} is led by {leader}");
         }
     }
 }

@@ -11,8 +11,11 @@ pub type Entry = (u64, u64);
 #[derive(Default)]
 pub struct Data {
     pub logs: BTreeMap<NodeId, Vec<Entry>>,
-    /// The records acknowledged to producers. Only an unclean election shortens it.
+    /// The committed records. Only an unclean election shortens it.
     pub acknowledged: Vec<Entry>,
+    /// The committed records up to the last one that was committed in its own leader epoch. Only then does its producer
+    /// get an acknowledgement; a later leader also commits records whose producers have already seen an error.
+    pub confirmed: Vec<Entry>,
     /// Leader epoch of the last unclean election. Earlier leaders acknowledge nothing more, because their leases
     /// expired before it.
     pub given_up: u64,
@@ -131,6 +134,9 @@ impl Data {
                 "acknowledged records were replaced"
             );
             self.acknowledged = committed.to_vec();
+            if committed.last().map(|entry| entry.0) == Some(view.shard.leader_epoch) {
+                self.confirmed = committed.to_vec();
+            }
         }
     }
 
