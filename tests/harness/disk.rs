@@ -105,6 +105,11 @@ impl Disk {
     /// Unmounts and mounts again, as after a reboot.
     pub fn remount(&mut self) -> Result<()> {
         self.release()?;
+        // A mount namespace that another test created meanwhile keeps the shut-down file system alive, and mounting
+        // the same file would reuse it.
+        let copy = self.image.with_extension("copy");
+        fs::copy(&self.image, &copy).context("copy a disk")?;
+        fs::rename(&copy, &self.image).context("replace a disk")?;
         self.attach()
     }
 

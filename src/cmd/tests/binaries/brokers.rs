@@ -14,7 +14,7 @@ fn api(request: &str) -> Canned {
         "" => r#"{"clusters":[{"cluster":"log:main","nodes":3,"groups":1,"shards":2}]}"#.to_owned(),
         "/log%3Amain/nodes" => format!(r#"{{"nodes":[{NODE}]}}"#),
         "/log%3Amain/groups" => r#"{"groups":[{"name":"a","shards":2,"policy":{"replicas":3,"min_isr":2,"spread":"rack",
-            "strictness":"preferred","priority":0}}],"next":null}"#
+            "strictness":"preferred","priority":0},"health":{"writable":2}}],"next":null}"#
             .to_owned(),
         "/log%3Amain/shards?limit=1" => {
             r#"{"shards":[{"shard":"a/0","leader":3,"replicas":[3,1],"isr":[3],"leader_epoch":9}],"next":"/next"}"#.to_owned()
@@ -65,8 +65,8 @@ fn commands_send_expected_requests_and_print_responses() {
     let base = "/v1/clusters/log%3Amain";
     let nodes = "ID  ALIAS  STATE             RACK  WEIGHT  REPLICAS  LEADERS  ADDRESSES\n\
                  3   three  serving,cordoned  a     100     20        7        h:1,h:2\n";
-    let groups = "GROUP  SHARDS  REPLICAS  MIN ISR  SPREAD  STRICTNESS  PRIORITY\n\
-                  a      2       3         2        rack    preferred   0\n";
+    let groups = "GROUP  SHARDS  REPLICAS  MIN ISR  SPREAD  STRICTNESS  PRIORITY  WRITABLE\n\
+                  a      2       3         2        rack    preferred   0         2\n";
     let shards = "SHARD  LEADER  REPLICAS  IN SYNC  EPOCH\n\
                   a/0    3       3,1       3        9\n\
                   there are more: --limit 0 lists all\n";

@@ -57,7 +57,7 @@ async fn registrations_are_checked() {
                 weight: u32::MAX,
                 ..registration(1, 1)
             },
-            "invalid: weight must be from 1 to 1000000",
+            "invalid: a weight must be from 1 to 1000000",
         ),
         (
             RegisterNodeRequest {
