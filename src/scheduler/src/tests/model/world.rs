@@ -146,6 +146,11 @@ impl World {
                 "{command:?} had an effect twice: {second:?}"
             );
         }
+        // One controller proposes both in order, so a `ServeNode` that was decided before a fence cannot follow it.
+        if let Command::FenceNode(session) = &command {
+            let earlier = Command::ServeNode(*session);
+            self.wire.retain(|pending| *pending != earlier);
+        }
         self.follow(&outcome.changes);
         for (node, broker) in &mut self.brokers {
             let of = |state: &State| {
