@@ -125,7 +125,7 @@ function gainTable(rows) {
             { name: 'Replicas', align: 'number', cell: ({ node }) => count(node.replicas) },
             { name: 'Change', align: 'number', cell: ({ copies }) => signed(copies) },
             { name: 'After', align: 'number', cell: then },
-            { name: 'New leaders', align: 'number', cell: ({ leads }) => count(leads) },
+            { name: 'Leads', align: 'number', cell: ({ leads }) => count(leads) },
         ],
     });
 }
