@@ -124,7 +124,7 @@ impl Context {
     /// Renews a broker's lease on the Raft leader, which may be this member.
     ///
     /// # Errors
-    /// [`Refusal::StaleNodeEpoch`] or [`ServiceError::NotFound`] if the session has ended; otherwise as for reads.
+    /// [`Rejection::StaleNodeEpoch`] or [`ServiceError::NotFound`] if the session has ended; else as for reads.
     async fn renew_lease(
         &self,
         heartbeat: Heartbeat,
