@@ -116,7 +116,7 @@ impl PlannerInput {
     }
 }
 
-/// Number of moves that a [proposal](Outline::proposal) omits because of its size limit.
+/// Number of moves that a [proposal](PlannerInput::proposal) omits because of its size limit.
 pub fn omitted_moves(plan: &planner::Plan) -> usize {
     let is_proposed = |step: &&planner::Move| match step.change {
         Change::Replica { from, to, .. } => from.is_some() && to.is_some(),
