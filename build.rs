@@ -1,5 +1,5 @@
 //! Stamps the product version (version.ini) and the git revision into the binaries. Used by the root
-//! package and by `src/cmd`. It decides nothing: a version that Cargo.toml contradicts ends the build.
+//! package, `src/cmd` and `src/ctl`. It decides nothing: a version that Cargo.toml contradicts ends the build.
 //! Also links the server's C++ allocations to mimalloc.
 
 use std::env;

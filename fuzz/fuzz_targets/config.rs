@@ -2,4 +2,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| cmd::fuzzing::config(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| placement_center::fuzzing::config(bytes));

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser};
 
-use crate::bump::BumpArguments;
-use crate::settings::keys::Kind;
-use crate::settings::{KEYS, Key, Layers, Settings};
+use ctl::bump::BumpArguments;
+use placement_center::config::settings::keys::Kind;
+use placement_center::config::settings::{KEYS, Key, Layers, Settings};
 use crate::version;
 
 /// Run one member of a placement center.
@@ -112,3 +112,6 @@ fn flag(key: &'static Key, defaults: &Settings) -> Arg {
         _ => arg,
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,13 +1,6 @@
-//! The code of the two binaries: configuration, logging, process lifecycle and the command-line client. The service
-//! itself is in the crate `placement-center`.
+//! The server's command line and process lifecycle. The service itself is in the crate `placement-center`, and the
+//! command-line client in `ctl`.
 
 pub mod args;
-mod bump;
-mod clock;
-pub mod ctl;
-#[cfg(any(test, feature = "fuzzing"))]
-pub mod fuzzing;
-pub mod logging;
 pub mod server;
-pub mod settings;
 pub mod version;

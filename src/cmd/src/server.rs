@@ -1,6 +1,5 @@
 //! Lifecycle of the server process: validate, bind, start logging, run the node until a signal or a failure, stop.
 
-pub(crate) mod preflight;
 mod remedies;
 mod resource_limits;
 mod signals;
@@ -14,14 +13,14 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use placement_center::config::Config;
-use placement_center::node::{Listeners, Node, NotReady, Readiness};
+use placement_center::node::{Listeners, Node, NotReady, Readiness, preflight};
 use placement_center::tls::Renewal;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-use crate::logging::{LogOptions, Logging};
-use crate::settings::Effective;
+use placement_center::logging::{LogOptions, Logging};
+use placement_center::config::settings::Effective;
 use crate::{args, version};
 use signals::{Hangups, Signals};
 
@@ -98,7 +97,7 @@ fn serve(effective: &Effective) -> u8 {
     let mut config = effective.settings.node.clone();
     let listeners = match Listeners::bind(&config) {
         Ok(listeners) => listeners,
-        Err(error) => return fail(code::FAILED, &remedies::explain_bind(&error)),
+        Err(error) => return fail(code::FAILED, &preflight::explain_bind(&error)),
     };
     let logging = match Logging::install(&LogOptions::from_settings(effective)) {
         Ok(logging) => Arc::new(logging),

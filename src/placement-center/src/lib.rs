@@ -1,27 +1,30 @@
-//! The product: state machines, services, HTTP, node assembly.
-pub mod admin;
-pub mod auth;
-pub mod backup;
+//! The server, with one module per feature.
+//!
+//! A feature has a service, which validates requests and builds commands, under `grpc` and `http` adapters that only
+//! decode and encode. Services reach the replicated state through [`raft`]. [`server`] holds the listeners and knows no
+//! feature; [`node`] builds the services and registers them.
+
 pub mod config;
-pub mod coordination;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
-pub mod http;
-pub mod integrity;
-pub mod kv;
-pub mod lease;
-pub mod machine;
-pub mod members;
 pub mod metrics;
-#[cfg(feature = "mutants")]
-pub mod mutation;
 pub mod node;
-pub mod origin;
-pub mod placement;
-pub mod service;
 pub mod tls;
-pub mod versioned;
+pub mod clock;
+pub mod logging;
+pub mod audit;
+pub mod members;
+pub mod error;
+pub mod raft;
+pub mod auth;
+pub mod kv;
 pub mod watch;
-
-// Peer connections, which are independent of the state machine.
-pub(crate) use replica::{guests, peer};
+pub mod lease;
+pub mod maintenance;
+pub mod concurrency;
+pub mod placement;
+pub mod registry;
+pub mod monitoring;
+pub mod server;
+#[cfg(test)]
+pub(crate) mod testing;

@@ -5,7 +5,7 @@ use crate::model::{CLUSTER, Coordination};
 use crate::rng::Rng;
 use crate::watches::Broken;
 use crate::world::Run;
-use placement_center::coordination::{Follower, Part, Payload, RegistryFilter, RegistryReader};
+use state::registry::{Follower, Part, Payload, RegistryFilter, RegistryReader};
 use registry::Event;
 use registry::entity::{Entry, EntryKey, Key};
 use std::collections::BTreeMap;

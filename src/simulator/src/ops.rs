@@ -4,9 +4,9 @@ use crate::queue::Micros;
 use crate::workload::Request;
 use crate::world::Run;
 use consensus::core::Position;
-use placement_center::kv::Rejection;
-use placement_center::lease::TimeToLive;
-use placement_center::machine::Reply;
+use state::kv::Rejection;
+use state::lease::TimeToLive;
+use state::machine::Reply;
 use protocol::etcdserverpb::RangeResponse;
 
 /// Identifies a request.

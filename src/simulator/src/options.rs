@@ -4,7 +4,7 @@
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::rng::Rng;
 use consensus::core::Bounds;
-use placement_center::watch::Tuning;
+use state::watch::Tuning;
 
 /// A kind of fault that is injected at random intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

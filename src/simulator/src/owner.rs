@@ -6,8 +6,8 @@ use crate::ops::OpResult;
 use crate::queue::{MILLI, Micros};
 use crate::rng::Rng;
 use crate::workload::{Request, key};
-use placement_center::lease::TimeToLive;
-use placement_center::machine::Reply;
+use state::lease::TimeToLive;
+use state::machine::Reply;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 
 /// Lease time runs this many times faster than simulated time, because a lease's life takes minutes and a run lasts

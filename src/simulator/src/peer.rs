@@ -5,7 +5,7 @@ use crate::model::{CLUSTER, Change};
 use crate::ops::OpResult;
 use crate::rng::Rng;
 use crate::workload::Request;
-use placement_center::machine::Reply;
+use state::machine::Reply;
 use registry::entity::*;
 use registry::{ClaimRequest, Command, Registration};
 use scheduler::Session;

@@ -5,7 +5,7 @@ use crate::rng::Rng;
 use crate::watches::{Broken, Delivery, StoreHistory, WatchHistory, WatchOptions, changes, check};
 use crate::workload::key;
 use crate::world::Run;
-use placement_center::watch::{Cause, Keys, Notice, Rejection, Spec};
+use state::watch::{Cause, Keys, Notice, Rejection, Spec};
 
 /// Idle polls after which it tries another member.
 const QUIET_MAX: u32 = 8;

@@ -4,7 +4,7 @@
 use crate::model::Change;
 use crate::rng::Rng;
 use bytes::Bytes;
-use placement_center::machine;
+use state::machine;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::request_op::Request as Operation;
 use protocol::etcdserverpb::*;

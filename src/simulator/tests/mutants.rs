@@ -2,7 +2,7 @@
 //! or the checkers.
 
 use consensus::core::mutation::{self, Mutation};
-use placement_center::mutation::{self as product, Mutation as Bug};
+use state::mutation::{self as product, Mutation as Bug};
 use registry::Mutation as Flaw;
 use simulator::{Mutant, Plan, Violation, simulate};
 use std::fmt::Debug;

@@ -1,7 +1,7 @@
-//! Entry point of the command-line client; see `cmd::ctl`.
+//! Entry point of the command-line client; see `ctl`.
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    ExitCode::from(cmd::ctl::run(std::env::args_os()))
+    ExitCode::from(ctl::run(std::env::args_os()))
 }

@@ -1,37 +1,7 @@
 //! Adds remedies to the node's startup and runtime errors.
 
-use std::io::ErrorKind;
-
 use anyhow::anyhow;
-use placement_center::node::{BindError, RunError, StartError};
-
-/// Explains a bind error.
-pub fn explain_bind(error: &BindError) -> anyhow::Error {
-    let (key, address) = (error.key, error.address);
-    let flag = key.replace('_', "-");
-    match error.source.kind() {
-        ErrorKind::AddrInUse => anyhow!(
-            "port {} on {} is in use by another process ({key}): stop that process, or choose another port \
-             with {key} or --{flag}",
-            address.port(),
-            address.ip()
-        ),
-        ErrorKind::PermissionDenied => anyhow!(
-            "no permission to listen on port {} ({key}): choose a port from 1024 up with {key} or --{flag}",
-            address.port()
-        ),
-        ErrorKind::AddrNotAvailable => anyhow!(
-            "{} is not an address of this machine ({}): choose one that is, or 127.0.0.1",
-            address.ip(),
-            match key {
-                "peer_port" => "peer_addr",
-                "metrics_port" => "metrics_addr",
-                _ => "addr",
-            }
-        ),
-        _ => anyhow!("cannot listen on {address} ({key}): {}", error.source),
-    }
-}
+use placement_center::node::{RunError, StartError};
 
 /// Explains a startup error.
 pub fn explain_start(error: StartError) -> anyhow::Error {

@@ -5,7 +5,8 @@
 
 mod ring;
 
-use super::{Author, Token};
+use state::auth::{Author, Token};
+use state::auth::SKEW_SECONDS;
 use crate::config::AuthConfig;
 use jsonwebtoken::{
     Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode, get_current_timestamp,
@@ -16,8 +17,6 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-/// Clock skew between members that is tolerated when checking expiry.
-pub(super) const SKEW_SECONDS: u64 = 10;
 /// Maximum key file size (an 8192-bit RSA key is about 6 KiB). Bounds the read if the path is mistyped.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 /// Length of a P-256 public key: one format byte and two coordinates.

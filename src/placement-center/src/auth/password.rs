@@ -2,7 +2,7 @@
 //! exhaust CPU or memory. Recently verified passwords are cached, because a restarting fleet logs in all at once,
 //! mostly as the same user.
 
-use crate::peer::random;
+use replica::peer::random;
 use argon2::password_hash::SaltString;
 use argon2::{Argon2, PasswordHash, PasswordHasher, PasswordVerifier};
 use hmac::{Hmac, KeyInit, Mac};

@@ -1,53 +1,60 @@
-//! Replicated records of the center's members: addresses, data directory identities, and the ids of removed members.
-//!
-//! Voting membership is Raft state, kept by `consensus`. A record is created by the membership change that adds the
-//! member, or by an initial member's first announcement, and is deleted by the change that removes it.
+//! Cluster administration: membership, leadership and member status. Any member accepts a request and forwards it to
+//! the leader if needed.
 
-mod reader;
-mod store;
+mod changes;
+mod cluster;
+mod progress;
+mod view;
+mod wire;
+pub(crate) mod http;
+pub(crate) mod metrics;
+pub(crate) mod promotion;
+pub mod grpc;
+mod service;
+mod features;
 
-pub use reader::{Admission, Members, MembersReader};
-pub use store::{Configuration, Store};
+pub use cluster::Cluster;
+use crate::error::admin::AdminError;
+pub use progress::progress;
+pub use view::*;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use wire::fuzz_admin_messages;
 
-pub use protocol::placement::internal::v1::command_reply::{Announced, Updated};
-pub use protocol::placement::internal::v1::{MemberRecord, RemovedMember};
+use replica::peer::LinkStatus;
+use std::future::Future;
+use std::pin::Pin;
 
-use prost::Message;
-use protocol::placement::internal::v1::MembershipContext;
-use storage::Family;
+/// A boxed result future. Administration is rare, so the allocation does not matter.
+pub type AdminFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, AdminError>> + Send + 'a>>;
 
-/// One row per member, one per removed member.
-pub(crate) const MEMBERS: Family = Family("members");
+/// Each member's audit entries, oldest first, or the reason why they could not be read.
+pub type AuditLogs = Vec<(u64, Result<Vec<AuditEntry>, String>)>;
 
-/// The column families of this state machine.
-pub const FAMILIES: &[Family] = &[MEMBERS];
-
-/// Maximum length of an address or URL, in bytes. DNS names have up to 253.
-pub const ADDRESS_BYTES_MAX: usize = 300;
-/// Maximum URLs per member: one per network, with room to spare.
-pub const CLIENT_URLS_MAX: usize = 8;
-/// Bytes of an instance id.
-pub const INSTANCE_BYTES: usize = 16;
-
-/// The context of the membership change that leaves a single member after a permanent loss of quorum.
-pub fn forced_context() -> Vec<u8> {
-    let context = MembershipContext {
-        forced: true,
-        ..MembershipContext::default()
-    };
-    context.encode_to_vec()
-}
-
-/// Whether a record has a valid id and is within the size limits.
-pub fn is_well_formed(record: &MemberRecord) -> bool {
-    let is_short = |text: &String| text.len() <= ADDRESS_BYTES_MAX;
-    record.id != 0
-        && record.alias.len() <= crate::config::NAME_BYTES_MAX
-        && is_short(&record.peer_address)
-        && is_short(&record.http_url)
-        && record.client_urls.len() <= CLIENT_URLS_MAX
-        && record.client_urls.iter().all(is_short)
-        && [0, INSTANCE_BYTES].contains(&record.instance.len())
+/// Administrative operations. A trait, so that the REST API can be tested without a cluster. Every call completes
+/// within the request timeout.
+pub trait Admin: Send + Sync + 'static {
+    /// All members, with their progress, as the leader sees them.
+    fn members(&self) -> AdminFuture<'_, MembersView>;
+    /// Adds a learner, which is promoted automatically once it has caught up. Resolves when the change is applied.
+    fn add(&self, member: AddMember) -> AdminFuture<'_, MemberView>;
+    /// Removes a member; a leader transfers leadership first. Resolves when the change is applied.
+    fn remove(&self, member: MemberRef) -> AdminFuture<'_, ()>;
+    /// Makes a learner a voter.
+    fn promote(&self, member: MemberRef) -> AdminFuture<'_, MemberView>;
+    /// Makes a voter a learner, which is not promoted automatically.
+    fn demote(&self, member: MemberRef) -> AdminFuture<'_, MemberView>;
+    /// Transfers leadership, by default to the most up-to-date voter. Returns the new leader's id.
+    fn transfer(&self, to: Option<MemberRef>) -> AdminFuture<'_, u64>;
+    /// Whether a member can be restarted now.
+    fn check(&self, member: MemberRef) -> AdminFuture<'_, RestartCheck>;
+    /// The current state of this member's peer connections.
+    fn links(&self) -> Vec<LinkStatus>;
+    /// This member's status.
+    fn status(&self) -> AdminFuture<'_, NodeStatus>;
+    /// Every member's status, or the reason why it is unavailable.
+    fn status_all(&self) -> AdminFuture<'_, Vec<(MemberView, Result<NodeStatus, String>)>>;
+    /// The newest `count` entries of every member's audit log.
+    fn audit_all(&self, count: usize) -> AdminFuture<'_, AuditLogs>;
 }
 
 #[cfg(test)]

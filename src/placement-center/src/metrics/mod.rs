@@ -3,35 +3,14 @@
 //! A metric with the same meaning as in etcd has etcd's name, so that etcd's dashboards and alerts work unchanged. All
 //! other names start with `placement_`.
 
-mod alarms;
-mod brokers;
-mod coordination;
-mod etcd;
-mod group;
-mod grpc;
-mod leases;
-mod members;
-pub mod process;
-mod snapshots;
 pub mod text;
-mod tls;
 
-pub use alarms::alarms;
-pub use brokers::brokers;
-pub use coordination::coordination;
-pub use etcd::etcd;
-pub use group::{group, syncs};
-pub use grpc::{grpc_listener, rpcs};
-pub use leases::leases;
-pub use members::{links, members, peers};
-pub use snapshots::snapshots;
-pub use tls::tls;
 
-use crate::kv::KvReader;
+use state::kv::KvReader;
 use std::sync::atomic::{AtomicU64, Ordering};
 use text::{Kind, Page};
 
-fn count(counter: &AtomicU64) -> u64 {
+pub(crate) fn count(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)
 }
 
@@ -100,7 +79,7 @@ pub fn store(page: &mut Page, published: &KvReader, quota_bytes: u64, disk_bytes
 /// Writes the process metrics.
 pub fn process(page: &mut Page) {
     use Kind::{Counter, Gauge};
-    let usage = process::usage();
+    let usage = crate::monitoring::metrics::process::usage();
     if let Some(bytes) = usage.resident_bytes {
         page.value(
             Gauge,

@@ -1,9 +1,11 @@
 //! Announces this member's addresses and data directory id to the cluster at each start.
 
 use super::error::NotAMember;
-use crate::machine::{self, Reply};
-use crate::members::{self, Announced, MemberRecord};
-use crate::service::{Context, Deadline, ServiceError};
+use state::machine::{self, Reply};
+use state::members::{self, Announced, MemberRecord};
+use crate::raft::Context;
+use crate::raft::deadline::Deadline;
+use crate::error::ServiceError;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,7 +4,7 @@
 use super::error::{NotAMember, StartError};
 
 use crate::config::Config;
-use crate::peer::{self, Settings};
+use replica::peer::{self, Settings};
 use protocol::placement::internal::v1::{JoinRequest, MemberRecord};
 use replica::{Encryption, cluster_id};
 use std::collections::BTreeMap;

@@ -1,10 +1,12 @@
 //! Starts the tasks that act only while this member leads: lease expiry, placement and the registry.
 
 use super::tasks::Tasks;
-use crate::service::brokers::{run_balancer, run_controller, run_proof_renewal};
-use crate::service::leases::{run_lease_expiry, write_checkpoints};
-use crate::service::registry_controller::run_registry_controller;
-use crate::service::{Brokers, Context, Leases};
+use crate::placement::controller::{run_balancer, run_controller, run_proof_renewal};
+use crate::lease::controller::{run_lease_expiry, write_checkpoints};
+use crate::registry::controller::run_registry_controller;
+use crate::placement::controller::Brokers;
+use crate::raft::Context;
+use crate::lease::controller::Leases;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 

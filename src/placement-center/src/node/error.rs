@@ -1,7 +1,7 @@
 //! Errors of starting, awaiting and running a server.
 
 use crate::config::Invalid;
-use crate::peer::Dismissal;
+use replica::peer::Dismissal;
 use consensus::core::OpenError;
 use std::error::Error;
 use std::path::PathBuf;
@@ -18,10 +18,10 @@ pub enum StartError {
     Tls(#[from] crate::tls::Error),
     /// The JWT keys are unusable.
     #[error("read the keys of [auth]")]
-    Keys(#[from] crate::auth::KeyError),
+    Keys(#[from] crate::auth::jwt::KeyError),
     /// No member accepted the join request.
     #[error("join the cluster")]
-    Join(#[from] crate::peer::JoinError),
+    Join(#[from] replica::peer::JoinError),
     /// Another initial member knows a different server under this id.
     #[error("bootstrap the cluster")]
     NotAMember(#[from] NotAMember),

@@ -5,24 +5,23 @@
 
 mod announce;
 mod bootstrap;
-mod compaction;
 mod controllers;
 mod error;
 mod listeners;
 pub(crate) mod peers;
 mod probes;
-mod promotion;
 mod round_trips;
 mod start;
 mod tasks;
+pub mod preflight;
 
 pub use error::{NotAMember, NotReady, RunError, StartError, is_corruption};
 pub use listeners::{Addresses, BindError, Listeners};
 
-use crate::admin::{Admin, Cluster};
+use crate::members::{Admin, Cluster};
 use crate::config::Config;
-use crate::http::LogLevel;
-use crate::machine::Reply;
+use crate::monitoring::log_level::LogLevel;
+use state::machine::Reply;
 use crate::tls::Renewal;
 use consensus::{FatalError, Group, Handle, Role};
 use peers::Requester;

@@ -2,11 +2,13 @@
 //! peer addresses current.
 
 use super::error::NotAMember;
-use crate::admin::Cluster;
-use crate::machine::{self, Reply};
-use crate::members::{self, Admission, MemberRecord, Members};
-use crate::peer::{Answer, Dismissal, HandshakeRejection, Hello, Host, RequestError, Transport};
-use crate::service::{Brokers, Forward, Forwarded, Leases};
+use crate::members::Cluster;
+use state::machine::{self, Reply};
+use state::members::{self, Admission, MemberRecord, Members};
+use replica::peer::{Answer, Dismissal, HandshakeRejection, Hello, Host, RequestError, Transport};
+use crate::placement::controller::Brokers;
+use crate::raft::write::{Forward, Forwarded};
+use crate::lease::controller::Leases;
 use bytes::{BufMut, Bytes, BytesMut};
 use consensus::{Handle, Priority, Status};
 use std::collections::BTreeMap;

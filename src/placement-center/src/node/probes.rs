@@ -1,7 +1,7 @@
 //! The optional listener without TLS that serves health and metrics, for probes and scrapers that have no certificate.
 
 use super::tasks::Tasks;
-use crate::http::{self, Bounds, Shared};
+use crate::server::http::{self, Bounds, Shared};
 use crate::tls::ClientAcceptor;
 use std::convert::Infallible;
 use tokio::net::TcpListener;

@@ -1,8 +1,8 @@
 //! Measures the round trip to every connected member, for the metrics page.
 
 use super::peers::Requester;
-use crate::peer::LinkState;
-use crate::service::Context;
+use replica::peer::LinkState;
+use crate::raft::Context;
 use futures::future::join_all;
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,28 +1,33 @@
 //! The startup sequence. Every step that can fail runs before the first listener accepts.
 
+use crate::registry::service::translate::service;
 use super::announce::announce;
 use super::bootstrap::{self, ClusterOrigin};
-use super::compaction::compact;
+use crate::kv::compaction::compact;
 use super::controllers::spawn_controllers;
 use super::error::StartError;
 use super::listeners::into_tokio;
 use super::peers::{NodeHost, Requester, follow_members, watch_transport};
-use super::promotion::promote;
+use crate::members::promotion::promote;
 use super::round_trips::measure_round_trips;
 use super::tasks::Tasks;
 use super::{Addresses, Listeners, Node, probes};
-use crate::admin::{AuditLog, Cluster};
-use crate::auth::Jwt;
+use crate::audit::AuditLog;
+use crate::members::Cluster;
+use crate::auth::jwt::Jwt;
 use crate::config::{Config, PlacementConfig, TlsFiles};
-use crate::http::{self, LogLevel};
-use crate::integrity::Monitor;
-use crate::machine::{self, Machine, Reply, StateReaders};
-use crate::members::{self, MemberRecord};
-use crate::origin::Origins;
-use crate::peer;
-use crate::service::{self, Brokers, Context, Identity, Leases};
+use crate::server::http;
+use crate::monitoring::log_level::LogLevel;
+use crate::maintenance::monitor::Monitor;
+use state::machine::{self, Machine, Reply, StateReaders};
+use state::members::{self, MemberRecord};
+use crate::server::origin::Origins;
+use replica::peer;
+use crate::raft::{self, Context, Identity};
+use crate::placement::controller::Brokers;
+use crate::lease::controller::Leases;
 use crate::tls::Tls;
-use crate::watch;
+use state::watch;
 use consensus::{Group, Handle, Priority};
 use replica::{Wire, wire};
 use std::convert::Infallible;
@@ -230,13 +235,13 @@ fn listen(
     stop: &CancellationToken,
 ) {
     probes::serve(sockets.metrics, &shared, tasks, stop);
-    let recording = http::record_leader_changes(shared.clone(), stop.clone());
+    let recording = crate::monitoring::events::record_leader_changes(shared.clone(), stop.clone());
     tasks.spawn("leader changes", recording);
     let (tls, pages) = (sockets.tls, http::router(shared));
     tasks.spawn("certificates", tls.clone().keep(stop.clone()));
     let stopping = stop.clone().cancelled_owned();
     let door = tls.grpc_acceptor();
-    let serving = service::server::serve(sockets.grpc, door, context, pages.clone(), stopping);
+    let serving = crate::server::grpc::serve(sockets.grpc, door, context, pages.clone(), stopping);
     tasks.spawn("gRPC", serving);
     let door = tls.http_acceptor();
     let serving = http::serve(sockets.http, door, pages, sockets.bounds, stop.clone());
@@ -252,8 +257,8 @@ fn parts(
     opened: &Opened,
     (cluster, record): (&Arc<Cluster>, &MemberRecord),
     (watches, jwt, cut): (watch::Hub, Option<Jwt>, CancellationToken),
-) -> service::Parts {
-    service::Parts {
+) -> crate::raft::Parts {
+    crate::raft::Parts {
         handle: opened.handle.clone(),
         state: opened.state.clone(),
         published: opened.published.clone(),
@@ -297,7 +302,7 @@ fn start_watches(
         state: opened.state.clone(),
         published: Arc::clone(&opened.published.kv),
         recent: Arc::clone(&opened.published.recent),
-        limits: watch::Limits::of(&config.limits),
+        limits: config.limits.watches(),
         tuning: watch::Tuning::default(),
     });
     tasks.spawn("watches", runner.run(stop.clone()));

@@ -1,7 +1,7 @@
 //! Supervises a server's tasks: each has a name, none is detached, and every exit is noticed.
 
 use super::error::RunError;
-use crate::http::panic_text;
+use crate::server::http::panic_text;
 use futures::FutureExt;
 use std::error::Error;
 use std::panic::AssertUnwindSafe;

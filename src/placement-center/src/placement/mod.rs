@@ -1,53 +1,11 @@
-//! The placement state machine: the `scheduler` crate's state, replicated through the Raft log. The scheduler decides
-//! the outcome of each command; this module decodes commands, stores the changed records and notifies readers. Time and
-//! randomness enter only through the log.
+//! Placement of shards on brokers: its APIs, and the controller on the Raft leader. The rules are in `scheduler`.
 
-mod codec;
-mod journal;
-mod liveness;
-mod log_ends;
-mod raise;
-mod reader;
-mod recent;
-mod rows;
-mod scan;
-mod store;
+pub(crate) mod http;
+pub(crate) mod metrics;
+pub mod controller;
+pub(crate) mod grpc;
+pub(crate) mod service;
 
-pub use codec::{
-    decode_peer_message, decode_placed, encode_command, encode_peer_message, encode_placed,
-};
-pub use journal::{Entry, Page};
-pub use liveness::{
-    BrokerSnapshot, ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LivenessConfig,
-    LivenessReport, Load, STALL_MS, Sessions, config_version,
-};
-pub use log_ends::{LogEnd, LogEnds};
-pub use raise::{raise_revision, skip_ids};
-pub use reader::PlacementReader;
-pub use recent::{Delta, Interest, Subject};
-pub use scan::{Scan, count_shards};
-pub use store::{BrokerStatus, Store};
-
-use scheduler::Reply;
-use storage::Family;
-
-/// Column family of the placement records, in restore order; see `rows`.
-const PLACEMENT: Family = Family("placement");
-
-/// The name under which a member reports that it can apply `Command::IdentifyCluster` and the commands after it.
-pub const IDENTITY_FEATURE: &str = "broker-identity";
-
-/// The column families of this state machine.
-pub const FAMILIES: &[Family] = &[PLACEMENT];
-
-/// The result of a placement command.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Placed {
-    /// The scheduler's reply.
-    pub reply: Reply,
-    /// Placement revision after the command; unchanged if the command had no effect.
-    pub revision: u64,
-}
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -4,7 +4,7 @@
 use super::Checker;
 use crate::model::cluster_key;
 use crate::queue::Micros;
-use placement_center::coordination::RegistryReader;
+use state::registry::RegistryReader;
 use registry::entity::{Check, EntryKey, Health, Holder, Instance, Key, Owner, Purpose};
 use registry::health::successes_needed;
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,8 +6,8 @@ use crate::model::{revision, same};
 use crate::ops::{Op, OpId, OpResult};
 use crate::workload::Freshness;
 use consensus::core::Position;
-use placement_center::kv::Rejection;
-use placement_center::machine::Reply;
+use state::kv::Rejection;
+use state::machine::Reply;
 use protocol::etcdserverpb::{RangeRequest, RangeResponse};
 
 /// A read served by a node.

@@ -4,8 +4,8 @@
 
 use super::Model;
 use crate::counters::Count;
-use placement_center::coordination::RegistryReply;
-use placement_center::placement::Placed;
+use state::registry::RegistryReply;
+use state::placement::Placed;
 use registry::entity::{ClusterId, Entry, EntryKey, Key, Owner, Presence};
 use registry::invariants::{Previous, Violation};
 use registry::{CommandContext, Event};

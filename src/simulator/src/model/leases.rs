@@ -3,8 +3,8 @@
 use super::{Model, header};
 use bytes::Bytes;
 use consensus::core::Position;
-use placement_center::kv::Rejection;
-use placement_center::lease::{Checkpoint, LeaseRef};
+use state::kv::Rejection;
+use state::lease::{Checkpoint, LeaseRef};
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeResponse};
 use protocol::mvccpb::KeyValue;
 use std::collections::BTreeMap;

@@ -11,8 +11,8 @@ use crate::queue::{MILLI, SECOND};
 use crate::workload::Request;
 use crate::world::{Env, Event};
 use consensus::Role;
-use placement_center::lease::{Checkpoint, LeaseReader, LeaseRef, Renewal, TimeToLive};
-use placement_center::machine::Reply;
+use state::lease::{Checkpoint, LeaseReader, LeaseRef, Renewal, TimeToLive};
+use state::machine::Reply;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -275,7 +275,7 @@ fn awaits_clear(leases: &LeaseReader, renewing: Renewing) -> bool {
 }
 
 /// Whether the renewal can be acknowledged; `None` while that is undecided.
-fn holds(deadlines: &placement_center::lease::Deadlines, renewing: Renewing) -> Option<bool> {
+fn holds(deadlines: &state::lease::Deadlines, renewing: Renewing) -> Option<bool> {
     match renewing.renewal {
         Renewal::Renewed { granted, .. } => deadlines.holds(LeaseRef {
             id: renewing.lease,

@@ -8,7 +8,7 @@ use crate::queue::SECOND;
 use crate::trace::digest;
 use crate::world::Env;
 use consensus::Role;
-use placement_center::coordination::{DueCheck, HealthCheckSchedule};
+use state::registry::{DueCheck, HealthCheckSchedule};
 use registry::entity::{Entry, Instance};
 use registry::{Command, State};
 use std::time::Duration;

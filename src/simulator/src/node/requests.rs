@@ -12,7 +12,7 @@ use crate::world::{Env, Event};
 use consensus::Role;
 use consensus::core::{MemberChange, Position, ProposalRefused, ReadOutcome, ReadRound};
 use consensus::payload::Encoder;
-use placement_center::kv::{self, ReadFailure};
+use state::kv::{self, ReadFailure};
 
 /// Maximum log writes in flight before proposals are held back.
 const WRITES_IN_FLIGHT_MAX: usize = 1;
@@ -250,7 +250,7 @@ impl Running {
 
     /// Mutant: acknowledges writes that are locally durable but not committed.
     pub(super) fn reply_early(&mut self, env: &mut Env) {
-        use placement_center::machine::Reply;
+        use state::machine::Reply;
         for waiting in std::mem::take(&mut self.waiting) {
             for (slot, id) in waiting.ops.into_iter().enumerate() {
                 let result = OpResult::Written {

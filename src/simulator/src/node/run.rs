@@ -14,7 +14,7 @@ use crate::rng::Rng;
 use crate::world::{Env, Event, Run};
 use consensus::core::{Committed, CommittedKind, Core, Effects, Message, Position, StepError};
 use consensus::simulation::{self, Directory, Kind};
-use placement_center::machine::{Machine, Reply, StateReaders};
+use state::machine::{Machine, Reply, StateReaders};
 use std::collections::VecDeque;
 use storage::{Applied, LogStore, StateStore, StateWriter, Stores};
 
@@ -307,7 +307,7 @@ impl Running {
     }
 
     /// This node's registry.
-    pub(crate) fn registry(&self) -> &placement_center::coordination::RegistryReader {
+    pub(crate) fn registry(&self) -> &state::registry::RegistryReader {
         &self.published.coordination
     }
 

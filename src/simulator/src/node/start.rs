@@ -9,7 +9,7 @@ use crate::world::{Env, Run};
 use consensus::Config;
 use consensus::core::{Core, CoreConfig};
 use consensus::simulation::Directory;
-use placement_center::machine::{self, Machine};
+use state::machine::{self, Machine};
 use std::time::Duration;
 use storage::Stores;
 

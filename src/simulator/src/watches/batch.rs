@@ -1,7 +1,7 @@
 //! Converts production watch batches to the checker's types.
 
 use super::{Change, Version};
-use placement_center::watch::Batch;
+use state::watch::Batch;
 use protocol::mvccpb::KeyValue;
 
 impl Version {

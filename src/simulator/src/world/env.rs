@@ -13,7 +13,7 @@ use crate::trace::{Trace, digest};
 use crate::workload::Request;
 use bytes::Bytes;
 use consensus::core::{Committed, Core, Message};
-use placement_center::watch::Notice;
+use state::watch::Notice;
 
 /// One run of one node. Events of an earlier run are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use crate::monitor::PollResult;
 use crate::ops::{OpId, OpResult, Requester};
 use crate::queue::{MILLI, SECOND};
 use crate::workload::Request;
-use placement_center::machine::Reply;
+use state::machine::Reply;
 use registry::Command;
 use registry::entity::Purpose;
 

@@ -1,7 +1,7 @@
 //! A client with one stream that makes random requests and records what each of its watchers receives.
 
 use crate::store::KEYS;
-use placement_center::watch::{Batch, Cause, Hub, Keys, Notice, Rejection, Spec, Subscription};
+use state::watch::{Batch, Cause, Hub, Keys, Notice, Rejection, Spec, Subscription};
 use simulator::Rng;
 use simulator::watches::{Change, Delivery, WatchHistory, WatchOptions, changes};
 use std::collections::{BTreeMap, VecDeque};

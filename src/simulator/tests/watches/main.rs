@@ -5,7 +5,7 @@ mod client;
 mod store;
 
 use client::{Client, Ending};
-use placement_center::watch::{Hub, Limits, Parts, RevisionBuffer, Tuning};
+use state::watch::{Hub, Limits, Parts, RevisionBuffer, Tuning};
 use simulator::Rng;
 use simulator::watches::check;
 use std::sync::Arc;

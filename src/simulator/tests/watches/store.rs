@@ -1,8 +1,8 @@
 //! The production store, driven as the apply thread does, with an independent record of its changes.
 
 use bytes::Bytes;
-use placement_center::watch::RevisionBuffer;
-use placement_center::{kv, lease, machine};
+use state::watch::RevisionBuffer;
+use state::{kv, lease, machine};
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::*;
 use simulator::Rng;

@@ -1,6 +1,6 @@
 //! Tests of every key type, and of forged tokens.
 
-use super::super::Author;
+use state::auth::Author;
 use super::*;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -1,12 +1,8 @@
-//! Tests of the store as a whole, on the in-memory engine.
+//! Tests over real sockets, against an in-process member.
 
-mod corruption;
-mod deletes;
-mod differential;
-pub(super) mod fixture;
-mod generate;
-mod model;
-mod ranges;
-mod response_limit;
-mod transactions;
-mod writes;
+mod http;
+mod grpc;
+mod native;
+mod pipeline;
+mod range_stream;
+

@@ -1,9 +1,10 @@
 //! Several nodes in one process, connected by real sockets.
 
 use super::*;
-use crate::admin::{Admin, AdminError, MemberRef, MemberRole};
+use crate::members::{Admin, MemberRef, MemberRole};
+use crate::error::admin::AdminError;
 use crate::config::ClusterToken;
-use crate::service::testing::put;
+use crate::testing::put;
 use consensus::Role;
 use futures::future::join_all;
 use protocol::etcdserverpb::RangeRequest;

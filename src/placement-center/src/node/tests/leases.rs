@@ -2,7 +2,7 @@
 
 use super::cluster::{Member, leader, three, until};
 use super::*;
-use crate::service::testing::put;
+use crate::testing::put;
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::*;
 use tokio_stream::{StreamExt, iter};

@@ -2,7 +2,7 @@
 
 use super::cluster::{Member, all_announced, leader, member_config, read, three, until, write};
 use super::*;
-use crate::peer::LinkState;
+use replica::peer::LinkState;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn survivor_runs_alone_and_accepts_new_members() {

@@ -2,7 +2,8 @@
 
 use super::cluster::{Member, leader, three_with, write};
 use super::*;
-use crate::backup::{Bump, Plan, restore};
+use state::bump::Bump;
+use crate::maintenance::backup::{Plan, restore};
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 use protocol::etcdserverpb::{HashKvRequest, SnapshotRequest};
 use std::collections::BTreeSet;

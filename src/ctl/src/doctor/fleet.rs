@@ -1,0 +1,129 @@
+//! Checks of each cluster's brokers, shards and services.
+
+use serde_json::Value;
+
+use super::{CheckResult, Finding};
+use crate::Error;
+use crate::http::Client;
+use crate::placement::{cluster_path, entries, pages};
+
+/// The findings of the cluster that `--cluster` names, or of all.
+pub fn check(client: &Client) -> Vec<Finding> {
+    let names = match client.cluster.clone() {
+        Some(name) => Ok(vec![name]),
+        None => client.get("/v1/clusters").map(|all: Value| {
+            let clusters = entries(&all["clusters"]).iter();
+            clusters.map(|it| text(&it["cluster"]).to_owned()).collect()
+        }),
+    };
+    let of_cluster = |name: &String| -> Result<Vec<Finding>, Error> {
+        let path = cluster_path(name);
+        let health = client.get(&format!("{path}/health"))?;
+        let all = pages(client, &format!("{path}/services"), "services", 0)?;
+        let mut findings = placement(name, &health);
+        findings.extend(services(name, entries(&all["services"])));
+        Ok(findings)
+    };
+    let failed = |error: Error| {
+        // Without credentials the health is unknown, not bad.
+        let is_denied = matches!(&error, Error::Http { code, .. } if code == "user_missing");
+        let verdict = if is_denied {
+            CheckResult::Unknown
+        } else {
+            CheckResult::Bad
+        };
+        vec![Finding::new(
+            "brokers",
+            verdict,
+            format!("cannot be checked: {error}"),
+        )]
+    };
+    names.map_or_else(failed, |names: Vec<String>| {
+        let findings = names
+            .iter()
+            .map(|name| of_cluster(name).unwrap_or_else(failed));
+        findings.flatten().collect()
+    })
+}
+
+fn placement(cluster: &str, health: &Value) -> Vec<Finding> {
+    let Some(problems) = health["problems"].as_array() else {
+        let found = format!("{cluster}: this member's version does not report problems");
+        return vec![Finding::new("brokers", CheckResult::Unknown, found)];
+    };
+    let findings = problems.iter().map(|problem| {
+        let what = match text(&problem["code"]) {
+            "fencing_frozen" | "brokers_down" => "brokers",
+            "blocked" => "moves",
+            _ => "shards",
+        };
+        let verdict = match text(&problem["severity"]) {
+            "critical" => CheckResult::Bad,
+            _ => CheckResult::Warning,
+        };
+        let found = format!("{cluster}: {}", text(&problem["message"]));
+        Finding::new(what, verdict, found).advise(text(&problem["remedy"]))
+    });
+    let mut findings: Vec<Finding> = findings.collect();
+    let shards = format!(
+        "all {} accept writes and are fully replicated",
+        health["shards"]
+    );
+    for (what, found) in [("brokers", "none has failed"), ("shards", &shards)] {
+        if findings.iter().all(|finding| finding.what != what) {
+            findings.push(Finding::good(what, format!("{cluster}: {found}")));
+        }
+    }
+    findings
+}
+
+fn services(cluster: &str, services: &[Value]) -> Vec<Finding> {
+    let unhealthy = services.iter().filter_map(|service| {
+        let (healthy, all) = (service["healthy"].as_u64()?, service["instances"].as_u64()?);
+        let verdict = match healthy == 0 || service["protecting"] == true {
+            true => CheckResult::Bad,
+            false => CheckResult::Warning,
+        };
+        let name = text(&service["name"]);
+        let found = format!("{cluster}: {healthy} of {all} instances of {name} are healthy");
+        let todo =
+            format!("`placement-ctl service instances {name}` shows the health check results");
+        (healthy < all).then(|| Finding::new("services", verdict, found).advise(todo))
+    });
+    let mut findings: Vec<Finding> = unhealthy.collect();
+    if findings.is_empty() && !services.is_empty() {
+        let found = format!(
+            "{cluster}: no instance of {} services is unhealthy",
+            services.len()
+        );
+        findings.push(Finding::good("services", found));
+    }
+    findings
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn service_is_bad_when_protected_or_without_healthy_instance() {
+        for (healthy, protecting, verdict) in [
+            (3, false, CheckResult::Good),
+            (2, false, CheckResult::Warning),
+            (1, true, CheckResult::Bad),
+            (0, false, CheckResult::Bad),
+        ] {
+            let service = json!({"name": "web", "instances": 3, "healthy": healthy, "protecting": protecting});
+            let verdicts: Vec<_> = services("a:b", &[service])
+                .iter()
+                .map(|it| it.verdict)
+                .collect();
+            assert_eq!(verdicts, [verdict], "{healthy} healthy");
+        }
+    }
+}

@@ -1,0 +1,419 @@
+//! Checks of the members: reachability, leader, consistency, log retention, clocks and disks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime};
+
+use placement_center::members::{MemberRole, NodeStatus};
+use serde_json::Value;
+use tokio::time::sleep;
+
+use super::{CheckResult, Finding};
+use placement_center::clock;
+use crate::http::Client;
+use crate::status::all::{Cluster, MemberReport, age, lags};
+
+/// Digests are comparable only at the same applied index, which under load takes several attempts.
+const DIGEST_ATTEMPTS: usize = 20;
+const DIGEST_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// More skew confuses logs and certificate validity. The server reports whole seconds.
+const CLOCK_SECONDS_MAX: u64 = 2;
+
+/// A member that is down for longer than the log's age needs a full snapshot.
+const LOG_AGE_MS_MIN: u64 = 10 * 60 * 1000;
+
+/// Quota usage at which to warn.
+const QUOTA_PERCENT_MAX: u64 = 80;
+
+/// Same threshold as for the local disk.
+const SYNC_SECONDS_MAX: f64 = 0.025;
+
+/// Runs all member checks; returns a single finding if no member is reachable.
+pub async fn check(client: &Client) -> Vec<Finding> {
+    let mut cluster: Cluster = match client.get("/v1/status?all=true") {
+        Ok(cluster) => cluster,
+        Err(error) => {
+            return vec![
+                Finding::new("members", CheckResult::Bad, error.to_string()).advise(
+                    "start placement-center there, or select other members with --endpoint",
+                ),
+            ];
+        }
+    };
+    let mut digests = digests(&cluster);
+    for _ in 1..DIGEST_ATTEMPTS {
+        let all_respond = cluster.members.iter().all(|it| it.status.is_some());
+        if digests.verdict != CheckResult::Unknown || !all_respond || client.is_late() {
+            break;
+        }
+        sleep(DIGEST_RETRY_DELAY).await;
+        if let Ok(newer) = client.get("/v1/status?all=true") {
+            cluster = newer;
+            digests = self::digests(&cluster);
+        }
+    }
+    let mut findings = vec![reachability(&cluster), leader(&cluster), voters(&cluster)];
+    findings.extend([
+        progress(&cluster),
+        digests,
+        integrity(&cluster),
+        log_age(&cluster),
+        versions(&cluster),
+    ]);
+    findings.extend(client.get("/v1/status").ok().as_ref().map(quota));
+    for entry in &cluster.members {
+        findings.extend(check_member(client, entry));
+    }
+    findings
+}
+
+fn statuses(cluster: &Cluster) -> impl Iterator<Item = &NodeStatus> {
+    cluster
+        .members
+        .iter()
+        .filter_map(|entry| entry.status.as_ref())
+}
+
+fn reachability(cluster: &Cluster) -> Finding {
+    let unreachable: Vec<String> = cluster
+        .members
+        .iter()
+        .filter_map(|entry| Some(format!("{}: {}", entry.member.alias, entry.error.as_ref()?)))
+        .collect();
+    if unreachable.is_empty() {
+        return Finding::good("members", format!("all {} respond", cluster.members.len()));
+    }
+    Finding::new("members", CheckResult::Bad, unreachable.join("; ")).advise(
+        "start them and check that their peer ports are reachable; to replace a lost member, run \
+         `placement-ctl member remove`, then add one with a new id",
+    )
+}
+
+fn leader(cluster: &Cluster) -> Finding {
+    let newest = statuses(cluster).max_by_key(|status| status.term);
+    match newest.and_then(|status| status.leader) {
+        Some(leader) => Finding::good("leader", format!("member {leader}")),
+        None => Finding::new("leader", CheckResult::Bad, "none").advise(
+            "a majority of the voters must run and reach each other; if so, check again in a few seconds",
+        ),
+    }
+}
+
+fn voters(cluster: &Cluster) -> Finding {
+    let voters = cluster
+        .members
+        .iter()
+        .filter(|entry| entry.member.role != MemberRole::Learner);
+    let voters = voters.count();
+    let summary = format!(
+        "{voters}, of which {} may fail",
+        voters.saturating_sub(1) / 2
+    );
+    match voters {
+        1 => Finding::new("voters", CheckResult::Warning, summary)
+            .advise("fine for testing; three members tolerate one failure"),
+        even if even % 2 == 0 => Finding::new("voters", CheckResult::Warning, summary)
+            .advise("an even number tolerates no more failures than one less: add or remove one"),
+        _ => Finding::good("voters", summary),
+    }
+}
+
+fn progress(cluster: &Cluster) -> Finding {
+    let behind = cluster.members.iter().filter_map(|entry| {
+        let progress = entry
+            .member
+            .progress
+            .as_ref()
+            .filter(|progress| lags(progress))?;
+        Some(format!(
+            "{}: {} entries",
+            entry.member.alias, progress.lag_entries
+        ))
+    });
+    let behind: Vec<String> = behind.collect();
+    if behind.is_empty() {
+        return Finding::good("lag", "no member is far behind the leader");
+    }
+    Finding::new("lag", CheckResult::Warning, behind.join("; "))
+        .advise("`placement-ctl status --all --watch` shows whether they are catching up; if not, their disk or network is slow")
+}
+
+/// Members at the same applied index must have the same digest. Statuses are collected at slightly different times, so
+/// under load not all are comparable.
+fn digests(cluster: &Cluster) -> Finding {
+    let what = "replica digests";
+    let mut by_index: BTreeMap<u64, Vec<&NodeStatus>> = BTreeMap::new();
+    for status in statuses(cluster) {
+        by_index
+            .entry(status.applied_index)
+            .or_default()
+            .push(status);
+    }
+    for (index, same) in &by_index {
+        if same
+            .iter()
+            .any(|status| status.chain_hash != same[0].chain_hash)
+        {
+            let summary = same
+                .iter()
+                .map(|status| format!("{}: {}", status.alias, status.chain_hash));
+            let summary = summary.collect::<Vec<_>>().join(", ");
+            return Finding::new(what, CheckResult::Bad, format!("differ at index {index}: {summary}")).advise(
+                "take a backup now; the member that differs from the majority is corrupt: remove it, and add a new \
+                 one with an empty data directory; please report it",
+            );
+        }
+    }
+    let compared = by_index.values().map(Vec::len).max().unwrap_or(0);
+    match statuses(cluster).count() {
+        0 | 1 => Finding::good(what, "one replica, nothing to compare it with"),
+        all if all == compared => Finding::good(what, format!("identical on all {all}")),
+        all => Finding::new(what, CheckResult::Unknown, format!("{compared} of {all} could be compared"))
+            .advise("under load members are rarely at the same index: check again when there are fewer writes"),
+    }
+}
+
+fn integrity(cluster: &Cluster) -> Finding {
+    let what = "integrity";
+    let reports =
+        statuses(cluster).filter_map(|status| Some((status.node_id, status.integrity.as_ref()?)));
+    let mut problems = BTreeSet::new();
+    for (id, report) in reports {
+        problems.extend(
+            report
+                .corruption
+                .iter()
+                .map(|cause| format!("member {id} is corrupt: {cause}")),
+        );
+        problems.extend(report.alarms.iter().map(ToString::to_string));
+    }
+    if problems.is_empty() {
+        return Finding::good(what, "no corruption found, no alarm active");
+    }
+    Finding::new(what, CheckResult::Bad, Vec::from_iter(problems).join("; ")).advise(
+        "replace a corrupt member: `placement-ctl member remove`, then a new one with a new id and an empty data \
+         directory; `etcdctl alarm disarm` clears an alarm whose cause is gone",
+    )
+}
+
+fn log_age(cluster: &Cluster) -> Finding {
+    let what = "log age";
+    let ages = statuses(cluster).filter(|status| status.first_index > 1);
+    match ages.filter_map(|status| status.oldest_entry_age_ms).min() {
+        None => Finding::good(what, "the log has never been compacted"),
+        Some(ms) if ms >= LOG_AGE_MS_MIN => Finding::good(what, format!("covers the last {}", age(ms))),
+        Some(ms) => Finding::new(what, CheckResult::Warning, format!("covers the last {}", age(ms))).advise(
+            "a member that is down for longer needs a full snapshot: raise raft.log_retention_entries and \
+             raft.log_retention_mib",
+        ),
+    }
+}
+
+fn versions(cluster: &Cluster) -> Finding {
+    let mut versions: Vec<&str> = statuses(cluster)
+        .map(|status| status.version.as_str())
+        .collect();
+    versions.sort_unstable();
+    versions.dedup();
+    match versions.len() {
+        0 | 1 => Finding::good("versions", versions.join("")),
+        _ => Finding::new("versions", CheckResult::Warning, versions.join(", "))
+            .advise("finish the upgrade, one member at a time: `placement-ctl member check` shows when a restart is safe"),
+    }
+}
+
+fn quota(status: &Value) -> Finding {
+    let bytes = |name: &str| status["kv"][name].as_u64().unwrap_or(0);
+    let (used, quota) = (bytes("logical_bytes"), bytes("quota_bytes").max(1));
+    let percent = used.saturating_mul(100) / quota;
+    let summary = format!("{percent} % of {} MiB", quota >> 20);
+    match percent {
+        0..QUOTA_PERCENT_MAX => Finding::good("space", summary),
+        _ => {
+            let verdict = if percent < 100 {
+                CheckResult::Warning
+            } else {
+                CheckResult::Bad
+            };
+            Finding::new("space", verdict, summary).advise(
+                "writes are rejected above the quota: compact, delete, or raise storage.quota_mib",
+            )
+        }
+    }
+}
+
+/// Checks one member's clock and disk through its own HTTP address.
+fn check_member(client: &Client, entry: &MemberReport) -> Vec<Finding> {
+    let member = &entry.member;
+    if entry.status.is_none() {
+        return Vec::new();
+    }
+    let response = client
+        .of_member(&member.http_url)
+        .map(|client| client.text("/metrics"));
+    match response {
+        Some(Ok((metrics, date))) => {
+            let now = clock::unix_seconds();
+            let clock = date.map(|date| clock_of(&member.alias, date, now));
+            let disk = sync_seconds(&metrics).map(|seconds| disk_of(&member.alias, seconds));
+            clock.into_iter().chain(disk).collect()
+        }
+        Some(Err(error)) => {
+            vec![
+                Finding::new(
+                    "address",
+                    CheckResult::Warning,
+                    format!("{}: {error}", member.alias),
+                )
+                .advise(
+                    "clients cannot reach the advertised address: correct advertise_http, or the firewall",
+                ),
+            ]
+        }
+        None => Vec::new(),
+    }
+}
+
+fn clock_of(alias: &str, date: SystemTime, now: u64) -> Finding {
+    let apart = clock::seconds_since_epoch(date).abs_diff(now);
+    if apart <= CLOCK_SECONDS_MAX {
+        return Finding::good("clock", format!("{alias} and this machine agree"));
+    }
+    let summary = format!("{alias} and this machine are {apart} s apart");
+    Finding::new("clock", CheckResult::Warning, summary).advise(
+        "synchronize both with NTP (chrony, systemd-timesyncd): logs and certificates depend on the clock",
+    )
+}
+
+fn disk_of(alias: &str, seconds: f64) -> Finding {
+    let summary = format!("{alias}: p99 at most {:.1} ms", seconds * 1000.0);
+    if seconds <= SYNC_SECONDS_MAX {
+        return Finding::good("disk sync time", summary);
+    }
+    Finding::new("disk sync time", CheckResult::Warning, summary)
+        .advise("every write waits for a sync: move data_path to a dedicated local SSD")
+}
+
+/// The histogram bucket that contains the p99 of log syncs since the member started.
+fn sync_seconds(metrics: &str) -> Option<f64> {
+    let buckets = metrics.lines().filter_map(|line| {
+        let rest = line.strip_prefix("etcd_disk_wal_fsync_duration_seconds_bucket{le=\"")?;
+        let (bound, count) = rest.split_once("\"} ")?;
+        Some((
+            bound.parse::<f64>().ok()?,
+            count.trim().parse::<f64>().ok()?,
+        ))
+    });
+    let buckets: Vec<(f64, f64)> = buckets.collect();
+    let (_, all) = buckets.last().filter(|(_, all)| *all > 0.0)?;
+    let most = buckets.iter().find(|(_, count)| *count >= all * 0.99)?;
+    Some(most.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn cluster(change: impl Fn(usize, &mut Value)) -> Cluster {
+        let members = (1..=3).map(|id| {
+            let mut entry = json!({
+                "member": {
+                    "id": id, "alias": format!("node-{id}"), "role": if id == 1 { "leader" } else { "voter" },
+                    "peer_address": "h:1", "client_urls": [], "http_url": "", "instance": "", "progress": null,
+                    "unreachable": null
+                },
+                "status": {
+                    "node_id": id, "alias": format!("node-{id}"), "version": "1", "role": "follower", "leader": 1,
+                    "term": 2, "first_index": 5, "last_index": 9, "committed_index": 9, "applied_index": 9,
+                    "oldest_entry_age_ms": 3_600_000, "chain_hash": "aa", "revision": 4
+                },
+                "error": null
+            });
+            change(id, &mut entry);
+            entry
+        });
+        let members: Vec<Value> = members.collect();
+        serde_json::from_value(json!({ "members": members })).expect("it has the right form")
+    }
+
+    fn all(cluster: &Cluster) -> Vec<Finding> {
+        let checks = [
+            reachability,
+            leader,
+            voters,
+            progress,
+            digests,
+            log_age,
+            versions,
+        ];
+        checks.map(|check| check(cluster)).into()
+    }
+
+    #[test]
+    fn healthy_cluster_passes_all_checks() {
+        for finding in all(&cluster(|_, _| {})) {
+            assert_eq!(finding.verdict, CheckResult::Good, "{finding:?}");
+            assert!(finding.todo.is_empty());
+        }
+    }
+
+    #[test]
+    fn each_defect_fails_exactly_one_check() {
+        type Change = fn(&mut Value);
+        let defects: [(&str, CheckResult, Change); 6] = [
+            ("replica digests", CheckResult::Bad, |member| {
+                member["status"]["chain_hash"] = json!("bb");
+            }),
+            ("replica digests", CheckResult::Unknown, |member| {
+                member["status"]["applied_index"] = json!(8);
+            }),
+            ("log age", CheckResult::Warning, |member| {
+                member["status"]["oldest_entry_age_ms"] = json!(1000);
+            }),
+            ("versions", CheckResult::Warning, |member| {
+                member["status"]["version"] = json!("2")
+            }),
+            ("members", CheckResult::Bad, |member| {
+                (member["status"], member["error"]) = (json!(null), json!("connection refused"));
+            }),
+            ("voters", CheckResult::Warning, |member| {
+                member["member"]["role"] = json!("learner")
+            }),
+        ];
+        for (what, verdict, change) in defects {
+            let findings = all(&cluster(|id, member| {
+                if id == 3 {
+                    change(member);
+                }
+            }));
+            let found: Vec<&Finding> = findings
+                .iter()
+                .filter(|finding| finding.verdict != CheckResult::Good)
+                .collect();
+            let [finding] = found[..] else {
+                panic!("{what}: {found:?}");
+            };
+            assert_eq!((finding.what, finding.verdict), (what, verdict));
+            assert!(!finding.todo.is_empty(), "{what}");
+        }
+    }
+
+    #[test]
+    fn sync_times_are_read_from_the_metrics() {
+        let text = "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.001\"} 90\n\
+                    etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.032\"} 99\n\
+                    etcd_disk_wal_fsync_duration_seconds_bucket{le=\"+Inf\"} 100\n";
+        assert_eq!(sync_seconds(text), Some(0.032));
+        assert_eq!(sync_seconds(""), None);
+        assert_eq!(disk_of("a", 0.032).verdict, CheckResult::Warning);
+    }
+
+    #[test]
+    fn clock_check_tolerates_rounding() {
+        let date = SystemTime::UNIX_EPOCH + Duration::from_secs(100);
+        assert_eq!(clock_of("a", date, 102).verdict, CheckResult::Good);
+        assert_eq!(clock_of("a", date, 97).verdict, CheckResult::Warning);
+    }
+}

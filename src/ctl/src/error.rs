@@ -1,0 +1,402 @@
+//! The errors of `placement-ctl`, with remedies and exit codes.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::endpoint::Endpoint;
+use super::local::LocalError;
+use super::output::{printable, printable_lines};
+use placement_center::maintenance::backup::RestoreError;
+use placement_center::maintenance::backup::file::FileError;
+use thiserror::Error;
+use tonic::{Code, Status};
+
+/// Exit code for invalid usage; the same as clap's.
+pub const USAGE: u8 = 2;
+const FAILED: u8 = 1;
+const NOT_FOUND: u8 = 3;
+
+/// Error metadata that says whether a failed write may have been applied.
+const OUTCOME_METADATA: &str = "placement-outcome";
+
+/// Why a command failed.
+#[derive(Debug, Error)]
+pub enum Error {
+    /// No connection could be made.
+    #[error(
+        "cannot reach {endpoint}: {reason}; is placement-center running there? --endpoint HOST:PORT or \
+         PLACEMENT_CTL_ENDPOINT selects another member"
+    )]
+    Unreachable {
+        /// The endpoint that was tried.
+        endpoint: String,
+        /// The root cause.
+        reason: String,
+    },
+    /// No HTTP endpoint is reachable.
+    #[error(
+        "{0}; administration uses HTTP, by default on the port of --endpoint plus 100: \
+         --http-endpoint HOST:PORT selects another address"
+    )]
+    HttpUnreachable(Box<Error>),
+    /// The HTTP API returned an error.
+    #[error("{endpoint} answered: {message} ({code}){}{}", hinted(hint), unknown(*outcome_unknown))]
+    Http {
+        /// The endpoint that responded.
+        endpoint: String,
+        /// The server's message.
+        message: String,
+        /// The server's stable error code.
+        code: String,
+        /// The server's suggested remedy.
+        hint: String,
+        /// Whether the change may have been made.
+        outcome_unknown: bool,
+    },
+    /// The response is not from a placement center of a compatible version.
+    #[error(
+        "unexpected response from {endpoint}: {reason}; is that the HTTP port of a placement center?"
+    )]
+    UnexpectedResponse {
+        /// The endpoint that responded.
+        endpoint: String,
+        /// What was wrong with the response.
+        reason: String,
+    },
+    /// A member should not be restarted now.
+    #[error("member {member} should not be restarted now: {reasons}")]
+    RestartUnsafe {
+        /// The member's id.
+        member: u64,
+        /// Why a restart is unsafe.
+        reasons: String,
+    },
+    /// The request timed out.
+    #[error("no response from {endpoint} within {time:?}{}; --timeout waits longer", unknown(*write))]
+    Timeout {
+        /// The endpoint that was called.
+        endpoint: String,
+        /// The timeout.
+        time: Duration,
+        /// Whether the request was a write, which may have been applied.
+        write: bool,
+    },
+    /// The gRPC API returned an error.
+    #[error("{endpoint} answered: {message} ({code}){}", unknown(*outcome_unknown))]
+    Refused {
+        /// The endpoint that responded.
+        endpoint: String,
+        /// The server's message.
+        message: String,
+        /// The gRPC code.
+        code: Code,
+        /// Whether a write may have been applied.
+        outcome_unknown: bool,
+    },
+    /// There are several broker clusters, and none was selected.
+    #[error("there are several clusters: select one with --cluster: {0}")]
+    WhichCluster(String),
+    /// A simulation mixes kinds of failure domain.
+    #[error("give failure domains of one kind only: racks, zones or hosts")]
+    MixedDomains,
+    /// There is no broker cluster.
+    #[error("there is no cluster yet: `placement-ctl cluster create KIND:NAME` creates one")]
+    NoCluster,
+    /// Standard input is not valid JSON.
+    #[error("standard input is not valid JSON: {0}")]
+    NoJson(String),
+    /// A watch stream ended.
+    #[error("{reason}; resume with `--from {next}`")]
+    WatchEnded {
+        /// Why it ended.
+        reason: String,
+        /// The first revision that was not delivered.
+        next: i64,
+    },
+    /// The requested revision is compacted.
+    #[error(
+        "history before revision {0} is compacted: read the keys, then watch from that read's revision"
+    )]
+    Compacted(i64),
+    /// No broker has this alias.
+    #[error("there is no broker {0}{1}")]
+    NoBroker(String, String),
+    /// The connection flags, profile or environment are invalid.
+    #[error("{0}")]
+    Center(String),
+    /// The command line is invalid.
+    #[error("{0}")]
+    Usage(#[source] Box<clap::Error>),
+    /// A quote is not closed.
+    #[error("unterminated quote")]
+    Quotes,
+    /// The terminal cannot be used.
+    #[error("cannot read from the terminal: {0}")]
+    Terminal(#[source] io::Error),
+    /// `watch` was given a command that is not read-only.
+    #[error("only read-only commands can be watched; they end in one of: {0}")]
+    NotWatched(String),
+    /// The operator did not confirm the data loss.
+    #[error("nothing was changed: confirm the data loss at the prompt, or pass --accept-loss")]
+    LossNotAccepted,
+    /// The operator declined to restrict access.
+    #[error("access stays open")]
+    RestrictionDeclined,
+    /// This many `doctor` checks failed.
+    #[error("health checks failed: {0}")]
+    ChecksFailed(usize),
+    /// A cluster is unhealthy, or work on it did not finish.
+    #[error("{0}")]
+    Unfinished(String),
+    /// No operation succeeded.
+    #[error("no operation succeeded: {0}")]
+    NothingMeasured(String),
+    /// A member on this machine failed.
+    #[error(transparent)]
+    Local(#[from] LocalError),
+    /// The key does not exist.
+    #[error("key {0} does not exist")]
+    NotFound(String),
+    /// The value cannot be read from the standard input.
+    #[error("cannot read the value from standard input: {0}")]
+    Input(#[source] io::Error),
+    /// The value on the standard input is too large for any server.
+    #[error("the value on standard input is larger than {0} bytes")]
+    InputTooLarge(u64),
+    /// A password is needed, and there is no terminal to prompt on.
+    #[error(
+        "a password is required and there is no terminal to prompt on: pass --password-file or \
+         --new-password-file"
+    )]
+    NoPassword,
+    /// The password cannot be read.
+    #[error("cannot read a password from {}: {}", _0.display(), _1)]
+    Password(PathBuf, #[source] io::Error),
+    /// The password and its confirmation differ.
+    #[error("the passwords do not match")]
+    PasswordsDiffer,
+    /// The new password is empty.
+    #[error("the password is empty; --no-password creates a user that cannot log in")]
+    EmptyPassword,
+    /// The result cannot be printed.
+    #[error("cannot write the result: {0}")]
+    Output(#[from] io::Error),
+    /// A local file cannot be read or written.
+    #[error("cannot {operation} {}: {source}", path.display())]
+    File {
+        /// The failed operation.
+        operation: &'static str,
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// A file is not a usable backup.
+    #[error("{}: {}", path.display(), chain(source))]
+    Backup {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        source: FileError,
+    },
+    /// A backup was not restored.
+    #[error("nothing was restored: {}", chain(.0))]
+    Restore(#[from] RestoreError),
+    /// The import's target range is not empty.
+    #[error(
+        "the center already has {0} keys in that range, which an import would replace: import into an empty center, or \
+         use another --prefix"
+    )]
+    ImportOccupied(i64),
+    /// The center holds the checkpoint of another import.
+    #[error(
+        "the center holds an import of etcd cluster {cluster_id:016x} with the prefix {prefix:?}: resume that one, \
+         or delete the key placement-center/import/etcd when it is done"
+    )]
+    ImportOther {
+        /// The source cluster of that import.
+        cluster_id: u64,
+        /// Its prefix.
+        prefix: String,
+    },
+    /// The source holds an import checkpoint, so it is probably the center itself.
+    #[error(
+        "the source holds the key placement-center/import/etcd: is --endpoints the center itself?"
+    )]
+    ImportMarked,
+    /// The import checkpoint cannot be parsed.
+    #[error("the key placement-center/import/etcd in the center is not a valid import checkpoint")]
+    ImportUnreadable,
+    /// Every attempt was invalidated by a compaction of etcd or an expired lease.
+    #[error(
+        "etcd was compacted or a lease expired during every copy attempt: make etcd keep more history, then run this again"
+    )]
+    ImportCompacted,
+    /// etcd rejected the credentials or requires some.
+    #[error(
+        "cannot read etcd: {0}; pass --etcd-user and --etcd-password-file of a user with the role root"
+    )]
+    ImportLogin(String),
+    /// The center cannot skip revisions.
+    #[error(
+        "cannot move the center's revision past etcd's: {0}; correct that, or keep the center's numbering with \
+         --bump-revision 0"
+    )]
+    ImportBump(String),
+    /// One key of etcd does not fit into a request to the center.
+    #[error(
+        "the key \"{key}\" is too large for the center, {bytes} bytes with its value: raise limits.request_bytes_max on \
+         every member, or delete the key in etcd, then run this again"
+    )]
+    ImportTooLarge {
+        /// The key, escaped.
+        key: String,
+        /// The size of key and value.
+        bytes: usize,
+    },
+    /// The TLS flags or files are invalid.
+    #[error("cannot set up TLS: {0}")]
+    Trust(String),
+    /// A certificate cannot be issued or revoked.
+    #[error("{0}")]
+    Certificate(String),
+    /// The runtime cannot start.
+    #[error("cannot start: {0}")]
+    Runtime(#[source] io::Error),
+}
+
+impl Error {
+    /// Builds the error for endpoints that all failed, each with its reason.
+    pub fn unreachable(failures: &[(&Endpoint, String)]) -> Error {
+        if let [(endpoint, reason)] = failures {
+            return Error::Unreachable {
+                endpoint: endpoint.to_string(),
+                reason: reason.clone(),
+            };
+        }
+        let each = |(endpoint, reason): &(&Endpoint, String)| format!("{endpoint}: {reason}");
+        let reasons: Vec<String> = failures.iter().map(each).collect();
+        Error::Unreachable {
+            endpoint: "any of the endpoints".to_owned(),
+            reason: reasons.join(", "),
+        }
+    }
+
+    /// Converts a gRPC status, which may come from the server or from a broken connection.
+    pub fn from_status(endpoint: String, status: &Status, write: bool) -> Error {
+        let transport = std::error::Error::source(status).is_some();
+        if transport && status.code() == Code::Unavailable {
+            return Error::Unreachable {
+                endpoint,
+                reason: innermost(status),
+            };
+        }
+        let reported_unknown = status
+            .metadata()
+            .get(OUTCOME_METADATA)
+            .map(|outcome| outcome == "unknown");
+        let broken_off =
+            matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled) || transport;
+        Error::Refused {
+            endpoint,
+            message: if status.message().is_empty() {
+                "no message".to_owned()
+            } else {
+                status.message().to_owned()
+            },
+            code: status.code(),
+            outcome_unknown: write && reported_unknown.unwrap_or(broken_off),
+        }
+    }
+
+    /// The exit code of the process.
+    pub fn exit_code(&self) -> u8 {
+        match self {
+            Error::NotFound(_) | Error::NoCluster | Error::NoBroker(..) => NOT_FOUND,
+            // Includes requests for help and the version.
+            Error::Usage(error) => error.exit_code().try_into().unwrap_or(USAGE),
+            Error::Http { code, .. } if code == "member_not_found" || code == "not_found" => {
+                NOT_FOUND
+            }
+            Error::InputTooLarge(_)
+            | Error::Trust(_)
+            | Error::NoPassword
+            | Error::PasswordsDiffer
+            | Error::EmptyPassword
+            | Error::MixedDomains
+            | Error::LossNotAccepted
+            | Error::WhichCluster(_)
+            | Error::Center(_)
+            | Error::Quotes
+            | Error::RestrictionDeclined
+            | Error::NoJson(_)
+            | Error::NotWatched(_) => USAGE,
+            _ => FAILED,
+        }
+    }
+
+    /// Whether retrying is pointless.
+    pub fn is_final(&self) -> bool {
+        matches!(self, Error::Output(_)) || self.exit_code() == USAGE
+    }
+
+    /// The message, safe for a terminal. Only excerpts of local files and usage texts may span lines.
+    pub fn printable(&self) -> String {
+        match self {
+            Error::Center(_) | Error::Local(_) | Error::Usage(_) => {
+                printable_lines(&self.to_string())
+            }
+            _ => printable(&self.to_string()),
+        }
+    }
+
+    /// Prints the error to stderr. If stderr is closed, only the exit code remains.
+    pub fn print(&self) {
+        let _ = match self {
+            Error::Usage(error) => error.print(),
+            error => writeln!(io::stderr(), "placement-ctl: {}", error.printable()),
+        };
+    }
+}
+
+/// The root cause: "connection refused" instead of "transport error".
+pub fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut cause = error;
+    while let Some(deeper) = cause.source() {
+        cause = deeper;
+    }
+    match cause.downcast_ref::<io::Error>() {
+        Some(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            "connection refused".to_owned()
+        }
+        _ => cause.to_string(),
+    }
+}
+
+/// An error and its causes, on one line.
+fn chain(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
+    while let Some(cause) = source {
+        text = format!("{text}: {cause}");
+        source = cause.source();
+    }
+    text
+}
+
+fn hinted(hint: &str) -> String {
+    if hint.is_empty() {
+        String::new()
+    } else {
+        format!("; {hint}")
+    }
+}
+
+fn unknown(unknown: bool) -> &'static str {
+    if unknown {
+        "; the write may still have been applied: read before retrying"
+    } else {
+        ""
+    }
+}

@@ -1,0 +1,138 @@
+//! The command line of `placement-ctl kv`.
+
+use std::ffi::OsString;
+
+use clap::{Args, Subcommand};
+
+use crate::arguments::key;
+use crate::lease;
+
+const PUT_EXAMPLES: &str = "\
+Examples:
+  placement-ctl kv put color blue
+  placement-ctl kv put sessions/ann online --ttl 30s
+  placement-ctl kv put photo - < photo.jpg";
+
+const GET_EXAMPLES: &str = "\
+Examples:
+  placement-ctl kv get color
+  placement-ctl kv get photo > photo.jpg
+  placement-ctl kv get color --revision 7 --output json";
+
+const LIST_EXAMPLES: &str = "\
+Examples:
+  placement-ctl kv list --prefix brokers/ --keys-only
+  placement-ctl kv list --limit 0 --output json";
+
+const DEL_EXAMPLES: &str = "\
+Examples:
+  placement-ctl kv del color
+  placement-ctl kv del --prefix sessions/";
+
+const WATCH_EXAMPLES: &str = "\
+Examples:
+  placement-ctl kv watch color
+  placement-ctl kv watch --prefix brokers/";
+
+/// Subcommands of `kv`.
+#[derive(Debug, Subcommand)]
+pub enum KvCommand {
+    /// Write a key
+    #[command(after_help = PUT_EXAMPLES)]
+    Put(Put),
+    /// Print the value of a key; exit code 3 if it does not exist
+    #[command(after_help = GET_EXAMPLES)]
+    Get(Get),
+    /// Delete a key (exit code 3 if it does not exist) or all keys with a prefix
+    #[command(after_help = DEL_EXAMPLES, visible_aliases = ["delete", "rm"], alias = "remove")]
+    Del(Del),
+    /// List keys in sorted order
+    #[command(after_help = LIST_EXAMPLES, visible_alias = "ls")]
+    List(List),
+    /// Print changes to keys until interrupted
+    #[command(after_help = WATCH_EXAMPLES)]
+    Watch(WatchKeys),
+}
+
+/// `kv put`
+#[derive(Debug, Args)]
+pub struct Put {
+    /// Key; any non-empty bytes
+    #[arg(value_parser = key())]
+    pub key: OsString,
+    /// Value; - reads it from standard input
+    #[arg(allow_negative_numbers = true)]
+    pub value: OsString,
+    /// Attach the key to a new lease with this TTL: seconds, or a duration such as 90s or 5m
+    #[arg(long, value_name = "TIME", value_parser = lease::ttl, conflicts_with = "lease")]
+    pub ttl: Option<i64>,
+    /// Attach the key to this lease, as printed by `lease grant`
+    #[arg(long, value_name = "ID", value_parser = lease::id)]
+    pub lease: Option<i64>,
+}
+
+/// `kv get`
+#[derive(Debug, Args)]
+pub struct Get {
+    /// Key; any non-empty bytes
+    #[arg(value_parser = key())]
+    pub key: OsString,
+    /// Read at this revision; 0 is the latest
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
+    pub revision: i64,
+}
+
+/// `kv del`
+#[derive(Debug, Args)]
+pub struct Del {
+    /// Key; any non-empty bytes
+    #[arg(value_parser = key(), required = true)]
+    pub key: Option<OsString>,
+    /// Delete all keys that begin with KEY
+    #[arg(long)]
+    pub prefix: bool,
+    /// Delete every key in the store; takes no KEY
+    #[arg(long, conflicts_with_all = ["key", "prefix"])]
+    pub all: bool,
+}
+
+/// `kv list`
+#[derive(Debug, Args)]
+pub struct List {
+    /// List only keys with this prefix
+    #[arg(
+        long,
+        value_name = "PREFIX",
+        default_value = "",
+        hide_default_value = true
+    )]
+    pub prefix: OsString,
+    /// Maximum number of keys; 0 lists all and holds them in memory
+    #[arg(long, value_name = "N", default_value_t = 1000)]
+    pub limit: u64,
+    /// List at this revision; 0 is the latest
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
+    pub revision: i64,
+    /// Omit the values
+    #[arg(long)]
+    pub keys_only: bool,
+}
+
+/// `kv watch`
+#[derive(Debug, Args)]
+pub struct WatchKeys {
+    /// Key to watch [default: all keys]
+    #[arg(value_parser = key(), conflicts_with = "prefix")]
+    pub key: Option<OsString>,
+    /// Watch all keys with this prefix
+    #[arg(
+        long,
+        value_name = "PREFIX",
+        default_value = "",
+        hide_default_value = true
+    )]
+    pub prefix: OsString,
+    /// Revision to start from; 0 watches new changes only
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
+    pub from: i64,
+}

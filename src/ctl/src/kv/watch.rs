@@ -1,0 +1,170 @@
+//! `placement-ctl kv watch`
+
+use std::io;
+
+use bytes::Bytes;
+use prost::Message;
+use protocol::etcdserverpb::watch_request::RequestUnion;
+use protocol::etcdserverpb::{WatchCreateRequest, WatchRequest};
+use protocol::mvccpb::Event;
+use protocol::mvccpb::event::EventType;
+use protocol::placement::v1::Item;
+use serde::Serialize;
+
+use super::arguments::WatchKeys;
+use crate::Error;
+use crate::arguments::{Format, bytes};
+use crate::output::{ItemView, Output, escaped, printable_json};
+use crate::session::{Effect, Session};
+
+/// Prints changes until interrupted. If the connection is lost, the error gives the revision to resume from.
+pub async fn run(session: Session, output: &Output, watch: &WatchKeys) -> Result<(), Error> {
+    let (key, range_end) = match &watch.key {
+        Some(key) => (bytes(key), Bytes::new()),
+        None => prefix_range(bytes(&watch.prefix)),
+    };
+    let create = WatchCreateRequest {
+        key,
+        range_end,
+        start_revision: watch.from,
+        ..WatchCreateRequest::default()
+    };
+    let create = WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(create)),
+    };
+    // Keep the request stream open: closing it would end the watch.
+    let (requests_tx, requests_rx) = tokio::sync::mpsc::channel(1);
+    // Cannot fail: the channel is empty and its receiver is alive.
+    let _ = requests_tx.try_send(create);
+    let mut client = session.watch();
+    let requests = tokio_stream::wrappers::ReceiverStream::new(requests_rx);
+    let opening = client.watch(session.streaming_request(requests));
+    let mut responses = session.wait(Effect::Read, opening).await?;
+    let mut next = watch.from;
+    loop {
+        let lost = |reason: String| Error::WatchEnded { reason, next };
+        let response = match responses.message().await {
+            Ok(Some(response)) => response,
+            Ok(None) => return Err(lost("the stream has ended".to_owned())),
+            Err(status) => return Err(lost(status.message().to_owned())),
+        };
+        if response.canceled {
+            return Err(match response.compact_revision {
+                0 => lost(response.cancel_reason),
+                oldest => Error::Compacted(oldest),
+            });
+        }
+        let header = response.header.map_or(0, |header| header.revision);
+        let mut delivered = None;
+        for event in response.events {
+            let event = Event::decode(event).map_err(|_| Error::UnexpectedResponse {
+                endpoint: session.endpoint().to_string(),
+                reason: "an event cannot be decoded".to_owned(),
+            })?;
+            print(output, &event)?;
+            delivered = event.kv.map(|kv| kv.mod_revision);
+        }
+        next = resume_revision(next, header, delivered);
+    }
+}
+
+/// The first undelivered revision. Headers carry the store's latest revision even during catch-up, so they count only
+/// at the start of a watch without a start revision.
+fn resume_revision(next: i64, header: i64, delivered: Option<i64>) -> i64 {
+    match delivered {
+        Some(delivered) => delivered + 1,
+        None if next == 0 => header + 1,
+        None => next,
+    }
+}
+
+/// Key and range end of all keys with a prefix.
+pub fn prefix_range(prefix: Bytes) -> (Bytes, Bytes) {
+    let end = end_of(&prefix);
+    // An empty prefix means all keys, which etcd expresses as a range from a zero byte.
+    match prefix.is_empty() {
+        true => (vec![0].into(), end),
+        false => (prefix, end),
+    }
+}
+
+/// The first key after all keys with the prefix; a zero byte means unbounded.
+fn end_of(prefix: &[u8]) -> Bytes {
+    let kept = prefix.iter().rposition(|byte| *byte < u8::MAX);
+    let Some(last) = kept else {
+        return vec![0].into();
+    };
+    let mut end = prefix[..=last].to_vec();
+    end[last] += 1;
+    end.into()
+}
+
+/// The JSON form of a change.
+#[derive(Serialize)]
+struct ChangeView {
+    event: &'static str,
+    revision: i64,
+    #[serde(flatten)]
+    item: ItemView,
+}
+
+/// Prints a change on one line.
+fn print(output: &Output, event: &Event) -> Result<(), Error> {
+    let Some(kv) = &event.kv else {
+        return Ok(());
+    };
+    let what = match event.r#type == i32::from(EventType::Delete) {
+        true => "delete",
+        false => "put",
+    };
+    let line = match output.format() {
+        Some(Format::Json) => {
+            let item = Item {
+                key: kv.key.clone(),
+                value: kv.value.clone(),
+                create_revision: kv.create_revision,
+                mod_revision: kv.mod_revision,
+                version: kv.version,
+            };
+            let change = ChangeView {
+                event: what,
+                revision: kv.mod_revision,
+                item: ItemView::new(&item, true),
+            };
+            printable_json(&serde_json::to_string(&change).map_err(io::Error::other)?)
+        }
+        _ => {
+            let (key, value) = (escaped(&kv.key), escaped(&kv.value));
+            let line = format!("{} {what} {key} {value}", kv.mod_revision);
+            line.trim_end().to_owned()
+        }
+    };
+    Ok(output.bytes(format!("{line}\n").as_bytes())?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{end_of, resume_revision};
+
+    #[test]
+    fn watch_resumes_after_last_delivered_change() {
+        // Without a start revision, the header gives the start.
+        assert_eq!(resume_revision(0, 7, None), 8);
+        // During catch-up, the header is ahead of the events.
+        assert_eq!(resume_revision(3, 9, None), 3);
+        assert_eq!(resume_revision(3, 9, Some(5)), 6);
+        assert_eq!(resume_revision(6, 9, Some(9)), 10);
+    }
+
+    #[test]
+    fn prefix_range_ends_at_next_prefix() {
+        for (prefix, end) in [
+            (&b"a"[..], &b"b"[..]),
+            (b"a\xff", b"b"),
+            (b"\xff\xff", b"\0"),
+            (b"", b"\0"),
+        ] {
+            assert_eq!(&end_of(prefix)[..], end);
+        }
+    }
+}

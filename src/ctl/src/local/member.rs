@@ -1,0 +1,235 @@
+//! A local member: its directory, ports and process, tracked through a pid file.
+
+use std::env;
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::time::{Instant, sleep};
+
+use super::{LocalError, Row};
+use crate::Error;
+
+/// The server binary, looked up next to this one and then in `PATH`.
+const BINARY: &str = "placement-center";
+
+/// Its process name, which the kernel truncates to 15 bytes.
+const PROCESS: &str = "placement-cente";
+
+/// Ports of member 1, as in config/cluster. Each further member's are ten higher.
+const GRPC_PORT: u16 = 8871;
+const PEER_PORT: u16 = 8872;
+const HTTP_PORT: u16 = 8971;
+const PORTS_APART: u64 = 10;
+
+/// Interval for polling a process.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Where a member listens.
+pub struct Ports {
+    grpc: u16,
+    http: u16,
+    peer: u16,
+}
+
+impl Ports {
+    /// The ports of a member id.
+    pub fn of(id: u64) -> Result<Ports, Error> {
+        let offset = (id - 1).checked_mul(PORTS_APART);
+        let offset = offset.and_then(|offset| u16::try_from(offset).ok());
+        let port = |first: u16| offset.and_then(|offset| first.checked_add(offset));
+        match (port(GRPC_PORT), port(HTTP_PORT), port(PEER_PORT)) {
+            (Some(grpc), Some(http), Some(peer)) => Ok(Ports { grpc, http, peer }),
+            _ => Err(LocalError::NoPorts(id).into()),
+        }
+    }
+
+    /// The peer address.
+    pub fn peer(&self) -> String {
+        format!("127.0.0.1:{}", self.peer)
+    }
+}
+
+/// A member with a directory on this machine.
+pub struct Member {
+    id: u64,
+    ports: Ports,
+    folder: PathBuf,
+}
+
+/// All members that have a subdirectory in `folder`.
+pub fn found(folder: &Path) -> Result<Vec<Member>, Error> {
+    let entries = match fs::read_dir(folder) {
+        Ok(entries) => entries,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(source) => return Err(file_error("read", folder, source)),
+    };
+    let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+    let ids = names.filter_map(|name| name.strip_prefix("node")?.parse().ok());
+    let mut ids: Vec<u64> = ids.filter(|id| *id > 0).collect();
+    ids.sort_unstable();
+    ids.into_iter().map(|id| Member::new(id, folder)).collect()
+}
+
+impl Member {
+    /// The member with this id under `folder`.
+    pub fn new(id: u64, folder: &Path) -> Result<Member, Error> {
+        Ok(Member {
+            id,
+            ports: Ports::of(id)?,
+            folder: folder.join(format!("node{id}")),
+        })
+    }
+
+    /// The member's id.
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// The member's row in the output.
+    pub fn row(&self) -> Row {
+        Row {
+            member: self.id,
+            clients: format!("127.0.0.1:{}", self.ports.grpc),
+            http: format!("http://127.0.0.1:{}", self.ports.http),
+            peers: self.ports.peer(),
+            folder: self.folder.display().to_string(),
+        }
+    }
+
+    /// The pid, if the member is running. Checks the process name, because the pid may have been reused.
+    pub fn pid(&self) -> Option<Pid> {
+        let number: i32 = fs::read_to_string(self.pid_file())
+            .ok()?
+            .trim()
+            .parse()
+            .ok()?;
+        let name = fs::read_to_string(format!("/proc/{number}/comm")).ok()?;
+        // A zombie still has its name.
+        let status = fs::read_to_string(format!("/proc/{number}/stat")).ok()?;
+        let is_over = status.rsplit(')').next()?.trim_start().starts_with('Z');
+        Pid::from_raw(number).filter(|_| name.trim() == PROCESS && !is_over)
+    }
+
+    /// Starts the member in its own process group, so that Ctrl-C does not reach it.
+    pub fn spawn(&self, flags: &[OsString]) -> Result<Child, Error> {
+        fs::create_dir_all(&self.folder)
+            .map_err(|source| file_error("create", &self.folder, source))?;
+        let output = File::create(self.output_file())
+            .and_then(|file| Ok((file.try_clone()?, file)))
+            .map_err(|source| file_error("create", &self.output_file(), source))?;
+        let program = program();
+        let child = Command::new(&program)
+            .args(["--node-id", &self.id.to_string()])
+            .args(["--grpc-port", &self.ports.grpc.to_string()])
+            .args(["--http-port", &self.ports.http.to_string()])
+            .args(["--peer-port", &self.ports.peer.to_string()])
+            .arg("--data-path")
+            .arg(self.folder.join("data"))
+            .arg("--log-path")
+            .arg(self.folder.join("logs"))
+            .args(flags)
+            .stdin(Stdio::null())
+            .stdout(output.0)
+            .stderr(output.1)
+            .process_group(0)
+            .spawn()
+            .map_err(|source| file_error("start", &program, source))?;
+        fs::write(self.pid_file(), format!("{}\n", child.id()))
+            .map_err(|source| file_error("write", &self.pid_file(), source))?;
+        Ok(child)
+    }
+
+    /// Waits until the member prints that it is serving.
+    pub async fn until_serving(&self, child: &mut Child, timeout: Duration) -> Result<(), Error> {
+        let deadline = Instant::now() + timeout;
+        loop {
+            let ended = child.try_wait().map_err(Error::Runtime)?;
+            let printed = fs::read_to_string(self.output_file()).unwrap_or_default();
+            if ended.is_some() {
+                return Err(LocalError::DidNotStart(self.id, printed.trim_end().to_owned()).into());
+            }
+            if printed.contains(" serving: ") {
+                return Ok(());
+            }
+            if Instant::now() > deadline {
+                return Err(LocalError::DoesNotServe(self.id, self.output_file()).into());
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Sends SIGTERM.
+    pub fn terminate(&self) -> Result<(), Error> {
+        match self.pid() {
+            Some(pid) => {
+                kill_process(pid, Signal::TERM).map_err(|error| Error::Runtime(error.into()))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Waits for the process to exit.
+    pub async fn until_stopped(&self, timeout: Duration) -> Result<(), Error> {
+        let deadline = Instant::now() + timeout;
+        while self.pid().is_some() {
+            if Instant::now() > deadline {
+                return Err(LocalError::StillRuns(self.id).into());
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    fn pid_file(&self) -> PathBuf {
+        self.folder.join("placement-center.pid")
+    }
+
+    fn output_file(&self) -> PathBuf {
+        self.folder.join("placement-center.out")
+    }
+}
+
+fn program() -> PathBuf {
+    let beside = env::current_exe().map(|own| own.with_file_name(BINARY));
+    match beside {
+        Ok(beside) if beside.is_file() => beside,
+        _ => PathBuf::from(BINARY),
+    }
+}
+
+fn file_error(operation: &'static str, path: &Path, source: io::Error) -> Error {
+    Error::File {
+        operation,
+        path: path.to_owned(),
+        source,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_match_example_configuration() {
+        let ports = Ports::of(3).expect("there are some");
+        assert_eq!((ports.grpc, ports.http, ports.peer), (8891, 8991, 8892));
+        assert!(Ports::of(5_700).is_err() && Ports::of(u64::MAX).is_err());
+    }
+
+    #[test]
+    fn pid_of_another_process_is_ignored() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let member = Member::new(1, folder.path()).expect("it has ports");
+        assert!(member.pid().is_none());
+        fs::create_dir_all(&member.folder).expect("a folder");
+        fs::write(member.pid_file(), std::process::id().to_string()).expect("a file");
+        assert!(member.pid().is_none(), "that is this test");
+        assert_eq!(found(folder.path()).expect("it can be read").len(), 1);
+    }
+}

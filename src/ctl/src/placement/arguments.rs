@@ -1,0 +1,443 @@
+//! Arguments of the placement commands: clusters, brokers, groups, shards, operators and plans.
+
+mod policy;
+
+pub use policy::{Policy, Spread};
+
+use clap::{Args, Subcommand, ValueEnum};
+
+use super::coordination::arguments::CoordinationCommand;
+use super::intents::Wait;
+use super::names::{NewCluster, NodeName, ShardName};
+use super::owner;
+use super::plans::Rebalance;
+use super::recover::Recover;
+use super::simulate::Simulate;
+use crate::local::LocalCommand;
+
+/// Top-level placement commands.
+#[derive(Debug, Subcommand)]
+pub enum PlacementCommand {
+    /// Manage broker clusters, or run a local center for testing
+    #[command(
+        after_help = "Examples:\n  placement-ctl cluster start\n  placement-ctl cluster list"
+    )]
+    Cluster {
+        /// Subcommand
+        #[command(subcommand)]
+        command: ClusterCommand,
+    },
+    /// Inspect and manage the brokers of a cluster
+    #[command(after_help = "Example:\n  placement-ctl node list")]
+    Node(Node),
+    /// List, create, update and delete shard groups
+    #[command(after_help = "Example:\n  placement-ctl group create orders --shards 12")]
+    Group(Group),
+    /// Inspect, move and recover shards
+    #[command(after_help = "Example:\n  placement-ctl shard explain orders/17")]
+    Shard(Shard),
+    /// List and cancel operators (multi-step shard changes)
+    #[command(after_help = "Example:\n  placement-ctl operator list --running")]
+    Operator(Operator),
+    /// Create, review and approve rebalancing plans
+    #[command(after_help = "Example:\n  placement-ctl plan make && placement-ctl plan approve 1")]
+    Plan(Plan),
+    /// Rebalance now: `plan make`, then `plan approve`
+    #[command(
+        after_help = "Examples:\n  placement-ctl rebalance --dry-run\n  placement-ctl rebalance --wait"
+    )]
+    Rebalance(Rebalance),
+    /// Preview the effect of losing or adding brokers, without changing anything
+    #[command(
+        after_help = "Examples:\n  placement-ctl simulate --fail rack=b\n  placement-ctl simulate --fail node=3 --add rack=a --add rack=c"
+    )]
+    Simulate(Simulate),
+    /// Coordination commands
+    #[command(flatten)]
+    Coordination(CoordinationCommand),
+}
+
+/// Subcommands of `cluster`.
+#[derive(Debug, Subcommand)]
+pub enum ClusterCommand {
+    /// Local members of the center itself
+    #[command(flatten)]
+    Local(LocalCommand),
+    /// List the clusters
+    #[command(after_help = "Example:\n  placement-ctl cluster list --output json")]
+    List,
+    /// Create a cluster; the first broker to register also creates it
+    #[command(after_help = "Example:\n  placement-ctl cluster create mqtt:main")]
+    Create {
+        /// Kind of broker, and cluster name
+        #[arg(value_name = "KIND:NAME")]
+        name: NewCluster,
+    },
+    /// Delete an empty cluster
+    #[command(after_help = "Example:\n  placement-ctl cluster delete mqtt:typo")]
+    Delete {
+        /// Cluster to delete [default: --cluster]
+        #[arg(value_name = "KIND:NAME")]
+        name: Option<String>,
+        /// Also delete its brokers, groups and registry entries
+        #[arg(long)]
+        force: bool,
+    },
+    /// Choose between automatic rebalancing and manually approved plans
+    #[command(after_help = "Example:\n  placement-ctl cluster balance manual")]
+    Balance {
+        /// Rebalancing mode
+        #[arg(value_enum, value_name = "HOW")]
+        balance: Balance,
+        /// Cluster; optional if there is only one
+        #[arg(value_name = "KIND:NAME")]
+        name: Option<String>,
+    },
+    /// Show which shards accept writes, which brokers are down, and what is blocked
+    #[command(after_help = "Example:\n  placement-ctl cluster health mqtt:main")]
+    Health {
+        /// Cluster; optional if there is only one
+        #[arg(value_name = "KIND:NAME")]
+        name: Option<String>,
+        /// Exit with code 1 unless the cluster is healthy
+        #[arg(long)]
+        check: bool,
+    },
+}
+
+/// The rebalancing mode of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Balance {
+    /// The center rebalances once the set of brokers has been stable for a while
+    Automatic,
+    /// Only approved plans rebalance
+    Manual,
+}
+
+/// `node`
+#[derive(Debug, Args)]
+pub struct Node {
+    /// Subcommand
+    #[command(subcommand)]
+    pub command: NodeCommand,
+}
+
+/// Subcommands of `node`.
+#[derive(Debug, Subcommand)]
+pub enum NodeCommand {
+    /// List the brokers and their load
+    #[command(after_help = "Example:\n  placement-ctl node list --cluster mqtt:main")]
+    List,
+    /// Show the details of a broker
+    #[command(after_help = "Example:\n  placement-ctl node show 3")]
+    Show {
+        /// Broker id or alias
+        node: NodeName,
+    },
+    /// Show which brokers own an unsharded key
+    #[command(after_help = "Example:\n  placement-ctl node owner billing --count 2")]
+    Owner(owner::OwnerQuery),
+    /// Stop placing new replicas on a broker
+    #[command(after_help = "Example:\n  placement-ctl node cordon 3")]
+    Cordon {
+        /// Broker id or alias
+        node: NodeName,
+    },
+    /// Allow new replicas on a broker again
+    #[command(after_help = "Example:\n  placement-ctl node uncordon 3")]
+    Uncordon {
+        /// Broker id or alias
+        node: NodeName,
+    },
+    /// Move all replicas off a broker
+    #[command(after_help = "Example:\n  placement-ctl node drain 3 --wait")]
+    Drain {
+        /// Broker id or alias
+        node: NodeName,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Stop draining a broker
+    #[command(after_help = "Example:\n  placement-ctl node undrain 3")]
+    Undrain {
+        /// Broker id or alias
+        node: NodeName,
+    },
+    /// Move leadership off a broker temporarily, keeping its replicas; one broker at a time
+    #[command(
+        after_help = "Examples:\n  placement-ctl node maintenance 3 --minutes 30\n  placement-ctl node maintenance 3 --end"
+    )]
+    Maintenance(Maintenance),
+    /// Set a broker's relative share of the load; the default weight is 100
+    #[command(after_help = "Example:\n  placement-ctl node weight 3 200")]
+    Weight {
+        /// Broker id or alias
+        node: NodeName,
+        /// Weight relative to the other brokers
+        #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+        weight: u32,
+    },
+    /// Remove a broker permanently
+    #[command(after_help = "Example:\n  placement-ctl node drain 3; placement-ctl node remove 3")]
+    Remove {
+        /// Broker id or alias
+        node: NodeName,
+        /// Remove it even if it has replicas, which are then lost
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+/// `node maintenance`
+#[derive(Debug, Args)]
+pub struct Maintenance {
+    /// Broker id or alias
+    pub node: NodeName,
+    /// End the maintenance automatically after this many minutes
+    #[arg(
+        long,
+        value_name = "N",
+        required_unless_present = "end",
+        conflicts_with = "end"
+    )]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=44_640))]
+    pub minutes: Option<u32>,
+    /// End the maintenance now
+    #[arg(long)]
+    pub end: bool,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+/// `group`
+#[derive(Debug, Args)]
+pub struct Group {
+    /// Subcommand
+    #[command(subcommand)]
+    pub command: GroupCommand,
+}
+
+/// Subcommands of `group`.
+#[derive(Debug, Subcommand)]
+pub enum GroupCommand {
+    /// List the groups
+    #[command(after_help = "Example:\n  placement-ctl group list")]
+    List,
+    /// Create a group and place its shards
+    #[command(
+        after_help = "Example:\n  placement-ctl group create orders --shards 12 --replicas 3 --spread rack"
+    )]
+    Create {
+        /// Group name, unique in the cluster
+        name: String,
+        /// Number of shards; more can be added later
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+        shards: u32,
+        #[command(flatten)]
+        policy: Policy,
+        /// After a restore from an older backup: recreate the group, or its later shards, that brokers store under
+        /// this id
+        #[arg(long, value_name = "ID")]
+        recover_id: Option<u32>,
+    },
+    /// Change a group's policy or add shards; omitted settings keep their current values
+    #[command(
+        after_help = "Example:\n  placement-ctl group update orders --shards 24 --priority 5"
+    )]
+    Update {
+        /// Group name
+        name: String,
+        /// New total number of shards; cannot decrease
+        #[arg(long, value_name = "N")]
+        shards: Option<u32>,
+        #[command(flatten)]
+        policy: Policy,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Delete a group and its shards
+    #[command(after_help = "Example:\n  placement-ctl group delete orders")]
+    Delete {
+        /// Group name
+        name: String,
+    },
+}
+
+/// `shard`
+#[derive(Debug, Args)]
+pub struct Shard {
+    /// Subcommand
+    #[command(subcommand)]
+    pub command: ShardCommand,
+}
+
+/// Subcommands of `shard`.
+#[derive(Debug, Subcommand)]
+pub enum ShardCommand {
+    /// List shards with their leaders and replicas
+    #[command(
+        after_help = "Examples:\n  placement-ctl shard list --group orders\n  placement-ctl shard list --only unavailable"
+    )]
+    List(ShardList),
+    /// Show the details of a shard
+    #[command(after_help = "Example:\n  placement-ctl shard show orders/17")]
+    Show {
+        /// Group name and shard number
+        #[arg(value_name = "GROUP/N")]
+        shard: ShardName,
+    },
+    /// Explain a shard's placement, and why each other broker was not chosen
+    #[command(after_help = "Example:\n  placement-ctl shard explain orders/17")]
+    Explain {
+        /// Group name and shard number
+        #[arg(value_name = "GROUP/N")]
+        shard: ShardName,
+    },
+    /// Transfer leadership to another replica
+    #[command(after_help = "Example:\n  placement-ctl shard transfer orders/17 --to 3")]
+    Transfer {
+        /// Group name and shard number
+        #[arg(value_name = "GROUP/N")]
+        shard: ShardName,
+        /// Id of the new leader [default: the preferred leader]
+        #[arg(long, value_name = "NODE")]
+        to: Option<u32>,
+    },
+    /// Move a replica to another broker; the old one is removed once the new one has caught up
+    #[command(after_help = "Example:\n  placement-ctl shard move orders/17 --from 1 --to 4")]
+    Move {
+        /// Group name and shard number
+        #[arg(value_name = "GROUP/N")]
+        shard: ShardName,
+        /// Id of the source broker
+        #[arg(long, value_name = "NODE")]
+        from: u32,
+        /// Id of the target broker
+        #[arg(long, value_name = "NODE")]
+        to: u32,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Elect a possibly incomplete replica when no complete one is left; records that it lacks are lost
+    #[command(
+        after_help = "Examples:\n  placement-ctl shard recover orders/17 --copy 3\n  placement-ctl shard recover --all --dry-run"
+    )]
+    Recover(Recover),
+}
+
+/// `shard list`
+#[derive(Debug, Args)]
+pub struct ShardList {
+    /// Only shards of this group
+    #[arg(long, value_name = "NAME")]
+    pub group: Option<String>,
+    /// Only shards with a replica on this broker
+    #[arg(long, value_name = "NODE")]
+    pub node: Option<u32>,
+    /// Only shards with this problem
+    #[arg(long, value_enum, value_name = "WHAT")]
+    pub only: Option<Defect>,
+    /// Maximum number of shards; 0 lists all and holds them in memory
+    #[arg(long, value_name = "N", default_value_t = 1000)]
+    pub limit: usize,
+}
+
+/// A problem of a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Defect {
+    /// There is no leader with a valid lease
+    Unavailable,
+    /// Fewer than min ISR replicas are in sync, so writes are rejected
+    UnderMinIsr,
+    /// Writes wait until a dead replica leaves the ISR
+    Stalled,
+    /// Not all replicas are in sync
+    UnderReplicated,
+    /// Replicas share a failure domain unnecessarily
+    Crowded,
+}
+
+/// `operator`
+#[derive(Debug, Args)]
+pub struct Operator {
+    /// Subcommand
+    #[command(subcommand)]
+    pub command: OperatorCommand,
+}
+
+/// Subcommands of `operator`.
+#[derive(Debug, Subcommand)]
+pub enum OperatorCommand {
+    /// List running and recently finished operators, newest first
+    #[command(after_help = "Example:\n  placement-ctl operator list --running")]
+    List {
+        /// Only running operators
+        #[arg(long)]
+        running: bool,
+    },
+    /// Cancel an operator and remove the replica that it was creating
+    #[command(after_help = "Example:\n  placement-ctl operator cancel 42 --reason 'disk is slow'")]
+    Cancel {
+        /// Operator id
+        operator: u64,
+        /// Reason to record
+        #[arg(
+            long,
+            value_name = "TEXT",
+            default_value = "",
+            hide_default_value = true
+        )]
+        reason: String,
+    },
+}
+
+/// `plan`
+#[derive(Debug, Args)]
+pub struct Plan {
+    /// Subcommand
+    #[command(subcommand)]
+    pub command: PlanCommand,
+}
+
+/// Subcommands of `plan`.
+#[derive(Debug, Subcommand)]
+pub enum PlanCommand {
+    /// Compute the fewest moves that repair and balance a cluster, and save them for approval
+    #[command(after_help = "Example:\n  placement-ctl plan make && placement-ctl plan show 1")]
+    Make {
+        /// Plan for the groups that are spread over this failure domain
+        #[arg(long, value_enum, value_name = "WHAT", default_value = "rack")]
+        spread: Spread,
+    },
+    /// List the plans, newest first
+    #[command(after_help = "Example:\n  placement-ctl plan list")]
+    List,
+    /// Show the remaining moves of a plan
+    #[command(after_help = "Example:\n  placement-ctl plan show 1")]
+    Show {
+        /// Plan id
+        plan: u64,
+    },
+    /// Approve and run a plan, unless the cluster has changed since it was made
+    #[command(after_help = "Example:\n  placement-ctl plan approve 1")]
+    Approve {
+        /// Plan id
+        plan: u64,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Cancel a plan; moves in progress still finish
+    #[command(after_help = "Example:\n  placement-ctl plan cancel 1")]
+    Cancel {
+        /// Plan id
+        plan: u64,
+    },
+    /// Create a plan that undoes a finished or cancelled plan; it needs approval like any other
+    #[command(
+        after_help = "Example:\n  placement-ctl cluster balance manual && placement-ctl plan revert 1"
+    )]
+    Revert {
+        /// Plan id
+        plan: u64,
+    },
+}

@@ -1,0 +1,238 @@
+//! Tab completion: commands and flags from clap, and member, broker, user and role names from the center.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use clap::{Command, CommandFactory};
+use rustyline::completion::Completer;
+use rustyline::highlight::Highlighter;
+use rustyline::hint::Hinter;
+use rustyline::validate::Validator;
+use rustyline::{Context, Helper};
+use serde_json::Value;
+use tokio::time::Instant;
+
+use crate::arguments::Arguments;
+use crate::center::{Center, CenterArguments};
+use crate::output::needs_escape;
+use crate::{Error, placement};
+
+/// Timeout for fetching names on a key press.
+const FETCH_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// How long fetched names are cached.
+const NAMES_TTL: Duration = Duration::from_secs(5);
+
+/// An argument whose values are fetched from the center, by its clap id.
+struct Named {
+    argument: &'static str,
+    /// The API path; `None` for a list of the selected broker cluster.
+    path: Option<&'static str>,
+    /// The list's field in the response.
+    list: &'static str,
+    /// The fields that name an entry.
+    fields: &'static [&'static str],
+}
+
+const fn named(
+    argument: &'static str,
+    path: Option<&'static str>,
+    list: &'static str,
+    fields: &'static [&'static str],
+) -> Named {
+    Named {
+        argument,
+        path,
+        list,
+        fields,
+    }
+}
+
+const NAMED: [Named; 4] = [
+    named("member", Some("/v1/members"), "members", &["alias", "id"]),
+    named("node", None, "nodes", &["alias", "id"]),
+    named("user", Some("/v1/users"), "users", &["name"]),
+    named("role", Some("/v1/roles"), "roles", &["name"]),
+];
+
+/// The source of completions.
+pub struct Completions {
+    root: Command,
+    center: CenterArguments,
+    /// The last lookup: its argument, time and result.
+    names: RefCell<Option<(&'static str, Instant, Vec<String>)>>,
+}
+
+impl Completions {
+    /// Completes with names from this center.
+    pub fn new(center: CenterArguments) -> Completions {
+        let mut root = Arguments::command();
+        root.build();
+        Completions {
+            root,
+            center: CenterArguments {
+                timeout: Some(FETCH_TIMEOUT),
+                ..center
+            },
+            names: RefCell::new(None),
+        }
+    }
+
+    /// All words that start with `prefix` and may follow `before`.
+    fn candidates(&self, before: &[&str], prefix: &str) -> Vec<String> {
+        let mut command = &self.root;
+        let mut positionals = 0;
+        for word in before {
+            match command.find_subcommand(word) {
+                Some(subcommand) => (command, positionals) = (subcommand, 0),
+                None if word.starts_with('-') => {}
+                None => positionals += 1,
+            }
+        }
+        let mut words = Vec::new();
+        let flag = before.last().and_then(|word| word.strip_prefix("--"));
+        let flag = flag.and_then(|flag| {
+            let mut flags = command.get_arguments();
+            flags.find(|known| known.get_long() == Some(flag) && known.get_action().takes_values())
+        });
+        if prefix.starts_with('-') {
+            let flags = command.get_arguments().filter(|known| !known.is_hide_set());
+            words.extend(flags.filter_map(|known| Some(format!("--{}", known.get_long()?))));
+        } else if let Some(argument) = flag.or_else(|| command.get_positionals().nth(positionals)) {
+            let values = argument.get_possible_values();
+            words.extend(values.iter().map(|value| value.get_name().to_owned()));
+            words.extend(self.names_of(argument.get_id().as_str()));
+        } else {
+            words.extend(
+                command
+                    .get_subcommands()
+                    .map(|subcommand| subcommand.get_name().to_owned()),
+            );
+            if before.is_empty() {
+                words.extend(["use", "exit"].map(str::to_owned));
+            }
+        }
+        // A name with control characters cannot be typed, and must not reach the terminal.
+        words.retain(|word| word.starts_with(prefix) && !word.contains(needs_escape));
+        words.sort();
+        words.dedup();
+        words
+    }
+
+    /// The values of an argument; empty if the center does not respond quickly.
+    fn names_of(&self, argument: &str) -> Vec<String> {
+        let Some(named) = NAMED.iter().find(|named| named.argument == argument) else {
+            return Vec::new();
+        };
+        let mut known = self.names.borrow_mut();
+        if let Some((of, at, names)) = &*known
+            && *of == named.argument
+            && at.elapsed() < NAMES_TTL
+        {
+            return names.clone();
+        }
+        let names = named.fetch(&self.center).unwrap_or_default();
+        *known = Some((named.argument, Instant::now(), names.clone()));
+        names
+    }
+}
+
+impl Completer for Completions {
+    type Candidate = String;
+
+    /// Completes the word before the cursor. A unique match is followed by a space.
+    fn complete(
+        &self,
+        line: &str,
+        cursor: usize,
+        _: &Context<'_>,
+    ) -> rustyline::Result<(usize, Vec<String>)> {
+        let typed = &line[..cursor];
+        let start = typed.trim_end_matches(|c: char| !c.is_whitespace()).len();
+        let before: Vec<&str> = typed[..start].split_whitespace().collect();
+        let mut candidates = self.candidates(&before, &typed[start..]);
+        if let [only] = &mut candidates[..] {
+            only.push(' ');
+        }
+        Ok((start, candidates))
+    }
+}
+
+impl Hinter for Completions {
+    type Hint = String;
+}
+
+impl Highlighter for Completions {}
+
+impl Validator for Completions {}
+
+impl Helper for Completions {}
+
+impl Named {
+    fn fetch(&self, center: &CenterArguments) -> Result<Vec<String>, Error> {
+        let client = Center::new(center.clone()).client()?;
+        let path = match self.path {
+            Some(path) => path.to_owned(),
+            None => format!("{}/{}", placement::only_path(&client)?, self.list),
+        };
+        let response: Value = client.get(&path)?;
+        let entries = response[self.list].as_array().into_iter().flatten();
+        let names = entries.flat_map(|entry| self.fields.iter().map(|field| word(&entry[*field])));
+        Ok(names.flatten().collect())
+    }
+}
+
+fn word(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) if !text.is_empty() => Some(text.clone()),
+        Value::Number(number) => Some(number.to_string()),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustyline::history::MemHistory;
+
+    use super::*;
+
+    #[test]
+    fn word_before_the_cursor_is_completed() {
+        let completions = Completions::new(CenterArguments::default());
+        let history = MemHistory::new();
+        for (line, cursor, start, expected) in [
+            ("memb list", 4, 0, &["member "][..]),
+            ("kv list --key", 13, 8, &["--key", "--keys-only"]),
+            ("member\u{3000}pro", 12, 9, &["promote "]),
+        ] {
+            let completed = completions.complete(line, cursor, &Context::new(&history));
+            let (found_start, candidates) = completed.expect("completion does not fail");
+            assert_eq!(found_start, start, "{line}");
+            assert_eq!(candidates, expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn completion_depends_on_position() {
+        let unreachable = CenterArguments {
+            endpoint: "127.0.0.1:1".parse().ok(),
+            ..CenterArguments::default()
+        };
+        let words = Completions::new(unreachable);
+        for (before, prefix, expected) in [
+            (&[][..], "memb", &["member"][..]),
+            (&["member"], "pro", &["promote"]),
+            (&["kv", "list"], "--key", &["--key", "--keys-only"]),
+            (&["role", "grant", "app"], "read", &["read", "readwrite"]),
+            (&["--output"], "j", &["json"]),
+            (&["member", "remove"], "node", &[]),
+            (&["no-such-thing"], "x", &[]),
+        ] {
+            assert_eq!(
+                words.candidates(before, prefix),
+                expected,
+                "{before:?} {prefix}"
+            );
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! `placement-ctl snapshot`: saves, verifies and restores backups.
+
+mod restore;
+mod save;
+mod status;
+
+use std::fs::File;
+use std::io::BufReader;
+use std::path::Path;
+
+use placement_center::maintenance::backup::file::{FileError, Reader, Verified};
+use serde::Serialize;
+
+use super::Error;
+use super::arguments::SnapshotCommand;
+use super::output::Output;
+use super::progress::Progress;
+
+pub use save::run as save;
+
+/// Runs the subcommands that need no server.
+pub fn run(output: &Output, command: &SnapshotCommand) -> Result<(), Error> {
+    match command {
+        SnapshotCommand::Status { file } => status::run(output, file),
+        SnapshotCommand::Restore(restore) => restore::run(output, restore),
+        SnapshotCommand::Save { .. } => {
+            unreachable!("the caller dispatches `snapshot save`")
+        }
+    }
+}
+
+/// The printed summary of a backup.
+#[derive(Debug, Serialize)]
+struct View {
+    revision: i64,
+    keys: u64,
+    bytes: u64,
+    cluster_id: String,
+    sha256: String,
+}
+
+impl View {
+    fn new(backup: &Verified) -> View {
+        View {
+            revision: backup.header.revision,
+            keys: backup.header.keys,
+            bytes: backup.length,
+            cluster_id: format!("{:016x}", backup.header.cluster_id),
+            sha256: backup
+                .digest
+                .iter()
+                .map(|byte| format!("{byte:02x}"))
+                .collect(),
+        }
+    }
+
+    fn table(&self) -> String {
+        let row = vec![
+            self.revision.to_string(),
+            self.keys.to_string(),
+            self.bytes.to_string(),
+            self.cluster_id.clone(),
+            self.sha256.clone(),
+        ];
+        super::output::table(&["REVISION", "KEYS", "BYTES", "CLUSTER", "SHA256"], [row])
+    }
+}
+
+fn open(path: &Path) -> Result<(File, u64), Error> {
+    let opened = File::open(path).and_then(|file| {
+        let length = file.metadata()?.len();
+        Ok((file, length))
+    });
+    opened.map_err(|source| Error::File {
+        operation: "open",
+        path: path.to_owned(),
+        source,
+    })
+}
+
+/// Reads a whole backup and checks it.
+fn verify(path: &Path, what: &'static str) -> Result<Verified, Error> {
+    let (file, length) = open(path)?;
+    let mut progress = Progress::new(what, length);
+    let verifying = || -> Result<Verified, FileError> {
+        let mut reader = Reader::open(BufReader::new(file))?;
+        while reader.next_chunk()?.is_some() {
+            progress.reached(reader.length());
+        }
+        reader.finish()
+    };
+    let verified = verifying();
+    progress.clear();
+    verified.map_err(|source| Error::Backup {
+        path: path.to_owned(),
+        source,
+    })
+}

@@ -1,0 +1,88 @@
+//! `snapshot save`: downloads a backup. The file appears only once it is complete and verified.
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::time::Duration;
+
+use protocol::etcdserverpb::SnapshotRequest;
+use tempfile::NamedTempFile;
+use tokio::time::timeout;
+
+use super::View;
+use crate::Error;
+use crate::output::Output;
+use crate::progress::Progress;
+use crate::session::{Effect, Session};
+
+/// Idle timeout of the stream. The server scans all its data before the first byte, which may take minutes.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Saves a backup. Only the owner can read the file, as it holds all of the center's data.
+pub async fn run(session: Session, output: &Output, path: &Path) -> Result<(), Error> {
+    let failed = |operation: &'static str| {
+        move |source: io::Error| Error::File {
+            operation,
+            path: path.to_owned(),
+            source,
+        }
+    };
+    if path.exists() {
+        return Err(failed("write")(io::ErrorKind::AlreadyExists.into()));
+    }
+    let parent = match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        _ => Path::new("."),
+    };
+    let mut file = NamedTempFile::with_prefix_in(".saving-", parent).map_err(failed("create"))?;
+    receive(&session, &mut file)
+        .await
+        .map_err(|error| match error {
+            Failed::Write(source) => failed("write")(source),
+            Failed::Receive(error) => error,
+        })?;
+    file.as_file().sync_all().map_err(failed("write"))?;
+    let backup = super::verify(file.path(), "checking")?;
+    let placed = file.persist_noclobber(path);
+    placed.map_err(|error| failed("create")(error.error))?;
+    let synced = std::fs::File::open(parent).and_then(|parent| parent.sync_all());
+    synced.map_err(failed("sync"))?;
+    Ok(output.print(&View::new(&backup), View::table)?)
+}
+
+enum Failed {
+    Write(io::Error),
+    Receive(Error),
+}
+
+async fn receive(session: &Session, file: &mut NamedTempFile) -> Result<(), Failed> {
+    let mut client = session.maintenance();
+    let opening = client.snapshot(session.streaming_request(SnapshotRequest {}));
+    let opened = session.wait(Effect::Read, opening).await;
+    let mut chunks = opened.map_err(Failed::Receive)?;
+    let mut progress = None;
+    let mut received = 0;
+    loop {
+        let endpoint = session.endpoint().to_string();
+        let chunk = match timeout(IDLE_TIMEOUT, chunks.message()).await {
+            Ok(Ok(Some(chunk))) => chunk,
+            Ok(Ok(None)) => return Ok(()),
+            Ok(Err(status)) => {
+                return Err(Failed::Receive(Error::from_status(
+                    endpoint, &status, false,
+                )));
+            }
+            Err(_) => {
+                return Err(Failed::Receive(Error::Timeout {
+                    endpoint,
+                    time: IDLE_TIMEOUT,
+                    write: false,
+                }));
+            }
+        };
+        received += chunk.blob.len() as u64;
+        let total = received + chunk.remaining_bytes;
+        let progress = progress.get_or_insert_with(|| Progress::new("saving", total));
+        file.write_all(&chunk.blob).map_err(Failed::Write)?;
+        progress.reached(received);
+    }
+}

@@ -1,0 +1,312 @@
+//! `placement-ctl status --all`: the status of every member, and the progress of lagging ones.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use placement_center::members::{MemberRole, MemberView, NodeStatus, ProgressView};
+use serde::{Deserialize, Serialize};
+
+use crate::Error;
+use crate::arguments::Status;
+use crate::http::Client;
+use crate::member::{contact, dash, lag, role};
+use crate::output::{Output, table};
+
+/// Refresh interval of `--watch`.
+const WATCH_PAUSE: Duration = Duration::from_secs(1);
+
+/// Maximum lag that counts as caught up: under load some entries are always in flight.
+const LAG_ENTRIES_SMALL: u64 = 1000;
+
+/// Characters of a full progress bar.
+const BAR_WIDTH: usize = 30;
+
+const MIB: f64 = 1024.0 * 1024.0;
+
+/// All members.
+#[derive(Debug, Deserialize, Serialize)]
+pub struct Cluster {
+    /// Sorted by id.
+    pub members: Vec<MemberReport>,
+}
+
+/// One member's status, or the error from querying it.
+#[derive(Debug, Deserialize, Serialize)]
+pub struct MemberReport {
+    /// The leader's view of the member.
+    pub member: MemberView,
+    /// The member's own report.
+    pub status: Option<NodeStatus>,
+    /// Why there is no report.
+    pub error: Option<String>,
+}
+
+impl Cluster {
+    /// Whether all members respond, are voters and have caught up.
+    fn is_settled(&self) -> bool {
+        self.members.iter().all(|report| {
+            report.status.is_some()
+                && report.member.role != MemberRole::Learner
+                && !report.member.progress.as_ref().is_some_and(lags)
+        })
+    }
+}
+
+/// Shows all members; with `--watch`, repeatedly until all have caught up.
+pub async fn run(client: &Client, output: &Output, arguments: &Status) -> Result<(), Error> {
+    loop {
+        let cluster: Cluster = client.get("/v1/status?all=true")?;
+        if arguments.watch {
+            output.begin_frame()?;
+        }
+        output.print(&cluster, text)?;
+        if !arguments.watch || cluster.is_settled() {
+            return Ok(());
+        }
+        tokio::time::sleep(WATCH_PAUSE).await;
+    }
+}
+
+fn text(cluster: &Cluster) -> String {
+    let mut text = table(
+        &[
+            "ID", "ALIAS", "ROLE", "TERM", "LEADER", "LAST", "APPLIED", "REVISION", "LAG",
+            "CONTACT", "LOG AGE", "VERSION", "ERROR",
+        ],
+        cluster.members.iter().map(row),
+    );
+    let mut bars = cluster.members.iter().filter_map(bar).peekable();
+    if bars.peek().is_some() {
+        text.push('\n');
+    }
+    for bar in bars {
+        // Writing to a String cannot fail.
+        let _ = write!(text, "\n{bar}");
+    }
+    text
+}
+
+fn row(report: &MemberReport) -> Vec<String> {
+    let (member, progress) = (&report.member, report.member.progress.as_ref());
+    let of = |format_field: fn(&NodeStatus) -> String| {
+        report.status.as_ref().map_or_else(dash, format_field)
+    };
+    vec![
+        member.id.to_string(),
+        member.alias.clone(),
+        role(member.role).to_owned(),
+        of(|status| status.term.to_string()),
+        of(|status| {
+            status
+                .leader
+                .map_or_else(|| "none".to_owned(), |id| id.to_string())
+        }),
+        of(|status| status.last_index.to_string()),
+        of(|status| status.applied_index.to_string()),
+        of(|status| status.revision.to_string()),
+        progress.map_or_else(dash, lag),
+        progress.map_or_else(dash, contact),
+        of(|status| status.oldest_entry_age_ms.map_or_else(dash, age)),
+        of(|status| status.version.clone()),
+        report.error.clone().unwrap_or_default(),
+    ]
+}
+
+/// Formats a duration in seconds, minutes or hours.
+pub fn age(ms: u64) -> String {
+    match ms / 1000 {
+        seconds @ 0..120 => format!("{seconds} s"),
+        seconds @ 120..7200 => format!("{} min", seconds / 60),
+        seconds => format!("{} h", seconds / 3600),
+    }
+}
+
+/// Whether a member is receiving a snapshot or is far behind.
+pub fn lags(progress: &ProgressView) -> bool {
+    progress.snapshot.is_some() || progress.lag_entries > LAG_ENTRIES_SMALL
+}
+
+/// The progress bar of a member that is catching up.
+fn bar(report: &MemberReport) -> Option<String> {
+    let progress = report.member.progress.as_ref()?;
+    let (done, all, what) = match progress.snapshot {
+        Some((sent, all)) => {
+            let (sent_mib, all_mib) = (sent as f64 / MIB, all as f64 / MIB);
+            (
+                sent,
+                all,
+                format!("snapshot, {sent_mib:.1} of {all_mib:.1} MiB"),
+            )
+        }
+        None if lags(progress) || report.member.role == MemberRole::Learner => {
+            let all = progress.matched.saturating_add(progress.lag_entries);
+            (
+                progress.matched,
+                all,
+                format!("log, {} entries to go", progress.lag_entries),
+            )
+        }
+        None => return None,
+    };
+    let share = if all == 0 {
+        0.0
+    } else {
+        (done as f64 / all as f64).min(1.0)
+    };
+    // Round down, so that a full bar means done.
+    let (filled, percent) = ((share * BAR_WIDTH as f64) as usize, (share * 100.0) as u32);
+    Some(format!(
+        "member {} [{}{}] {percent:>3} % {what}",
+        report.member.id,
+        "#".repeat(filled),
+        ".".repeat(BAR_WIDTH - filled)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use placement_center::members::ReplicationState;
+
+    fn report(role: MemberRole, progress: Option<ProgressView>, responds: bool) -> MemberReport {
+        let status = NodeStatus {
+            node_id: 4,
+            alias: "four".to_owned(),
+            version: "1.2.3".to_owned(),
+            role: "follower".to_owned(),
+            leader: Some(1),
+            term: 5,
+            first_index: 1,
+            last_index: 90,
+            committed_index: 80,
+            applied_index: 70,
+            oldest_entry_age_ms: Some(125_000),
+            chain_hash: "00".to_owned(),
+            revision: 60,
+            figures: None,
+            integrity: None,
+            features: Vec::new(),
+        };
+        MemberReport {
+            member: MemberView {
+                id: 4,
+                alias: "four".to_owned(),
+                role,
+                peer_address: "h:1".to_owned(),
+                client_urls: Vec::new(),
+                http_url: String::new(),
+                instance: String::new(),
+                progress,
+                unreachable: None,
+            },
+            status: responds.then_some(status),
+            error: (!responds).then(|| "connection refused".to_owned()),
+        }
+    }
+
+    fn progress(matched: u64, lag_entries: u64, snapshot: Option<(u64, u64)>) -> ProgressView {
+        ProgressView {
+            matched,
+            lag_entries,
+            last_contact_ms: Some(20),
+            state: ReplicationState::Replicate,
+            snapshot,
+        }
+    }
+
+    #[test]
+    fn bar_shows_catch_up_progress() {
+        use MemberRole::{Learner, Voter};
+        let shown = |role, progress| bar(&report(role, Some(progress), true));
+        let half = "###############...............";
+        assert_eq!(
+            shown(Voter, progress(0, 9, Some((5 << 20, 10 << 20)))),
+            Some(format!("member 4 [{half}]  50 % snapshot, 5.0 of 10.0 MiB"))
+        );
+        assert_eq!(
+            shown(Learner, progress(10, 10, None)),
+            Some(format!("member 4 [{half}]  50 % log, 10 entries to go"))
+        );
+        let nearly = shown(Voter, progress(9_999_000, 1_001, None)).expect("it lags");
+        assert!(nearly.contains(".]  99 % log"), "{nearly}");
+        assert_eq!(shown(Voter, progress(1, LAG_ENTRIES_SMALL, None)), None);
+        let empty = shown(Voter, progress(0, 0, Some((7, 0)))).expect("a snapshot");
+        assert!(empty.contains("]   0 % snapshot"), "{empty}");
+        assert_eq!(bar(&report(MemberRole::Leader, None, true)), None);
+    }
+
+    #[test]
+    fn cluster_is_settled_when_all_voters_caught_up() {
+        use MemberRole::{Leader, Learner, Voter};
+        let settled = |report| {
+            Cluster {
+                members: vec![report],
+            }
+            .is_settled()
+        };
+        assert!(settled(report(Leader, None, true)));
+        assert!(settled(report(Voter, Some(progress(9, 1, None)), true)));
+        assert!(!settled(report(Leader, None, false)));
+        assert!(!settled(report(Learner, Some(progress(9, 0, None)), true)));
+        assert!(!settled(report(Voter, Some(progress(9, 1001, None)), true)));
+        assert!(!settled(report(
+            Voter,
+            Some(progress(9, 0, Some((1, 2)))),
+            true
+        )));
+    }
+
+    #[test]
+    fn unreachable_member_has_a_row() {
+        let cluster = Cluster {
+            members: vec![
+                report(MemberRole::Voter, Some(progress(9, 1, None)), true),
+                report(MemberRole::Voter, None, false),
+            ],
+        };
+        let text = text(&cluster);
+        let lines: Vec<Vec<&str>> = text
+            .lines()
+            .map(|line| line.split_whitespace().collect())
+            .collect();
+        assert_eq!(
+            lines[1],
+            [
+                "4", "four", "voter", "5", "1", "90", "70", "60", "1", "20", "ms", "ago", "2",
+                "min", "1.2.3"
+            ]
+        );
+        assert_eq!(
+            lines[2],
+            [
+                "4",
+                "four",
+                "voter",
+                "-",
+                "-",
+                "-",
+                "-",
+                "-",
+                "-",
+                "-",
+                "-",
+                "-",
+                "connection",
+                "refused"
+            ]
+        );
+        assert_eq!(lines.len(), 3, "no bars");
+    }
+
+    #[test]
+    fn age_uses_a_fitting_unit() {
+        for (ms, expected) in [
+            (0, "0 s"),
+            (119_999, "119 s"),
+            (120_000, "2 min"),
+            (7_200_000, "2 h"),
+        ] {
+            assert_eq!(age(ms), expected);
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! The user that a request would have if authentication were enabled. It is only reported and grants nothing.
+
+use crate::raft::caller::Caller;
+use state::auth::NAME_BYTES_MAX;
+use crate::raft::Context;
+use tonic::metadata::MetadataMap;
+
+/// While authentication is disabled, a client with a login has no token. It sends this prefix instead, followed by its
+/// hex-encoded user name.
+const PLACEHOLDER: &str = "user-";
+
+impl Context {
+    /// Returns the authenticated user of the current request. With authentication disabled, returns the unverified name
+    /// in the placeholder token or, without a token, in the client certificate. `None` if there is no login.
+    pub fn presented_user(&self, metadata: &MetadataMap) -> Option<String> {
+        let caller = Caller::current();
+        presented(caller.as_deref()?, metadata)
+    }
+}
+
+fn presented(caller: &Caller, metadata: &MetadataMap) -> Option<String> {
+    if let Some(author) = &caller.author {
+        return Some(author.user.clone());
+    }
+    let Some(token) = metadata.get(super::authenticate::TOKEN) else {
+        return Some(caller.client.certificate_name.as_ref()?.as_str().to_owned());
+    };
+    let digits = token.to_str().ok()?.strip_prefix(PLACEHOLDER)?;
+    if !(1..=2 * NAME_BYTES_MAX).contains(&digits.len()) {
+        return None;
+    }
+    let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
+    let name: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(byte).collect();
+    String::from_utf8(name?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use state::auth::{Author, Rule};
+    use crate::raft::caller::Client;
+
+    fn user(author: Option<&str>, token: Option<&str>) -> Option<String> {
+        let caller = Caller {
+            author: author.map(|user| Author {
+                user: user.to_owned(),
+                auth_revision: 1,
+            }),
+            rule: Rule::Broker,
+            client: Client::default(),
+        };
+        let mut metadata = MetadataMap::new();
+        if let Some(token) = token {
+            metadata.insert("token", token.parse().expect("ASCII"));
+        }
+        presented(&caller, &metadata)
+    }
+
+    #[test]
+    fn a_placeholder_names_the_user_unless_one_is_authenticated() {
+        assert_eq!(user(None, Some("user-616e6e")).as_deref(), Some("ann"));
+        assert_eq!(
+            user(Some("bob"), Some("user-616e6e")).as_deref(),
+            Some("bob")
+        );
+        assert_eq!(user(None, None), None);
+        let long = format!("user-{}", "61".repeat(NAME_BYTES_MAX + 1));
+        for wrong in ["616e6e", "user-", "user-6", "user-zz", "user-ff", &long] {
+            assert_eq!(user(None, Some(wrong)), None, "{wrong}");
+        }
+    }
+}

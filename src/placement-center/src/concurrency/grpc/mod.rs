@@ -1,0 +1,5 @@
+//! `v3lockpb.Lock` and `v3electionpb.Election`.
+
+pub mod election;
+pub mod lock;
+

@@ -1,0 +1,6 @@
+//! Tests over real sockets, against an in-process member.
+
+mod election;
+mod lock;
+mod waits;
+

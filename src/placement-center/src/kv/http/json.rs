@@ -1,0 +1,242 @@
+//! HTTP representations of keys and values: JSON, raw bytes and pagination links.
+
+use crate::server::http::decode::Query;
+use crate::server::http::error::ApiError;
+use super::REVISION;
+use axum::response::{IntoResponse, Response};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use http::{HeaderName, HeaderValue, StatusCode, header};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+use protocol::placement::v1::{Consistency, Item, ListPrefixRequest, ListPrefixResponse};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+/// The bytes that are percent-encoded in a query.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b'~')
+    .remove(b'/');
+
+/// 404: there is no such key.
+pub(super) fn key_not_found() -> ApiError {
+    ApiError::new(
+        StatusCode::NOT_FOUND,
+        "key_not_found",
+        "the key does not exist",
+        "keys are listed by /v1/kv?prefix=; a key is one path segment or several, percent-encoded",
+    )
+}
+
+/// The `revision` parameter; 0 or absent reads the latest.
+pub(super) fn revision(query: &Query) -> Result<i64, ApiError> {
+    let revision = query.number(REVISION)?.unwrap_or(0);
+    Ok(i64::try_from(revision).expect("bounded by i64::MAX above"))
+}
+
+/// A key, always in base64, and also as text if it is valid UTF-8.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Key {
+    /// The key, if it is valid UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    /// The key in base64.
+    key_base64: String,
+}
+
+/// A key with its value and revisions.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct KeyValue {
+    #[serde(flatten)]
+    key: Key,
+    /// The value, if it is valid UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    /// The value in base64; omitted with `keys_only`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+    /// Revision at which the key was created.
+    create_revision: i64,
+    /// Revision of its last write.
+    mod_revision: i64,
+    /// Number of writes since it was created.
+    version: i64,
+}
+
+impl Key {
+    pub(crate) fn of(key: &[u8]) -> Key {
+        Key {
+            key: text(key),
+            key_base64: STANDARD.encode(key),
+        }
+    }
+}
+
+impl KeyValue {
+    pub(crate) fn of(item: &Item, keys_only: bool) -> KeyValue {
+        let value = (!keys_only).then_some(&item.value);
+        KeyValue {
+            key: Key::of(&item.key),
+            value: value.and_then(|value| text(value)),
+            value_base64: value.map(|value| STANDARD.encode(value)),
+            create_revision: item.create_revision,
+            mod_revision: item.mod_revision,
+            version: item.version,
+        }
+    }
+}
+
+fn text(bytes: &[u8]) -> Option<String> {
+    std::str::from_utf8(bytes).ok().map(str::to_owned)
+}
+
+/// The raw value, with the key's metadata in headers.
+pub(super) fn raw(item: Item) -> Response {
+    let headers = [
+        (
+            header::CONTENT_TYPE,
+            HeaderValue::from_static("application/octet-stream"),
+        ),
+        // Values are untrusted, so a browser must not render them as a page of this server.
+        (
+            header::X_CONTENT_TYPE_OPTIONS,
+            HeaderValue::from_static("nosniff"),
+        ),
+        (
+            HeaderName::from_static("placement-create-revision"),
+            HeaderValue::from(item.create_revision),
+        ),
+        (
+            HeaderName::from_static("placement-mod-revision"),
+            HeaderValue::from(item.mod_revision),
+        ),
+        (
+            HeaderName::from_static("placement-version"),
+            HeaderValue::from(item.version),
+        ),
+    ];
+    (headers, item.value).into_response()
+}
+
+/// A page of keys, in byte order.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Keys {
+    /// Revision at which the page was read.
+    revision: i64,
+    items: Vec<KeyValue>,
+    /// Whether more keys follow.
+    more: bool,
+    /// URL of the next page, at the same revision.
+    next: Option<String>,
+}
+
+impl Keys {
+    /// One page, with the link to the next one.
+    pub(super) fn page(response: &ListPrefixResponse, request: &ListPrefixRequest) -> Keys {
+        let ListPrefixResponse {
+            revision,
+            items,
+            more,
+        } = response;
+        let last = items.last().filter(|_| *more);
+        let next = last.map(|last| next_page(request, &last.key, *revision));
+        Keys {
+            revision: *revision,
+            items: items
+                .iter()
+                .map(|item| KeyValue::of(item, request.keys_only))
+                .collect(),
+            more: *more,
+            next,
+        }
+    }
+}
+
+/// The URL that continues the request after a key, at the same revision.
+fn next_page(request: &ListPrefixRequest, after: &[u8], revision: i64) -> String {
+    let escape = |bytes| percent_encode(bytes, ESCAPED);
+    let (prefix, after) = (escape(&request.prefix), escape(after));
+    let (limit, keys_only) = (request.limit, request.keys_only);
+    let consistency = match request.consistency() {
+        Consistency::Serializable => "&consistency=serializable",
+        Consistency::Linearizable => "",
+    };
+    format!(
+        "/v1/kv?prefix={prefix}&limit={limit}&after={after}&keys_only={keys_only}&revision={revision}{consistency}"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::http::decode::AFTER;
+    use crate::kv::http::{KEYS_ONLY, LIST, PREFIX};
+    use serde_json::{Value, json};
+
+    fn to_json(item: &Item, keys_only: bool) -> Value {
+        json!(KeyValue::of(item, keys_only))
+    }
+
+    fn sample(key: &[u8], value: &[u8]) -> Item {
+        Item {
+            key: key.to_vec().into(),
+            value: value.to_vec().into(),
+            create_revision: 2,
+            mod_revision: 5,
+            version: 3,
+        }
+    }
+
+    #[test]
+    fn non_utf8_is_returned_only_as_base64() {
+        let json = to_json(&sample(b"k", b"\xff\0"), false);
+        assert_eq!(json["key"], "k");
+        assert!(json.get("value").is_none());
+        assert_eq!(json["value_base64"], "/wA=");
+        assert_eq!(
+            (
+                &json["create_revision"],
+                &json["mod_revision"],
+                &json["version"]
+            ),
+            (&json!(2), &json!(5), &json!(3))
+        );
+        assert!(
+            to_json(&sample(b"k", b"v"), true)
+                .get("value_base64")
+                .is_none()
+        );
+    }
+
+    #[test]
+    fn next_link_encodes_any_key() {
+        let items = vec![sample(b"a", b""), sample(b"a&b=\xff+", b"")];
+        let response = ListPrefixResponse {
+            revision: 9,
+            items,
+            more: true,
+        };
+        let request = ListPrefixRequest {
+            prefix: "a".into(),
+            limit: 2,
+            keys_only: true,
+            consistency: Consistency::Serializable.into(),
+            ..ListPrefixRequest::default()
+        };
+        let next = Keys::page(&response, &request).next.expect("a link");
+        let query = Query::parse(&next.parse().expect("a URI"), LIST);
+        let query = query.expect("our own link");
+        assert_eq!(query.bytes(AFTER), Some(&b"a&b=\xff+"[..]));
+        assert_eq!(query.bytes(PREFIX), Some(&b"a"[..]));
+        assert_eq!(revision(&query).expect("a number"), 9);
+        assert!(query.flag(KEYS_ONLY).expect("a flag"));
+        assert!(query.serializable().expect("a word"));
+        let last = ListPrefixResponse {
+            more: false,
+            ..response
+        };
+        assert_eq!(Keys::page(&last, &request).next, None);
+    }
+}

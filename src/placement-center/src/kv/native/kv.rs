@@ -1,0 +1,195 @@
+//! The RPCs of `placement.v1.KvService`. The `Pipeline` stream is in [`super::pipeline`].
+
+use super::pipeline::Pipeline;
+use super::translate;
+use state::auth::AccessRequest;
+use state::machine::Reply;
+use crate::server::grpc::call::Call;
+use crate::server::grpc::rpc::Rpc;
+use crate::raft::Context;
+use crate::raft::deadline::Deadline;
+use crate::error::ServiceError;
+use crate::kv::fence;
+use state::{kv, machine};
+use bytes::Bytes;
+use protocol::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse};
+use protocol::placement::internal::v1::Fence;
+use protocol::placement::v1::kv_service_server::KvService as Service;
+use protocol::placement::v1::{
+    DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest, GetResponse,
+    ListPrefixRequest, ListPrefixResponse, PipelineRequest, SetRequest, SetResponse,
+};
+use std::sync::Arc;
+use storage::View;
+use tonic::{Request, Response, Status, Streaming};
+
+/// The service.
+#[derive(Clone)]
+pub struct KvService {
+    context: Arc<Context>,
+}
+
+impl KvService {
+    /// Serves `context`'s store.
+    pub fn new(context: Arc<Context>) -> KvService {
+        KvService { context }
+    }
+
+    pub(crate) async fn list(
+        &self,
+        request: ListPrefixRequest,
+        deadline: Deadline,
+    ) -> Result<ListPrefixResponse, ServiceError> {
+        let (page, serializable) = translate::list_page(request)?;
+        if !serializable {
+            self.context.read_barrier(deadline).await?;
+        }
+        let claim = self
+            .context
+            .claim(AccessRequest::Range(&page.key, &page.range_end));
+        let reading = move |view: &View| kv::page(view, &page);
+        let page = self.context.read(claim, true, deadline, reading).await?;
+        Ok(ListPrefixResponse {
+            // Later pages are pinned to this, so report the revision read and not the latest.
+            revision: page.read_at,
+            items: page.kvs.into_iter().map(translate::item).collect(),
+            more: page.more,
+        })
+    }
+
+    pub(crate) async fn set_key(
+        &self,
+        request: SetRequest,
+        lease: i64,
+        fence: Option<Fence>,
+        deadline: Deadline,
+    ) -> Result<SetResponse, ServiceError> {
+        self.context.check_quota()?;
+        let command = fenced(translate::encode_leased_set(request, lease)?, fence);
+        translate::set_response(self.context.write(command, deadline).await?)
+    }
+
+    pub(crate) async fn delete_key(
+        &self,
+        request: DeleteRequest,
+        fence: Option<Fence>,
+        deadline: Deadline,
+    ) -> Result<DeleteResponse, ServiceError> {
+        let command = fenced(translate::encode_delete(request)?, fence);
+        translate::delete_response(self.context.write(command, deadline).await?)
+    }
+
+    /// Deletes all keys with a prefix; an empty one deletes every key.
+    pub(crate) async fn delete_prefix(
+        &self,
+        prefix: Bytes,
+        fence: Option<Fence>,
+        deadline: Deadline,
+    ) -> Result<DeleteRangeResponse, ServiceError> {
+        let (key, range_end) = translate::prefix_range(prefix);
+        let request = DeleteRangeRequest {
+            key,
+            range_end,
+            prev_kv: false,
+        };
+        kv::check_delete_range(&request)?;
+        let command = fenced(machine::encode_delete_range(request), fence);
+        match self.context.write(command, deadline).await? {
+            Reply::DeleteRange(reply) => Ok(reply?),
+            _ => Err(ServiceError::unexpected_reply()),
+        }
+    }
+
+    pub(crate) async fn get_key(
+        &self,
+        request: GetRequest,
+        deadline: Deadline,
+    ) -> Result<GetResponse, ServiceError> {
+        let range = translate::get_range(request)?;
+        Ok(translate::get_response(
+            self.context.range(range, deadline).await?,
+        ))
+    }
+
+    async fn key_exists(
+        &self,
+        request: ExistsRequest,
+        deadline: Deadline,
+    ) -> Result<ExistsResponse, ServiceError> {
+        let range = translate::exists_range(request)?;
+        Ok(translate::exists_response(
+            self.context.range(range, deadline).await?,
+        ))
+    }
+}
+
+fn fenced(command: Bytes, fence: Option<Fence>) -> Bytes {
+    match fence {
+        Some(fence) => machine::fence(&command, fence),
+        None => command,
+    }
+}
+
+#[tonic::async_trait]
+impl Service for KvService {
+    type PipelineStream = Pipeline;
+
+    async fn set(&self, request: Request<SetRequest>) -> Result<Response<SetResponse>, Status> {
+        let fence = fence::fence(request.metadata().as_ref());
+        let (call, request) = Call::native(&self.context, Rpc::Set, request)?;
+        let written = match fence {
+            Ok(fence) => self.set_key(request, 0, fence, call.deadline()).await,
+            Err(failure) => Err(failure),
+        };
+        call.finish_native(written)
+    }
+
+    async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
+        let (call, request) = Call::native(&self.context, Rpc::Get, request)?;
+        let got = self.get_key(request, call.deadline()).await;
+        call.finish_native(got)
+    }
+
+    async fn delete(
+        &self,
+        request: Request<DeleteRequest>,
+    ) -> Result<Response<DeleteResponse>, Status> {
+        let fence = fence::fence(request.metadata().as_ref());
+        let (call, request) = Call::native(&self.context, Rpc::Delete, request)?;
+        let deleted = match fence {
+            Ok(fence) => self.delete_key(request, fence, call.deadline()).await,
+            Err(failure) => Err(failure),
+        };
+        call.finish_native(deleted)
+    }
+
+    async fn exists(
+        &self,
+        request: Request<ExistsRequest>,
+    ) -> Result<Response<ExistsResponse>, Status> {
+        let (call, request) = Call::native(&self.context, Rpc::Exists, request)?;
+        let exists = self.key_exists(request, call.deadline()).await;
+        call.finish_native(exists)
+    }
+
+    async fn list_prefix(
+        &self,
+        request: Request<ListPrefixRequest>,
+    ) -> Result<Response<ListPrefixResponse>, Status> {
+        let (call, request) = Call::native(&self.context, Rpc::ListPrefix, request)?;
+        let listed = self.list(request, call.deadline()).await;
+        call.finish_native(listed)
+    }
+
+    async fn pipeline(
+        &self,
+        request: Request<Streaming<PipelineRequest>>,
+    ) -> Result<Response<Pipeline>, Status> {
+        let (call, requests) = Call::native(&self.context, Rpc::Pipeline, request)?;
+        Ok(Response::new(Pipeline::new(
+            Arc::clone(&self.context),
+            call,
+            requests,
+        )))
+    }
+}

@@ -1,0 +1,36 @@
+//! Moves the key revision forward on a running cluster, for `placement-ctl import etcd`. The request is etcd's
+//! `Compact` with the target revision in its metadata.
+
+use crate::raft::Context;
+use crate::raft::deadline::Deadline;
+use crate::error::ServiceError;
+use state::auth::AccessRequest;
+use state::machine::{self, Reply};
+use protocol::etcdserverpb::CompactionResponse;
+use tonic::metadata::AsciiMetadataValue;
+
+/// Metadata key of a `Compact` call that skips to the given revision and compacts nothing.
+pub const SKIP_METADATA: &str = "placement-skip-to";
+
+impl Context {
+    /// Skips to the revision that `target` names, if every member can apply that.
+    pub(super) async fn skip_to(
+        &self,
+        target: &AsciiMetadataValue,
+        deadline: Deadline,
+    ) -> Result<CompactionResponse, ServiceError> {
+        let target = target.to_str().ok().and_then(|text| text.parse().ok());
+        let target = target
+            .filter(|target| (1..=state::kv::REVISION_MAX).contains(target))
+            .ok_or(ServiceError::Invalid(
+                "placement-skip-to must be a revision from 1 to 2^62",
+            ))?;
+        self.authorize(AccessRequest::AllData)?;
+        self.require_feature(machine::SKIP_FEATURE, deadline)
+            .await?;
+        match self.write(machine::encode_skip(target), deadline).await? {
+            Reply::Compact(reply) => Ok(reply?),
+            _ => Err(ServiceError::unexpected_reply()),
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Strict parsing of log4rs.yaml: an unknown field or an invalid component is an error, where log4rs would ignore it.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use log::LevelFilter;
+use log4rs::append::AppenderConfig;
+use log4rs::config::runtime::ConfigErrors;
+use log4rs::config::{Appender, Deserializers};
+use serde::Deserialize;
+use serde::de::{Deserializer, Error as _};
+
+use super::appender::{self, Mode};
+use super::audit::LogFile;
+use super::shared::SharedAppender;
+use super::{BUILT_IN, Error, LogOptions};
+use crate::config::settings::encoding;
+
+/// Placeholder for the configured level.
+const LEVEL_PLACEHOLDER: &str = "${log_level}";
+
+/// Bounds the read of the file.
+const FILE_BYTES_MAX: u64 = 1024 * 1024;
+
+/// The content of log4rs.yaml.
+#[derive(Debug)]
+pub struct Document {
+    /// The file name, for messages.
+    name: String,
+    /// The root logger.
+    pub root: RootEntry,
+    /// By target prefix.
+    pub loggers: BTreeMap<String, LoggerEntry>,
+    appenders: BTreeMap<String, AppenderConfig>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Yaml {
+    root: RootEntry,
+    #[serde(default)]
+    loggers: BTreeMap<String, LoggerEntry>,
+    appenders: BTreeMap<String, AppenderConfig>,
+}
+
+/// The `root` entry.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RootEntry {
+    level: Level,
+    /// Names of appenders.
+    #[serde(default)]
+    pub appenders: Vec<String>,
+}
+
+/// One entry of `loggers`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LoggerEntry {
+    /// Its level.
+    pub level: Level,
+    /// Names of appenders.
+    #[serde(default)]
+    pub appenders: Vec<String>,
+    /// Whether root's appenders get the records too.
+    #[serde(default = "additive_by_default")]
+    pub additive: bool,
+}
+
+fn additive_by_default() -> bool {
+    true
+}
+
+/// A level in the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Level {
+    /// The placeholder: follows the configured level and runtime changes.
+    Follow,
+    /// A fixed level.
+    Fixed(LevelFilter),
+}
+
+impl<'de> Deserialize<'de> for Level {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Level, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        if text == LEVEL_PLACEHOLDER {
+            return Ok(Level::Follow);
+        }
+        text.parse().map(Level::Fixed).map_err(|_| {
+            let allowed = "off, error, warn, info, debug, trace";
+            D::Error::custom(format!(
+                "level {text:?} is not one of {allowed} or {LEVEL_PLACEHOLDER}"
+            ))
+        })
+    }
+}
+
+impl Document {
+    /// Reads the configured file, or the built-in copy if the default file is missing.
+    pub fn read(options: &LogOptions) -> Result<Document, Error> {
+        match encoding::read(&options.file, FILE_BYTES_MAX) {
+            Ok(text) => Document::parse(&options.file.display().to_string(), &text),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !options.is_file_explicit => {
+                Document::parse("(built in)", BUILT_IN)
+            }
+            Err(reason) => Err(Error::Unreadable {
+                path: options.file.clone(),
+                reason,
+            }),
+        }
+    }
+
+    fn parse(name: &str, text: &str) -> Result<Document, Error> {
+        let yaml: Yaml = yaml_serde::from_str(text).map_err(|error| Error::Invalid {
+            name: name.to_owned(),
+            reason: error.to_string() + &encoding::lookalike_hint(text),
+        })?;
+        Ok(Document {
+            name: name.to_owned(),
+            root: yaml.root,
+            loggers: yaml.loggers,
+            appenders: yaml.appenders,
+        })
+    }
+
+    /// The root level: the configured one, unless the file fixes it and none was set explicitly.
+    pub fn root_level(&self, configured: LevelFilter, explicit: bool) -> LevelFilter {
+        match self.root.level {
+            Level::Fixed(fixed) if !explicit => fixed,
+            _ => configured,
+        }
+    }
+
+    /// The first file that a logger writes to.
+    pub fn file_of(&self, logger: &str, log_path: &Path) -> Option<LogFile> {
+        let names = self.loggers.get(logger)?.appenders.iter();
+        let mut entries = names.filter_map(|name| self.appenders.get(name));
+        entries.find_map(|entry| appender::file(entry, log_path))
+    }
+
+    /// Whether root writes to the console.
+    pub fn root_reaches_console(&self) -> bool {
+        let is_console = |name: &String| {
+            self.appenders
+                .get(name)
+                .is_some_and(|entry| entry.kind == "console")
+        };
+        self.root.appenders.iter().any(is_console)
+    }
+
+    /// Builds all appenders.
+    pub fn appenders(
+        &self,
+        options: &LogOptions,
+        mode: Mode,
+    ) -> Result<Vec<SharedAppender>, Error> {
+        let deserializers = appender::deserializers(&options.path, mode);
+        self.appenders
+            .iter()
+            .map(|(name, entry)| {
+                build(name, entry, &deserializers).map_err(|error| Error::Appender {
+                    name: self.name.clone(),
+                    appender: name.clone(),
+                    reason: format!("{error:#}"),
+                })
+            })
+            .collect()
+    }
+
+    /// The error for an inconsistent configuration, such as a logger with an unknown appender.
+    pub fn inconsistent(&self, errors: &ConfigErrors) -> Error {
+        let reasons: Vec<String> = errors.errors().iter().map(ToString::to_string).collect();
+        Error::Invalid {
+            name: self.name.clone(),
+            reason: reasons.join(", "),
+        }
+    }
+}
+
+fn build(
+    name: &str,
+    entry: &AppenderConfig,
+    deserializers: &Deserializers,
+) -> anyhow::Result<SharedAppender> {
+    let mut builder = Appender::builder();
+    for filter in &entry.filters {
+        builder = builder.filter(deserializers.deserialize(&filter.kind, filter.config.clone())?);
+    }
+    let append = deserializers.deserialize(&entry.kind, entry.config.clone())?;
+    Ok(SharedAppender::new(builder.build(name, append)))
+}
+
+/// Fuzz entry point for the logging configuration.
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) fn fuzz_document(text: &str) {
+    if let Ok(document) = Document::parse("fuzzed.yaml", text) {
+        document.root_reaches_console();
+    }
+}

@@ -1,0 +1,15 @@
+//! Backups: the whole state at one revision in a single file. Any member can write one, and a new cluster can be
+//! bootstrapped from it. [`mod@file`] defines the format, [`mod@restore`] builds a data directory from it, and
+//! `service` streams it to clients.
+
+mod destination;
+pub mod file;
+mod renewal;
+mod restore;
+
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use file::fuzz_file;
+pub use restore::{Plan, RestoreError, Restored, restore};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,31 @@
+//! The metrics of alarms and corruption checks.
+
+use crate::metrics::text::{Kind, Page};
+use crate::raft::Context;
+
+/// Whether this member is corrupt or out of space, and how far its state was verified.
+pub fn alarms(page: &mut Page, context: &Context) {
+    let name = "placement_alarm";
+    page.family(
+        Kind::Gauge,
+        name,
+        "1 while this member refuses requests because of this alarm.",
+    );
+    page.sample(
+        name,
+        &[("alarm", "CORRUPT")],
+        u8::from(context.corruption().is_some()),
+    );
+    page.sample(
+        name,
+        &[("alarm", "NOSPACE")],
+        u8::from(context.is_out_of_space()),
+    );
+    let report = context.integrity().report(context.identity().node_id);
+    page.value(
+        Kind::Gauge,
+        "placement_verified_index",
+        "Applied index at which this member last read and hashed its whole state.",
+        report.state_hash.map_or(0, |hash| hash.index),
+    );
+}

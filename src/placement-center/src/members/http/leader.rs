@@ -1,0 +1,108 @@
+//! `/v1/leader`: shows the center's leader and transfers leadership.
+
+use crate::server::http::decode::Query;
+use crate::server::http::error::ApiError;
+use crate::server::http::json_body;
+use super::Administration;
+use crate::server::http::reference::{Api, about};
+use crate::error::admin::AdminError;
+use crate::members::{MemberRef, MemberView};
+use crate::audit::audited;
+use axum::Json;
+use axum::extract::{Request, State};
+use http::Uri;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+const HINT: &str = "send {\"to\": \"node-2\"}, {\"to\": 2}, or no body";
+
+/// The routes.
+pub(super) fn routes() -> Api<Administration> {
+    Api::section("members")
+        .get(
+            "/v1/leader",
+            leader,
+            about("get_leader", "Shows the center's leader.").returns::<Leader>(200),
+        )
+        .post(
+            "/v1/leader/transfer",
+            transfer,
+            about(
+                "transfer_leadership",
+                "Transfers leadership to the given member, or to the most up-to-date voter.",
+            )
+            .may_take::<Transfer>(HINT)
+            .returns::<Transferred>(200)
+            .fails(&[404]),
+        )
+}
+
+/// The center's leader.
+#[derive(Debug, Serialize, ToSchema)]
+struct Leader {
+    leader: u64,
+    term: u64,
+    member: Option<MemberView>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct Transferred {
+    leader: u64,
+}
+
+async fn leader(State(shared): State<Administration>, uri: Uri) -> Result<Json<Leader>, ApiError> {
+    Query::parse(&uri, &[])?;
+    let view = shared.admin.members().await?;
+    let leader = view.leader.ok_or(AdminError::NoLeader)?;
+    let member = view.members.into_iter().find(|member| member.id == leader);
+    let term = view.term;
+    Ok(Json(Leader {
+        leader,
+        term,
+        member,
+    }))
+}
+
+/// A leadership transfer. Without `to`, the most up-to-date voter takes over.
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(as = LeaderTransfer)]
+#[serde(deny_unknown_fields)]
+struct Transfer {
+    #[serde(default)]
+    to: Option<Target>,
+}
+
+/// A member id or alias.
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(as = MemberName)]
+#[serde(untagged)]
+enum Target {
+    Id(u64),
+    Name(String),
+}
+
+async fn transfer(
+    State(shared): State<Administration>,
+    request: Request,
+) -> Result<Json<Transferred>, ApiError> {
+    Query::parse(request.uri(), &[])?;
+    let body = json_body::read_optional(request, &shared.limits).await?;
+    let to = body.map(|body| target(&body)).transpose()?.flatten();
+    let what = match &to {
+        Some(member) => format!("transfer leadership to member {member}"),
+        None => "transfer leadership".to_owned(),
+    };
+    let leader = audited(&what, shared.admin.transfer(to)).await?;
+    Ok(Json(Transferred { leader }))
+}
+
+pub(crate) fn target(body: &[u8]) -> Result<Option<MemberRef>, ApiError> {
+    let body: Transfer = json_body::parse(body, HINT)?;
+    Ok(body.to.map(|target| match target {
+        Target::Id(id) => MemberRef::Id(id),
+        Target::Name(name) => {
+            let Ok(member) = name.parse();
+            member
+        }
+    }))
+}

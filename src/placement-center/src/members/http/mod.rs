@@ -1,0 +1,236 @@
+//! `/v1/members`: lists, adds, removes, promotes and demotes members, and checks whether one may be restarted.
+//!
+//! The handlers parse requests and audit changes; the [`Admin`] trait does the rest.
+
+pub(crate) mod leader;
+
+use crate::server::http::decode::Query;
+use crate::server::http::error::ApiError;
+use crate::server::http::json_body;
+use crate::server::http::layers::Limits;
+use crate::server::http::reference::{Api, about};
+use super::{AddMember, Admin, MemberRef, MemberView, MembersView, RestartCheck};
+use crate::error::admin::AdminError;
+use crate::audit::audited;
+use crate::config::{check_alias, check_reachable};
+use axum::Json;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, Request, State};
+use http::{StatusCode, Uri};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use utoipa::ToSchema;
+
+const HINT_ADD: &str = "send {\"id\": 4, \"alias\": \"node-4\", \"peer_address\": \"host:8872\"}; alias may be left out";
+
+/// State of the administration handlers.
+#[derive(Clone)]
+pub struct Administration {
+    pub(crate) admin: Arc<dyn Admin>,
+    pub(crate) limits: Limits,
+}
+
+/// The routes of administration.
+pub(crate) fn routes() -> Api<Administration> {
+    let member = "/v1/members/{member}";
+    Api::section("members")
+        .get(
+            "/v1/members",
+            list,
+            about("list_members", "Lists the members of the center.").returns::<MembersView>(200),
+        )
+        .post(
+            "/v1/members",
+            add,
+            about(
+                "add_member",
+                "Adds a member. It becomes a voter automatically once it has caught up.",
+            )
+            .takes::<Addition>(HINT_ADD)
+            .returns::<MemberView>(201),
+        )
+        .get(
+            member,
+            one,
+            about("get_member", "Shows a member.").returns::<MemberView>(200),
+        )
+        .delete(
+            member,
+            remove,
+            about(
+                "remove_member",
+                "Removes a member permanently. Its id is never reused.",
+            )
+            .returns::<Removed>(200),
+        )
+        .post(
+            "/v1/members/{member}/promote",
+            promote,
+            about("promote_member", "Makes a learner a voter.").returns::<MemberView>(200),
+        )
+        .post(
+            "/v1/members/{member}/demote",
+            demote,
+            about(
+                "demote_member",
+                "Makes a voter a learner, without automatic promotion.",
+            )
+            .returns::<MemberView>(200),
+        )
+        .get(
+            "/v1/members/{member}/check",
+            check,
+            about(
+                "check_member",
+                "Checks whether a member can be restarted without losing the quorum.",
+            )
+            .returns::<RestartCheck>(200),
+        )
+        .merge(leader::routes())
+}
+
+/// The member named in a path.
+type Named = Result<Path<String>, PathRejection>;
+
+async fn list(
+    State(shared): State<Administration>,
+    uri: Uri,
+) -> Result<Json<MembersView>, ApiError> {
+    Query::parse(&uri, &[])?;
+    Ok(Json(shared.admin.members().await?))
+}
+
+async fn one(
+    State(shared): State<Administration>,
+    name: Named,
+    uri: Uri,
+) -> Result<Json<MemberView>, ApiError> {
+    Query::parse(&uri, &[])?;
+    let wanted = named(name)?;
+    let members = shared.admin.members().await?.members;
+    let found = members.into_iter().find(|member| match &wanted {
+        MemberRef::Id(id) => member.id == *id,
+        MemberRef::Alias(alias) => member.alias == *alias,
+    });
+    Ok(Json(found.ok_or(AdminError::NotFound(wanted))?))
+}
+
+/// A member to add.
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(as = NewMember)]
+#[serde(deny_unknown_fields)]
+struct Addition {
+    /// An id that was never used.
+    #[schema(minimum = 1, maximum = 9_223_372_036_854_775_807_u64)]
+    id: u64,
+    /// A human-readable name.
+    #[serde(default)]
+    alias: String,
+    /// `host:port` at which other members will reach it.
+    peer_address: String,
+}
+
+async fn add(
+    State(shared): State<Administration>,
+    request: Request,
+) -> Result<(StatusCode, Json<MemberView>), ApiError> {
+    Query::parse(request.uri(), &[])?;
+    let body = json_body::read(request, &shared.limits).await?;
+    let member = addition(&body)?;
+    let what = format!("add member {} at {}", member.id, member.peer_address);
+    let added = audited(&what, shared.admin.add(member)).await?;
+    Ok((StatusCode::CREATED, Json(added)))
+}
+
+pub(crate) fn addition(body: &[u8]) -> Result<AddMember, ApiError> {
+    let Addition {
+        id,
+        alias,
+        peer_address,
+    } = json_body::parse(body, HINT_ADD)?;
+    if id == 0 || id > i64::MAX as u64 {
+        return Err(ApiError::bad_request(
+            format!("id is {id}"),
+            format!("a member id is a whole number from 1 to {}", i64::MAX),
+        ));
+    }
+    if !alias.is_empty()
+        && let Err(reason) = check_alias(&alias)
+    {
+        return Err(ApiError::bad_request(format!("alias is {alias:?}"), reason));
+    }
+    if let Err(reason) = check_reachable(&peer_address) {
+        return Err(ApiError::bad_request(
+            format!("peer_address is {peer_address:?}"),
+            reason,
+        ));
+    }
+    Ok(AddMember {
+        id,
+        alias,
+        peer_address,
+        stays_learner: false,
+    })
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = RemovedMember)]
+struct Removed {
+    /// The id or alias given in the request.
+    removed: String,
+}
+
+async fn remove(
+    State(shared): State<Administration>,
+    name: Named,
+    uri: Uri,
+) -> Result<Json<Removed>, ApiError> {
+    Query::parse(&uri, &[])?;
+    let member = named(name)?;
+    let what = format!("remove member {member}");
+    audited(&what, shared.admin.remove(member.clone())).await?;
+    let removed = member.to_string();
+    Ok(Json(Removed { removed }))
+}
+
+async fn promote(
+    State(shared): State<Administration>,
+    name: Named,
+    uri: Uri,
+) -> Result<Json<MemberView>, ApiError> {
+    Query::parse(&uri, &[])?;
+    let member = named(name)?;
+    let what = format!("promote member {member}");
+    Ok(Json(audited(&what, shared.admin.promote(member)).await?))
+}
+
+async fn demote(
+    State(shared): State<Administration>,
+    name: Named,
+    uri: Uri,
+) -> Result<Json<MemberView>, ApiError> {
+    Query::parse(&uri, &[])?;
+    let member = named(name)?;
+    let what = format!("demote member {member}");
+    Ok(Json(audited(&what, shared.admin.demote(member)).await?))
+}
+
+async fn check(
+    State(shared): State<Administration>,
+    name: Named,
+    uri: Uri,
+) -> Result<Json<RestartCheck>, ApiError> {
+    Query::parse(&uri, &[])?;
+    Ok(Json(shared.admin.check(named(name)?).await?))
+}
+
+fn named(name: Named) -> Result<MemberRef, ApiError> {
+    let Path(name) = name.map_err(|error| {
+        ApiError::bad_request(
+            format!("invalid member in the path: {error}"),
+            "name a member by its id or its alias, percent-encoded",
+        )
+    })?;
+    let Ok(member) = name.parse();
+    Ok(member)
+}

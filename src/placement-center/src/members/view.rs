@@ -1,0 +1,208 @@
+//! Request and response types of administration. They serve both as JSON between members and as REST responses.
+
+use state::integrity::Integrity;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::str::FromStr;
+use utoipa::ToSchema;
+
+/// A reference to a member by id or alias.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MemberRef {
+    /// By id.
+    Id(u64),
+    /// By alias.
+    Alias(String),
+}
+
+impl FromStr for MemberRef {
+    type Err = std::convert::Infallible;
+
+    /// A number is parsed as an id, so a numeric alias cannot be referenced.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Ok(match text.parse() {
+            Ok(id) => MemberRef::Id(id),
+            Err(_) => MemberRef::Alias(text.to_owned()),
+        })
+    }
+}
+
+impl fmt::Display for MemberRef {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            MemberRef::Id(id) => write!(f, "{id}"),
+            MemberRef::Alias(alias) => f.write_str(alias),
+        }
+    }
+}
+
+/// A member's role in the Raft group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum MemberRole {
+    /// The voter that currently leads.
+    Leader,
+    /// A voting follower.
+    Voter,
+    /// Receives the log, does not vote.
+    Learner,
+}
+
+/// How the leader replicates to a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ReplicationState {
+    /// The leader is searching for the last index at which the logs match.
+    Probe,
+    /// The leader streams entries.
+    Replicate,
+    /// The leader is sending a snapshot.
+    Snapshot,
+}
+
+/// A member's replication progress, as the leader sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ProgressView {
+    /// Highest log index known to be durable on the member.
+    pub matched: u64,
+    /// Entries by which it lags the leader.
+    pub lag_entries: u64,
+    /// Milliseconds since its last message; `None` before the first.
+    pub last_contact_ms: Option<u64>,
+    /// How the leader replicates to it.
+    pub state: ReplicationState,
+    /// Snapshot in progress: bytes sent and total bytes.
+    pub snapshot: Option<(u64, u64)>,
+}
+
+/// One member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct MemberView {
+    /// Member id.
+    pub id: u64,
+    /// Alias; empty if it has none.
+    pub alias: String,
+    /// Role in the Raft group.
+    pub role: MemberRole,
+    /// `host:port` at which other members reach it.
+    pub peer_address: String,
+    /// URLs of its gRPC API; empty before its first start.
+    pub client_urls: Vec<String>,
+    /// URL of its HTTP API; empty before its first start.
+    pub http_url: String,
+    /// Id of its data directory, 32 hexadecimal digits; empty before its first start.
+    pub instance: String,
+    /// Replication progress. Reported by the leader for the other members.
+    pub progress: Option<ProgressView>,
+    /// Why the responding member has no connection to it; absent while connected.
+    #[serde(default)]
+    pub unreachable: Option<String>,
+}
+
+/// All members.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct MembersView {
+    /// The leader, once known.
+    pub leader: Option<u64>,
+    /// The term.
+    pub term: u64,
+    /// The members, ordered by id.
+    pub members: Vec<MemberView>,
+}
+
+/// A member to add. It joins as a learner and is promoted automatically once it has caught up.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddMember {
+    /// An id that was never used; 0 lets the leader choose one.
+    pub id: u64,
+    /// Alias, unique or empty.
+    #[serde(default)]
+    pub alias: String,
+    /// `host:port` at which other members will reach it.
+    pub peer_address: String,
+    /// Disables automatic promotion.
+    #[serde(default)]
+    pub stays_learner: bool,
+}
+
+/// Whether a member can be restarted without the cluster losing its quorum.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RestartCheck {
+    /// Id of the checked member.
+    pub member: u64,
+    /// Whether the other voters form a quorum and are nearly up to date.
+    pub may_restart: bool,
+    /// Reasons against a restart, and warnings.
+    pub reasons: Vec<String>,
+}
+
+/// The status of one member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NodeStatus {
+    /// Member id.
+    pub node_id: u64,
+    /// Member alias.
+    pub alias: String,
+    /// Version of the software.
+    pub version: String,
+    /// Raft role: `leader`, `follower`, `candidate` or `pre_candidate`.
+    pub role: String,
+    /// The leader it knows.
+    pub leader: Option<u64>,
+    /// Its term.
+    pub term: u64,
+    /// First entry of its log.
+    pub first_index: u64,
+    /// Last entry of its log.
+    pub last_index: u64,
+    /// Last entry it knows to be committed.
+    pub committed_index: u64,
+    /// Last entry it has applied.
+    pub applied_index: u64,
+    /// Age of the oldest entry of its log in milliseconds, if known.
+    pub oldest_entry_age_ms: Option<u64>,
+    /// Hash over all applied entries; equal on all members at the same applied index.
+    pub chain_hash: String,
+    /// Revision of the key-value store.
+    pub revision: i64,
+    /// Statistics; absent in older versions.
+    #[serde(default)]
+    pub figures: Option<MemberStats>,
+    /// Alarms and the results of its corruption checks; absent in version 0.1.0.
+    #[serde(default)]
+    pub integrity: Option<Integrity>,
+    /// The optional log records that it can apply; an older version reports none.
+    #[serde(default)]
+    pub features: Vec<String>,
+}
+
+/// A member's statistics since its start. Subtract two samples to get rates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Figures)]
+pub struct MemberStats {
+    /// Milliseconds since its start.
+    pub uptime_ms: u64,
+    /// Syncs of the log.
+    pub syncs: u64,
+    /// Total duration of these syncs, in microseconds.
+    pub sync_micros: u64,
+    /// Active key watchers.
+    pub watchers: u64,
+    /// Lag of the slowest watcher, in revisions; absent if the measurement timed out.
+    pub watch_lag: Option<u64>,
+}
+
+/// A line of the audit log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AuditEntry {
+    /// Timestamp, as written in the log.
+    pub time: String,
+    /// The user; `anonymous` while authentication is disabled.
+    pub who: String,
+    /// The client's address.
+    pub address: String,
+    /// The requested change, and the error if it failed.
+    pub what: String,
+    /// Whether the change succeeded.
+    pub done: bool,
+}

@@ -1,0 +1,309 @@
+//! `GET /v1/events`: live cluster events as server-sent events. Meant for display; clients that need every change use
+//! watches.
+//!
+//! The only state per reader is its last revision. A reader that is too slow is notified and disconnected.
+
+use crate::server::http::Shared;
+use crate::server::http::decode::Query;
+use crate::server::http::error::ApiError;
+use crate::server::http::reference::{Api, Parameter, Values, about};
+use crate::audit::wording;
+use crate::raft::caller::Caller;
+use state::placement::Entry;
+use axum::extract::State;
+use axum::response::IntoResponse;
+use axum::response::sse::{Event, KeepAlive, Sse};
+use consensus::Status;
+use futures::{Stream, stream};
+use http::{HeaderMap, StatusCode, Uri};
+use serde_json::{Value, json};
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio_util::sync::CancellationToken;
+
+/// Maximum concurrent readers. Each costs a connection and one poll per second.
+pub(crate) const READERS_MAX: usize = 256;
+
+/// Events read from the journal per batch.
+const EVENTS_MAX: usize = 100;
+
+/// How often the membership and the reader's credentials are checked.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Keep-alive interval of an idle stream; proxies close connections that are idle for a minute.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The header that a browser sends when it reconnects.
+pub(crate) const LAST: &str = "last-event-id";
+
+const HINT: &str = "send the id of the last event received, or 0 for all retained events";
+
+const AFTER: Parameter = Parameter::new(
+    LAST,
+    Values::Number(0, u64::MAX),
+    "The id of the last event received; 0 for all retained events. Without it, the stream starts now.",
+);
+
+/// The route.
+pub(crate) fn routes() -> Api<Shared> {
+    let text = "Streams cluster events as server-sent events. The stream stays open.";
+    let about = about("follow_events", text).headers(&[AFTER]);
+    let about = about.returns_any(200, "text/event-stream");
+    Api::section("clusters").get("/v1/events", events, about)
+}
+
+async fn events(
+    State(shared): State<Shared>,
+    headers: HeaderMap,
+    uri: Uri,
+) -> Result<impl IntoResponse, ApiError> {
+    Query::parse(&uri, &[])?;
+    let context = &shared.parts.context;
+    let newest = context.placement().revision();
+    let after = match headers.get(LAST) {
+        None => newest,
+        Some(last) => {
+            let number: Option<u64> = last.to_str().ok().and_then(|last| last.parse().ok());
+            let wrong = || ApiError::bad_request(format!("{LAST} is {last:?}"), HINT);
+            let after = number.ok_or_else(wrong)?;
+            if after > newest {
+                // The id came from a member that is ahead of this one. Without a leader, use the local state.
+                let _ = context.read_barrier(shared.deadline()).await;
+            }
+            after
+        }
+    };
+    let slot = Arc::clone(&shared.readers).try_acquire_owned();
+    let slot = slot.map_err(|_| {
+        let message = format!("{READERS_MAX} readers follow the events already");
+        let hint = "close a console, or use another member";
+        ApiError::new(StatusCode::TOO_MANY_REQUESTS, "overloaded", message, hint)
+    })?;
+    let reader = Reader {
+        revisions: shared.parts.context.placement().subscribe(),
+        shared,
+        caller: Caller::current(),
+        after,
+        has_begun: false,
+        center: None,
+        ready: VecDeque::new(),
+        is_over: false,
+        _slot: slot,
+    };
+    Ok(event_stream(reader.follow()))
+}
+
+/// A response of server-sent events that proxies neither buffer nor close.
+pub(crate) fn event_stream(
+    events: impl Stream<Item = Result<Event, Infallible>> + Send + 'static,
+) -> impl IntoResponse {
+    let alive = KeepAlive::new().interval(KEEP_ALIVE_INTERVAL);
+    // Otherwise nginx holds events back until its buffer is full.
+    let unbuffered = [("x-accel-buffering", "no")];
+    (unbuffered, Sse::new(events).keep_alive(alive))
+}
+
+/// A leader of the center, or the lack of one, and when this member learned of it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Leadership {
+    leader: Option<u64>,
+    term: u64,
+    since_ms: u64,
+}
+
+/// The current members and leader, and when that leadership began. Records it if it is new.
+fn observe(shared: &Shared) -> (Center, u64) {
+    let handle = shared.parts.context.handle();
+    // Locked first, so that an older status never replaces a newer one.
+    let mut known = shared.leadership.lock();
+    let center = Center::of(&handle.status());
+    let Center { leader, term, .. } = center;
+    let same = known.filter(|known| (known.leader, known.term) == (leader, term));
+    let since_ms = same.map_or_else(|| handle.time_ms(), |same| same.since_ms);
+    *known = Some(Leadership {
+        leader,
+        term,
+        since_ms,
+    });
+    (center, since_ms)
+}
+
+/// Records when the leader changes, for readers that connect later.
+///
+/// # Errors
+/// Never; the `Result` matches the signature of the server's tasks.
+pub(crate) async fn record_leader_changes(
+    shared: Shared,
+    stop: CancellationToken,
+) -> Result<(), Infallible> {
+    let handle = shared.parts.context.handle();
+    while !stop.is_cancelled() {
+        observe(&shared);
+        // A new term with the same leader wakes nothing, hence the timeout.
+        let changed = tokio::time::timeout(POLL_INTERVAL, handle.leader_changed());
+        stop.run_until_cancelled(changed).await;
+    }
+    Ok(())
+}
+
+struct Reader {
+    shared: Shared,
+    /// The authenticated reader.
+    caller: Option<Arc<Caller>>,
+    revisions: watch::Receiver<u64>,
+    /// Everything up to this revision was sent, or is about to be.
+    after: u64,
+    has_begun: bool,
+    /// The membership last reported to the reader.
+    center: Option<Center>,
+    /// Events waiting to be sent.
+    ready: VecDeque<Event>,
+    /// The stream ends once `ready` is empty.
+    is_over: bool,
+    _slot: OwnedSemaphorePermit,
+}
+
+/// The center's membership and leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Center {
+    leader: Option<u64>,
+    term: u64,
+    voters: Vec<u64>,
+    learners: Vec<u64>,
+}
+
+impl Center {
+    fn of(status: &Status) -> Center {
+        Center {
+            leader: status.leader,
+            term: status.term,
+            voters: status.voters.to_vec(),
+            learners: status.learners.to_vec(),
+        }
+    }
+
+    /// The events, as kind and text, that describe the changes since `before`.
+    fn changes(&self, before: Option<&Center>) -> Vec<(&'static str, String)> {
+        let mut changes = Vec::new();
+        if before.map(|before| (before.leader, before.term)) != Some((self.leader, self.term)) {
+            changes.push((
+                "leader",
+                match self.leader {
+                    Some(leader) => {
+                        format!("member {leader} leads the center in term {}", self.term)
+                    }
+                    None => format!("the center has no leader in term {}", self.term),
+                },
+            ));
+        }
+        let members = |center: &Center| (center.voters.clone(), center.learners.clone());
+        if before.is_some_and(|before| members(before) != members(self)) {
+            let text = format!(
+                "the center has the voters {} and the learners {}",
+                wording::value(&self.voters),
+                wording::value(&self.learners)
+            );
+            changes.push(("members", text));
+        }
+        changes
+    }
+}
+
+impl Reader {
+    fn follow(self) -> impl Stream<Item = Result<Event, Infallible>> {
+        stream::unfold(self, async |mut reader| {
+            let event = reader.next().await?;
+            Some((Ok(event), reader))
+        })
+    }
+
+    /// The next event; `None` when the stream is over.
+    async fn next(&mut self) -> Option<Event> {
+        loop {
+            if let Some(event) = self.ready.pop_front() {
+                return Some(event);
+            }
+            if self.is_over || !self.may_continue() {
+                return None;
+            }
+            self.revisions.mark_unchanged();
+            self.gather();
+            if !self.ready.is_empty() {
+                continue;
+            }
+            let draining = self.shared.parts.context.draining();
+            tokio::select! {
+                () = draining.cancelled() => return None,
+                changed = self.revisions.changed() => changed.ok()?,
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
+            }
+        }
+    }
+
+    /// Whether the server is still running and the reader still authorized.
+    fn may_continue(&self) -> bool {
+        let context = &self.shared.parts.context;
+        !context.draining().is_cancelled() && context.is_still_authorized(self.caller.as_deref())
+    }
+
+    fn gather(&mut self) {
+        let parts = &self.shared.parts;
+        let time_ms = parts.context.handle().time_ms();
+        let (center, led_since_ms) = observe(&self.shared);
+        for (kind, text) in center.changes(self.center.as_ref()) {
+            let time_ms = if kind == "leader" {
+                led_since_ms
+            } else {
+                time_ms
+            };
+            let data = json!({ "time_ms": time_ms, "kind": kind, "text": text });
+            self.ready.push_back(event(None, &data));
+        }
+        self.center = Some(center);
+        let page = parts.context.placement().journal(self.after, EVENTS_MAX);
+        if page.has_gap {
+            // On reconnecting, the reader gets the retained events and a `missed` notice.
+            self.is_over = self.has_begun;
+            let (kind, text) = match self.has_begun {
+                true => (
+                    "dropped",
+                    "this reader was too slow and is disconnected; it may reconnect",
+                ),
+                false => ("missed", "some earlier events are no longer retained"),
+            };
+            let data = json!({ "time_ms": time_ms, "kind": kind, "text": text });
+            self.ready.push_back(event(None, &data));
+        }
+        if self.is_over {
+            return;
+        }
+        self.has_begun = true;
+        self.after = page.revision;
+        let entries = page.entries.iter();
+        let events = entries.map(|entry| event(Some(entry.revision), &to_json(entry)));
+        self.ready.extend(events);
+    }
+}
+
+fn to_json(entry: &Entry) -> Value {
+    json!({
+        "time_ms": entry.time_ms,
+        "kind": entry.kind,
+        "text": entry.text,
+        "cluster": entry.cluster,
+        "revision": entry.revision,
+    })
+}
+
+/// An event. `number` becomes its id, after which a reconnecting reader resumes.
+pub(crate) fn event(number: Option<u64>, data: &Value) -> Event {
+    let event = Event::default();
+    let event = match number {
+        Some(number) => event.id(number.to_string()),
+        None => event,
+    };
+    event.data(data.to_string())
+}

@@ -1,0 +1,301 @@
+//! `/health`, `/livez` and `/readyz`, in etcd's formats.
+//!
+//! Live means that this member can read its own state. Ready also requires a linearizable read, a vote and no
+//! corruption.
+
+use crate::server::http::Shared;
+use crate::server::http::decode::lenient_values;
+use crate::server::http::error::ApiError;
+use crate::server::http::reference::{Api, Parameter, Values, about};
+use state::kv::{self, ReadFailure};
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use http::{StatusCode, Uri, header};
+use protocol::etcdserverpb::RangeRequest;
+use serde::Serialize;
+use std::fmt::Write;
+use utoipa::ToSchema;
+
+const SERIALIZABLE: Parameter = Parameter::new(
+    "serializable",
+    Values::Flag,
+    "Checks only this member, without the leader.",
+);
+const EXCLUDE_ALARM: Parameter = Parameter::new(
+    "exclude",
+    Values::Text,
+    "An alarm to ignore: `NOSPACE` or `CORRUPT`.",
+);
+const VERBOSE: Parameter = Parameter::new("verbose", Values::Flag, "Returns one line per check.");
+const EXCLUDE: Parameter =
+    Parameter::new("exclude", Values::Text, "Comma-separated checks to skip.");
+const CHECK_LIVE: Parameter = Parameter::new(
+    "check",
+    Values::Word(&["serializable_read"]),
+    "The name of a check.",
+);
+const CHECK_READY: Parameter = Parameter::new(
+    "check",
+    Values::Word(&[
+        "data_corruption",
+        "serializable_read",
+        "linearizable_read",
+        "non_learner",
+    ]),
+    "The name of a check.",
+);
+
+/// The routes. Their parameters are read as leniently as etcd reads them.
+pub(crate) fn routes() -> Api<Shared> {
+    let text = "text/plain";
+    let plain = |id, summary| {
+        about(id, summary)
+            .returns_any(200, text)
+            .returns_any(503, text)
+    };
+    let checks = |id, summary| plain(id, summary).query(&[VERBOSE, EXCLUDE]);
+    Api::section("node")
+        .get(
+            "/health",
+            health,
+            about(
+                "get_health",
+                "Reports whether this member is healthy, in etcd's format.",
+            )
+            .query(&[SERIALIZABLE, EXCLUDE_ALARM])
+            .returns::<Health>(200)
+            .returns::<Health>(503),
+        )
+        .get(
+            "/livez",
+            livez,
+            checks(
+                "get_liveness",
+                "Reports whether this member can read its own state. If not, restart it.",
+            ),
+        )
+        .get(
+            "/livez/{check}",
+            livez_one,
+            plain("get_liveness_check", "Runs one check of `/livez`.")
+                .path(CHECK_LIVE, "serializable_read"),
+        )
+        .get(
+            "/readyz",
+            readyz,
+            checks(
+                "get_readiness",
+                "Reports whether this member can serve. If not, send requests elsewhere.",
+            ),
+        )
+        .get(
+            "/readyz/{check}",
+            readyz_one,
+            plain("get_readiness_check", "Runs one check of `/readyz`.")
+                .path(CHECK_READY, "linearizable_read"),
+        )
+}
+
+/// etcd's health response.
+#[derive(Debug, Serialize, ToSchema)]
+struct Health {
+    /// `true` or `false`, as text.
+    health: &'static str,
+    /// Why the member is unhealthy; empty if it is healthy.
+    reason: String,
+}
+
+/// One health check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Check {
+    /// No read or scan has met corruption here, and no CORRUPT alarm names this member.
+    DataCorruption,
+    /// The local state can be read.
+    SerializableRead,
+    /// A read barrier succeeds.
+    LinearizableRead,
+    /// This member is a voter.
+    NonLearner,
+}
+
+const LIVE: &[Check] = &[Check::SerializableRead];
+const READY: &[Check] = &[
+    Check::DataCorruption,
+    Check::SerializableRead,
+    Check::LinearizableRead,
+    Check::NonLearner,
+];
+
+impl Check {
+    fn name(self) -> &'static str {
+        match self {
+            Check::DataCorruption => "data_corruption",
+            Check::SerializableRead => "serializable_read",
+            Check::LinearizableRead => "linearizable_read",
+            Check::NonLearner => "non_learner",
+        }
+    }
+
+    async fn run(self, shared: &Shared) -> Result<(), String> {
+        match self {
+            Check::DataCorruption => shared.parts.context.corruption().map_or(Ok(()), Err),
+            Check::SerializableRead => local_read(shared).await,
+            Check::LinearizableRead => linearizable_read(shared).await,
+            Check::NonLearner => {
+                let status = shared.parts.context.handle().status();
+                let voter = status.voters.contains(&status.node_id);
+                if voter {
+                    Ok(())
+                } else {
+                    Err("this node is a learner".to_owned())
+                }
+            }
+        }
+    }
+}
+
+async fn linearizable_read(shared: &Shared) -> Result<(), String> {
+    let timeout = shared.limits.timeout;
+    match tokio::time::timeout(timeout, shared.parts.context.handle().read_barrier()).await {
+        Ok(passed) => passed.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("no response within {timeout:?}")),
+    }
+}
+
+/// Reads one key, the cheapest request that reaches the state store.
+async fn local_read(shared: &Shared) -> Result<(), String> {
+    let read = shared.disk_read(|context| {
+        let request = RangeRequest {
+            key: b"health".as_slice().into(),
+            limit: 1,
+            serializable: true,
+            ..Default::default()
+        };
+        kv::range(&context.state().view(), &request, usize::MAX).map(drop)
+    });
+    match read.await {
+        Ok(Ok(()) | Err(ReadFailure::Refused(_) | ReadFailure::TooLong)) => Ok(()),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(error) => Err(error.message().to_owned()),
+    }
+}
+
+/// etcd's `/health`. `?serializable=true` checks only this member; `?exclude=NOSPACE` ignores that alarm.
+async fn health(State(shared): State<Shared>, uri: Uri) -> Response {
+    let reason = unhealthy(&shared, &uri).await;
+    let status = if reason.is_empty() {
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    };
+    let health = if reason.is_empty() { "true" } else { "false" };
+    (status, Json(Health { health, reason })).into_response()
+}
+
+/// Why the node is unhealthy; empty when it is not.
+async fn unhealthy(shared: &Shared, uri: &Uri) -> String {
+    let serializable = lenient_values(uri, "serializable").any(|value| value == "true");
+    let excludes = |alarm| lenient_values(uri, "exclude").any(|value| value == alarm);
+    let parts = &shared.parts;
+    if !excludes("CORRUPT") && parts.context.corruption().is_some() {
+        return "ALARM CORRUPT".to_owned();
+    }
+    if !excludes("NOSPACE") && parts.context.is_out_of_space() {
+        return "ALARM NOSPACE".to_owned();
+    }
+    if let Err(reason) = local_read(shared).await {
+        return format!("RANGE ERROR:{reason}");
+    }
+    if serializable {
+        return String::new();
+    }
+    if parts.context.handle().status().leader.is_none() {
+        return "RAFT NO LEADER".to_owned();
+    }
+    linearizable_read(shared)
+        .await
+        .map_or_else(|reason| format!("RANGE ERROR:{reason}"), |()| String::new())
+}
+
+async fn livez(State(shared): State<Shared>, uri: Uri) -> Response {
+    run_checks(&shared, "livez", LIVE, &uri).await
+}
+
+async fn livez_one(shared: State<Shared>, name: Path<String>) -> Result<Response, ApiError> {
+    one(shared, LIVE, name).await
+}
+
+async fn readyz(State(shared): State<Shared>, uri: Uri) -> Response {
+    run_checks(&shared, "readyz", READY, &uri).await
+}
+
+async fn readyz_one(shared: State<Shared>, name: Path<String>) -> Result<Response, ApiError> {
+    one(shared, READY, name).await
+}
+
+/// Returns `ok`, or one line per check with `?verbose` or on failure.
+async fn run_checks(shared: &Shared, route: &str, checks: &[Check], uri: &Uri) -> Response {
+    let excluded: Vec<&str> = lenient_values(uri, "exclude")
+        .flat_map(|names| names.split(','))
+        .collect();
+    let mut verbose = lenient_values(uri, "verbose").next().is_some();
+    let mut text = String::new();
+    let mut status = StatusCode::OK;
+    for check in checks {
+        let name = check.name();
+        let line = if excluded.contains(&name) {
+            writeln!(text, "[+]{name} excluded: ok")
+        } else if let Err(reason) = check.run(shared).await {
+            status = StatusCode::SERVICE_UNAVAILABLE;
+            verbose = true;
+            writeln!(text, "[-]{name} failed: {reason}")
+        } else {
+            writeln!(text, "[+]{name} ok")
+        };
+        line.expect("writing to a String cannot fail");
+    }
+    let result = if status == StatusCode::OK {
+        "passed"
+    } else {
+        "failed"
+    };
+    text = if verbose {
+        format!("{text}{route} check {result}\n")
+    } else {
+        "ok\n".to_owned()
+    };
+    plain(status, text)
+}
+
+/// One check by its name.
+async fn one(
+    State(shared): State<Shared>,
+    checks: &[Check],
+    Path(name): Path<String>,
+) -> Result<Response, ApiError> {
+    let Some(check) = checks.iter().find(|check| check.name() == name) else {
+        let known: Vec<&str> = checks.iter().map(|check| check.name()).collect();
+        return Err(ApiError::new(
+            StatusCode::NOT_FOUND,
+            "check_not_found",
+            format!("no check {name:?}"),
+            format!("checks: {}", known.join(", ")),
+        ));
+    };
+    Ok(match check.run(&shared).await {
+        Ok(()) => plain(StatusCode::OK, "ok\n".to_owned()),
+        Err(reason) => plain(
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("[-]{name} failed: {reason}\n"),
+        ),
+    })
+}
+
+fn plain(status: StatusCode, text: String) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, "text/plain; charset=utf-8"),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ];
+    (status, headers, text).into_response()
+}

@@ -1,0 +1,57 @@
+//! The network and identity metrics that etcd's standard alerts and dashboard use. Member ids are hexadecimal, as
+//! in etcd.
+
+use crate::metrics::count;
+use super::grpc::latency;
+use crate::metrics::text::{Kind, Page};
+use replica::peer::{LinkState, LinkStatus};
+use crate::server::etcd::ETCD_API_VERSION;
+use crate::server::grpc::metrics::Metrics;
+
+/// Writes them for the member `node_id`.
+pub fn etcd(page: &mut Page, node_id: u64, metrics: &Metrics, links: &[LinkStatus]) {
+    use crate::metrics::text::Kind::{Counter, Gauge};
+    let local = format!("{node_id:x}");
+    let name = "etcd_server_id";
+    page.family(Gauge, name, "Always 1; the label is this member's id.");
+    page.sample(name, &[("server_id", &local)], 1);
+    let name = "etcd_server_version";
+    page.family(Gauge, name, "Always 1; the label is the etcd API version.");
+    page.sample(name, &[("server_version", ETCD_API_VERSION)], 1);
+    page.value(
+        Counter,
+        "etcd_network_client_grpc_received_bytes_total",
+        "Bytes received on the gRPC port, HTTP framing included.",
+        count(&metrics.received_bytes),
+    );
+    page.value(
+        Counter,
+        "etcd_network_client_grpc_sent_bytes_total",
+        "Bytes sent on the gRPC port, HTTP framing included.",
+        count(&metrics.sent_bytes),
+    );
+
+    let id = |link: &LinkStatus| format!("{:x}", link.node_id);
+    let name = "etcd_network_active_peers";
+    page.family(Gauge, name, "Whether this member is connected to another.");
+    for link in links {
+        let up = u8::from(link.state == LinkState::Connected);
+        page.sample(name, &[("Local", &local), ("Remote", &id(link))], up);
+    }
+    let name = "etcd_network_peer_sent_failures_total";
+    page.family(
+        Counter,
+        name,
+        "Messages that could not be sent to a member.",
+    );
+    for link in links {
+        page.sample(name, &[("To", &id(link))], link.dropped);
+    }
+    let name = "etcd_network_peer_round_trip_time_seconds";
+    page.histogram_family(name, "Round-trip time to a member.");
+    for link in links {
+        if let Some(probes) = metrics.round_trips(link.node_id) {
+            page.histogram(name, &[("To", &id(link))], &latency(&probes));
+        }
+    }
+}

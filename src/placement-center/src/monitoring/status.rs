@@ -1,0 +1,283 @@
+//! `/version` and `/v1/status`: this member's version and status.
+
+use crate::server::http::Shared;
+use crate::server::http::decode::Query;
+use crate::server::http::error::ApiError;
+use crate::server::http::reference::{Api, Parameter, Values, about};
+use crate::members::{MemberView, NodeStatus, ProgressView, progress};
+use replica::peer::{LinkState, LinkStatus};
+use crate::server::etcd::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
+use axum::Json;
+use axum::extract::State;
+use consensus::Role;
+use http::Uri;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+/// The version of this product.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+const ALL: Parameter = Parameter::new(
+    "all",
+    Values::Flag,
+    "Returns a short status of every member. Takes as long as the slowest member.",
+);
+
+/// The routes.
+pub(crate) fn routes() -> Api<Shared> {
+    Api::section("node")
+        .get(
+            "/version",
+            version,
+            about(
+                "get_version",
+                "Shows the version of this member and of its etcd API.",
+            )
+            .returns::<Version>(200),
+        )
+        .get(
+            "/v1/status",
+            status,
+            about(
+                "get_status",
+                "Shows the status of this member, or of every member with `all`.",
+            )
+            .query(&[ALL])
+            .returns::<StatusResponse>(200),
+        )
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct Version {
+    etcdserver: &'static str,
+    etcdcluster: &'static str,
+    placement_center: &'static str,
+}
+
+async fn version() -> Json<Version> {
+    Json(Version {
+        etcdserver: ETCD_API_VERSION,
+        etcdcluster: ETCD_CLUSTER_VERSION,
+        placement_center: VERSION,
+    })
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = StatusAnswer)]
+#[serde(untagged)]
+enum StatusResponse {
+    /// With `all`.
+    All { members: Vec<MemberStatus> },
+    /// The status of the responding member.
+    One(Box<Status>),
+}
+
+/// A member with its status, or the reason why that is unavailable.
+#[derive(Debug, Serialize, ToSchema)]
+struct MemberStatus {
+    member: MemberView,
+    status: Option<NodeStatus>,
+    error: Option<String>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct Status {
+    cluster_name: String,
+    /// In hexadecimal, because JavaScript cannot represent every 64-bit integer.
+    cluster_id: String,
+    node_id: u64,
+    node_alias: String,
+    /// `leader`, `follower`, `pre-candidate` or `candidate`.
+    role: &'static str,
+    leader: Option<u64>,
+    term: u64,
+    voters: Vec<u64>,
+    learners: Vec<u64>,
+    /// The outgoing voters of a membership change in progress.
+    outgoing_voters: Vec<u64>,
+    /// Replication progress of the other members; empty unless this member is the leader.
+    peers: Vec<Peer>,
+    /// This member's peer connections.
+    links: Vec<Link>,
+    index: Indexes,
+    /// Age of the oldest entry of the log.
+    oldest_entry_age_ms: Option<u64>,
+    /// Proposals that wait for a quorum.
+    proposals_pending: usize,
+    kv: Store,
+    /// Disk usage of the state, if it could be measured.
+    disk_bytes: Option<u64>,
+    addresses: Addresses,
+    versions: Versions,
+    uptime_seconds: u64,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct Peer {
+    id: u64,
+    #[serde(flatten)]
+    progress: ProgressView,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct Link {
+    id: u64,
+    address: String,
+    /// `connecting`, `connected` or `failed`.
+    state: &'static str,
+    /// Why it failed.
+    reason: Option<String>,
+    /// Messages dropped since the start because there was no connection or the queue was full.
+    messages_dropped: u64,
+    snapshot: Option<Transfer>,
+}
+
+/// A snapshot transfer in progress.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = SnapshotTransfer)]
+struct Transfer {
+    sent_bytes: u64,
+    /// Estimated total size.
+    total_bytes: u64,
+}
+
+/// Raft log indexes.
+#[derive(Debug, Serialize, ToSchema)]
+struct Indexes {
+    first: u64,
+    last: u64,
+    persisted: u64,
+    committed: u64,
+    applied: u64,
+    flushed: u64,
+}
+
+/// The key-value store.
+#[derive(Debug, Serialize, ToSchema)]
+struct Store {
+    revision: i64,
+    compacted_revision: i64,
+    keys: u64,
+    logical_bytes: u64,
+    quota_bytes: u64,
+    over_quota: bool,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct Addresses {
+    grpc: String,
+    http: String,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct Versions {
+    placement_center: &'static str,
+    etcd_api: &'static str,
+}
+
+async fn status(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusResponse>, ApiError> {
+    let query = Query::parse(&uri, &[ALL])?;
+    if query.flag(ALL)? {
+        return status_of_all(&shared).await;
+    }
+    let disk_bytes = shared
+        .disk_read(|context| context.state().disk_bytes())
+        .await?;
+    let disk_bytes = disk_bytes
+        .inspect_err(|error| log::warn!("measure the disk usage: {error}"))
+        .ok();
+    let parts = &shared.parts;
+    let (config, published) = (&parts.config, parts.context.published());
+    let status = parts.context.handle().status();
+    let oldest = parts.context.handle().oldest_entry_age();
+    let logical_bytes = published.logical_bytes();
+    let quota_bytes = config.storage.quota_bytes;
+    let peers = progress(&status, config.raft.heartbeat).into_iter();
+    Ok(Json(StatusResponse::One(Box::new(Status {
+        cluster_name: config.cluster_name.clone(),
+        cluster_id: format!("{:016x}", parts.context.identity().cluster_id),
+        node_id: config.node_id,
+        node_alias: config.node_alias.clone(),
+        role: role_name(status.role),
+        leader: status.leader,
+        term: status.term,
+        voters: status.voters.clone(),
+        learners: status.learners.clone(),
+        outgoing_voters: status.outgoing.clone(),
+        peers: peers.map(|(id, progress)| Peer { id, progress }).collect(),
+        links: parts.admin.links().into_iter().map(link).collect(),
+        index: Indexes {
+            first: status.first_index,
+            last: status.last_index,
+            persisted: status.persisted_index,
+            committed: status.committed_index,
+            applied: status.applied_index,
+            flushed: status.flushed_index,
+        },
+        oldest_entry_age_ms: oldest.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
+        proposals_pending: status.proposals_pending,
+        kv: Store {
+            revision: published.revision(),
+            compacted_revision: published.compacted_revision().max(0),
+            keys: published.keys(),
+            logical_bytes,
+            quota_bytes,
+            over_quota: logical_bytes > quota_bytes,
+        },
+        disk_bytes,
+        addresses: Addresses {
+            grpc: parts.addresses.grpc.to_string(),
+            http: parts.addresses.http.to_string(),
+        },
+        versions: Versions {
+            placement_center: VERSION,
+            etcd_api: ETCD_API_VERSION,
+        },
+        uptime_seconds: shared.started.elapsed().as_secs(),
+    }))))
+}
+
+fn link(link: LinkStatus) -> Link {
+    let (state, reason) = match link.state {
+        LinkState::Connecting => ("connecting", None),
+        LinkState::Connected => ("connected", None),
+        LinkState::Failed(reason) => ("failed", Some(reason)),
+    };
+    Link {
+        id: link.node_id,
+        address: link.address,
+        state,
+        reason,
+        messages_dropped: link.dropped,
+        snapshot: link.snapshot.map(|(sent_bytes, total_bytes)| Transfer {
+            sent_bytes,
+            total_bytes,
+        }),
+    }
+}
+
+async fn status_of_all(shared: &Shared) -> Result<Json<StatusResponse>, ApiError> {
+    let all = shared.parts.admin.status_all().await?.into_iter();
+    let members = all.map(|(member, result)| {
+        let (status, error) = match result {
+            Ok(status) => (Some(status), None),
+            Err(reason) => (None, Some(reason)),
+        };
+        MemberStatus {
+            member,
+            status,
+            error,
+        }
+    });
+    let members = members.collect();
+    Ok(Json(StatusResponse::All { members }))
+}
+
+fn role_name(role: Role) -> &'static str {
+    match role {
+        Role::Follower => "follower",
+        Role::PreCandidate => "pre-candidate",
+        Role::Candidate => "candidate",
+        Role::Leader => "leader",
+    }
+}

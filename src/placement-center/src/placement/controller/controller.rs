@@ -1,0 +1,389 @@
+//! Placement controller. Runs on the Raft leader: checks broker liveness, derives the pending commands (fencing,
+//! elections, operator steps) from the placement state, and proposes them.
+//!
+//! Every pass starts from the current state, so a new leader continues where the old one stopped.
+
+use super::throttle::ElectionThrottle;
+use super::{Brokers, probe};
+use state::machine::{self, Reply};
+use super::liveness::{BrokerSnapshot, LivenessReport};
+use super::log_ends::LogEnds;
+use consensus::Role;
+use scheduler::entity::{ClusterId, Liveness};
+use scheduler::{Command, Observations, Recovery, Session, State};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+/// Interval between passes when nothing changes. It adds to the failover time.
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(100);
+/// Minimum pause between passes, so that a burst of changes is handled in a few passes.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+/// The pause is this many times as long as the pass took, because a pass blocks commands from being applied.
+const PAUSE_FACTOR: u32 = 2;
+/// Maximum commands in flight. Elections are limited by [`ElectionThrottle`] instead.
+const COMMANDS_MAX: usize = 128;
+/// Time spent proposing elections before the next pass, since more brokers may have failed meanwhile.
+const ELECTION_TIME_SLICE: Duration = Duration::from_millis(200);
+/// Maximum commands per pass. The next pass finds the rest again, after any that have become more urgent.
+const COMMANDS_PER_PASS_MAX: usize = 512;
+/// Time limit for a proposal. The next pass derives the command again only if it was not applied.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit for a new leader to apply the entries of earlier terms. It then retries.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum concurrent probes. Further suspects count as unreachable without a probe.
+const PROBES_MAX: usize = 256;
+
+/// The result of one reconcile pass.
+struct PassResult {
+    /// Commands to propose, in order.
+    commands: Vec<Command>,
+    /// See [`LivenessReport::suspects`].
+    suspects: Vec<Session>,
+    /// See [`LivenessReport::frozen`].
+    frozen: BTreeMap<ClusterId, usize>,
+    /// How long the placement state was locked.
+    took: Duration,
+}
+
+/// Runs the controller until `stop` is cancelled.
+pub async fn run_controller(
+    brokers: Arc<Brokers>,
+    stop: CancellationToken,
+) -> Result<(), Infallible> {
+    let mut changes = brokers.published.subscribe();
+    let mut probes = JoinSet::new();
+    let mut pause = Duration::ZERO;
+    loop {
+        let woken = async {
+            tokio::time::sleep(pause.max(PAUSE_MIN)).await;
+            tokio::select! {
+                () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
+                () = brokers.handle.leader_changed() => {}
+                () = brokers.stepped_down.notified() => {}
+                Ok(()) = changes.changed() => {}
+            }
+        };
+        tokio::select! {
+            () = stop.cancelled() => return Ok(()),
+            () = woken => {}
+        }
+        changes.mark_unchanged();
+        tokio::select! {
+            () = stop.cancelled() => return Ok(()),
+            took = brokers.reconcile(&mut probes) => pause = took * PAUSE_FACTOR,
+        }
+    }
+}
+
+impl Brokers {
+    /// Runs passes and proposes their commands until no follow-up work remains. Returns the longest time that a pass
+    /// locked the placement state.
+    async fn reconcile(self: &Arc<Self>, probes: &mut JoinSet<()>) -> Duration {
+        while probes.try_join_next().is_some() {}
+        let Some(term) = self.follow_leadership().await else {
+            return Duration::ZERO;
+        };
+        let mut lock_time = Duration::ZERO;
+        let mut throttle = ElectionThrottle::default();
+        loop {
+            let brokers = Arc::clone(self);
+            let pass = tokio::task::spawn_blocking(move || brokers.run_pass(term));
+            // Leadership was lost, or the pass panicked, which is logged; the next call retries.
+            let Ok(Some(result)) = pass.await else {
+                return lock_time;
+            };
+            lock_time = lock_time.max(result.took);
+            self.update_frozen(result.frozen);
+            self.probe(&result.suspects, probes);
+            let mut commands = result.commands;
+            let has_more = commands.len() > COMMANDS_PER_PASS_MAX;
+            commands.truncate(COMMANDS_PER_PASS_MAX);
+            let has_follow_up = has_more || commands.iter().any(may_need_elections);
+            if !commands.iter().any(is_bulk_change) {
+                // Reset the schedule, so that later elections do not start out behind it.
+                throttle = ElectionThrottle::default();
+            }
+            let changed = self.propose(term, commands, &mut throttle).await;
+            if !(has_follow_up && changed) {
+                return lock_time;
+            }
+        }
+    }
+
+    /// Starts tracking brokers when this member becomes the Raft leader, and stops when it steps down. Returns the term
+    /// while it is the leader.
+    async fn follow_leadership(&self) -> Option<u64> {
+        let status = self.handle.status();
+        let tracked_term = self.sessions.lock().term();
+        if status.role != Role::Leader {
+            if tracked_term.is_some() {
+                self.sessions.lock().demote();
+                *self.log_ends.lock() = LogEnds::default();
+                self.frozen.lock().clear();
+            }
+            return None;
+        }
+        if tracked_term == Some(status.term) {
+            return tracked_term;
+        }
+        // The broker list is complete only after the entries of earlier terms are applied.
+        let caught_up = timeout(CATCH_UP_TIMEOUT, self.handle.read_barrier()).await;
+        if !matches!(caught_up, Ok(Ok(()))) || !self.leads_in(status.term) {
+            return None;
+        }
+        // Registrations rejected before this term say nothing about the processes that run now.
+        self.published.take_restarted();
+        let count = self.published.read(|state| {
+            let mut sessions = self.sessions.lock();
+            let log_time_ms = self.handle.time_ms();
+            sessions.promote(status.term, state, self.now_ms(), log_time_ms);
+            state
+                .clusters()
+                .map(|cluster| state.nodes(cluster.id).count())
+                .sum::<usize>()
+        });
+        if count > 0 {
+            log::info!("tracking {count} brokers as leader of term {}", status.term);
+        }
+        Some(status.term)
+    }
+
+    /// Runs one pass: checks liveness and derives the pending commands. `None` if this member no longer leads in
+    /// `term`.
+    fn run_pass(&self, term: u64) -> Option<PassResult> {
+        let (started, log_time_ms) = (Instant::now(), self.handle.time_ms());
+        let mut result = self.published.read(|state| {
+            let report = self.check_liveness(term, state)?;
+            let liveness = Observations {
+                expired: report.expired,
+                caught_up: report.caught_up,
+                stepped_down: report.stepped_down,
+                away: report.away,
+            };
+            let mut commands = scheduler::checkers(state, &liveness, log_time_ms);
+            commands.extend(self.unclean_elections(state));
+            Some(PassResult {
+                commands,
+                suspects: report.suspects,
+                frozen: report.frozen,
+                took: Duration::ZERO,
+            })
+        })?;
+        result.took = started.elapsed();
+        let micros = u64::try_from(result.took.as_micros()).unwrap_or(u64::MAX);
+        self.counters.passes.fetch_add(1, Relaxed);
+        self.counters.pass_micros.fetch_add(micros, Relaxed);
+        Some(result)
+    }
+
+    /// Returns unclean elections for shards whose in-sync replicas did not return in time, in groups that allow them.
+    fn unclean_elections(&self, state: &State) -> impl Iterator<Item = Command> {
+        let wait = super::millis(self.unclean_wait);
+        let due = self.log_ends.lock().decide(state, self.now_ms(), wait);
+        due.into_iter().map(Command::ApproveUnclean)
+    }
+
+    /// Checks broker liveness against the current `state`. With an older state, a broker that was just removed would
+    /// not be tracked as one that may still act as a shard leader.
+    fn check_liveness(&self, term: u64, state: &State) -> Option<LivenessReport> {
+        let is_current = self.sessions.lock().is_current(state);
+        let snapshot = (!is_current).then(|| BrokerSnapshot::take(state));
+        let mut sessions = self.sessions.lock();
+        if sessions.term() != Some(term) {
+            return None;
+        }
+        let now = self.now_ms();
+        if let Some(snapshot) = snapshot {
+            sessions.update(snapshot, now);
+        }
+        for key in self.published.take_restarted() {
+            sessions.restarted(key);
+        }
+        Some(sessions.check(now))
+    }
+
+    /// Proposes `commands` in order, in limited batches. Returns whether any changed the state.
+    async fn propose(
+        &self,
+        term: u64,
+        commands: Vec<Command>,
+        throttle: &mut ElectionThrottle,
+    ) -> bool {
+        let mut elections_start: Option<Instant> = None;
+        let mut changed = false;
+        for mut run in commands.chunk_by(|one, next| is_bulk_change(one) == is_bulk_change(next)) {
+            while let Some(first) = run.first() {
+                let count = if !is_bulk_change(first) {
+                    run.len().min(COMMANDS_MAX)
+                } else if elections_start.get_or_insert_with(Instant::now).elapsed()
+                    <= ELECTION_TIME_SLICE
+                {
+                    throttle.due(run.len()).await
+                } else {
+                    return changed;
+                };
+                let (batch, rest) = run.split_at(count);
+                match self.propose_batch(term, batch).await {
+                    Some(batch_changed) => changed |= batch_changed,
+                    None => return false,
+                }
+                run = rest;
+            }
+        }
+        changed
+    }
+
+    /// Proposes `commands` together and waits for all of them. Returns whether any changed the state, or `None` after a
+    /// lost leadership, a failed proposal or a timeout.
+    pub(super) async fn propose_batch(&self, term: u64, commands: &[Command]) -> Option<bool> {
+        // A decision made in one term must not be proposed in another.
+        if !self.leads_in(term) {
+            return None;
+        }
+        let submit = |command| self.handle.submit(machine::encode_placement(command));
+        let pending: Vec<_> = commands.iter().map(submit).collect();
+        let mut changed = false;
+        for (command, pending) in commands.iter().zip(pending) {
+            let reply = async { pending?.await };
+            match timeout(PROPOSAL_TIMEOUT, reply).await {
+                Ok(Ok(Reply::Placed(placed))) => {
+                    changed |= self.record_outcome(command, &placed.reply)
+                }
+                Ok(Ok(_)) => {}
+                Ok(Err(error)) => {
+                    log::debug!("placement controller: proposal failed: {error}");
+                    return None;
+                }
+                Err(_) => {
+                    log::warn!("placement controller: proposal timed out");
+                    return None;
+                }
+            }
+        }
+        Some(changed)
+    }
+
+    /// Logs and counts the outcome of a command. Returns whether it changed the state.
+    fn record_outcome(&self, command: &Command, reply: &scheduler::Reply) -> bool {
+        self.counters.commands.fetch_add(1, Relaxed);
+        match (command, reply) {
+            (_, scheduler::Reply::Refused(refusal)) => {
+                log::debug!("{command:?} was rejected: {refusal}");
+                return false;
+            }
+            (Command::FenceNode(session), _) => {
+                self.counters.fenced.fetch_add(1, Relaxed);
+                let is_stopping =
+                    |state: &State| state.node(session.node).is_some_and(|it| it.stopping);
+                match self.published.read(is_stopping) {
+                    true => log::info!("broker {} has shut down", broker_label(*session)),
+                    false => log::warn!(
+                        "fenced broker {}: heartbeat lease expired",
+                        broker_label(*session)
+                    ),
+                }
+            }
+            (Command::ApproveUnclean(Recovery { shard, .. }), _) => log::warn!(
+                "shard {}/{} is led by the replica with the longest log, which may lack records",
+                shard.group.0,
+                shard.number
+            ),
+            (Command::ServeNode(session), _) => {
+                log::info!("broker {} is serving", broker_label(*session))
+            }
+            (Command::Rebalance(plan), scheduler::Reply::Plan(id)) => log::info!(
+                "plan {} rebalances cluster {} with {} moves (lower bound: {})",
+                id.0,
+                plan.cluster.0,
+                plan.moves.len(),
+                plan.lower_bound
+            ),
+            (
+                _,
+                scheduler::Reply::Batch {
+                    changed,
+                    unavailable,
+                    ..
+                },
+            ) => {
+                if *unavailable > 0 {
+                    log::warn!(
+                        "{unavailable} shards have no leader: no in-sync or eligible replica is live"
+                    );
+                }
+                return *changed > 0;
+            }
+            _ => {}
+        }
+        true
+    }
+
+    fn update_frozen(&self, unresponsive: BTreeMap<ClusterId, usize>) {
+        let mut frozen = self.frozen.lock();
+        for (cluster, count) in &unresponsive {
+            if !frozen.contains_key(cluster) {
+                log::error!(
+                    "{count} more brokers of cluster {} are unresponsive, but the fence rate limit is reached, so they \
+                     are not fenced yet; check the center's network",
+                    cluster.0
+                );
+            }
+        }
+        *frozen = unresponsive;
+    }
+
+    /// Starts a TCP probe of each suspect. A probe ends before the lease does unless the name lookup is slow, in which
+    /// case the broker gets another `probe_ms`.
+    fn probe(self: &Arc<Self>, suspects: &[Session], probes: &mut JoinSet<()>) {
+        if suspects.is_empty() {
+            return;
+        }
+        let addresses: BTreeMap<_, _> = self.published.read(|state| {
+            let known = suspects.iter().filter_map(|suspect| {
+                let node = state.node(suspect.node)?;
+                (node.liveness == Liveness::Serving).then(|| (suspect.node, node.addresses.clone()))
+            });
+            known.collect()
+        });
+        for suspect in suspects {
+            let addresses = addresses.get(&suspect.node).cloned().unwrap_or_default();
+            if probes.len() >= PROBES_MAX || addresses.is_empty() {
+                self.sessions.lock().probed(*suspect, false);
+                continue;
+            }
+            let (brokers, suspect) = (Arc::clone(self), *suspect);
+            probes.spawn(async move {
+                let accepts = probe::accepts(addresses, brokers.lease / 3).await;
+                let mut sessions = brokers.sessions.lock();
+                sessions.probed(suspect, accepts.unwrap_or(false));
+            });
+        }
+    }
+}
+
+/// Whether applying the command can leave further elections pending.
+fn may_need_elections(command: &Command) -> bool {
+    is_bulk_change(command) || matches!(command, Command::FenceNode(_))
+}
+
+/// Whether the command changes many shards, and is therefore throttled.
+fn is_bulk_change(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::ElectBatch { .. }
+            | Command::ShrinkBatch { .. }
+            | Command::Elect { .. }
+            | Command::FinishHandovers { .. }
+    )
+}
+
+fn broker_label(session: Session) -> String {
+    let node = session.node;
+    format!("{} of cluster {}", node.node, node.cluster.0)
+}

@@ -1,0 +1,103 @@
+//! Looks up the owners of an unsharded key, for scripts and debugging. Brokers use the `LocateOwner` RPC.
+
+use crate::server::http::Shared;
+use super::names::{Named, named};
+use crate::server::http::ApiError;
+use crate::server::http::decode::Query;
+use crate::server::http::reference::{Api, Parameter, Values, about};
+use axum::Json;
+use axum::extract::State;
+use bytes::Bytes;
+use http::Uri;
+use protocol::placement::v1::LocateOwnerRequest;
+use scheduler::entity::NodeId;
+use scheduler::planner::{OWNERS_MAX, PARTS_MAX};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+const KEY: Parameter = Parameter::new(
+    "key",
+    Values::Text,
+    "The key to look up: at most 4096 arbitrary bytes, percent-encoded.",
+);
+const COUNT: Parameter = Parameter::new(
+    "count",
+    Values::Number(1, OWNERS_MAX as u64),
+    "Number of owners, in different racks where possible. Default: 1.",
+);
+const PARTITIONS: Parameter = Parameter::new(
+    "partitions",
+    Values::Number(1, PARTS_MAX as u64),
+    "Hash keys into this many partitions with one owner each, which bounds each broker's share.",
+);
+
+pub(super) fn routes() -> Api<Shared> {
+    let text = "Finds the brokers that own an unsharded key. The result is a lookup, not a lease.";
+    Api::section("clusters").get(
+        "/v1/clusters/{cluster}/owners",
+        find,
+        about("find_owners", text)
+            .needs(&[KEY])
+            .query(&[COUNT, PARTITIONS])
+            .returns::<Found>(200),
+    )
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = KeyOwners)]
+struct Found {
+    /// In order of preference. Empty if no broker serves.
+    owners: Vec<Owner>,
+    /// The key's partition, if `partitions` was given.
+    partition: Option<u32>,
+    /// Revision of the state from which the owners were computed.
+    revision: u64,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = KeyOwner)]
+struct Owner {
+    node: NodeId,
+    alias: String,
+    /// The broker's addresses.
+    addresses: Vec<String>,
+}
+
+async fn find(
+    State(shared): State<Shared>,
+    name: Named<String>,
+    uri: Uri,
+) -> Result<Json<Found>, ApiError> {
+    let query = Query::parse(&uri, &[KEY, COUNT, PARTITIONS])?;
+    let key = query.bytes(KEY).ok_or_else(|| {
+        ApiError::bad_request("parameter key is missing", "send ?key=, percent-encoded")
+    })?;
+    let number = |parameter| -> Result<u32, ApiError> {
+        let given = query.number(parameter)?.unwrap_or_default();
+        Ok(u32::try_from(given).unwrap_or(u32::MAX))
+    };
+    let request = LocateOwnerRequest {
+        cluster: None,
+        keys: vec![Bytes::copy_from_slice(key)],
+        owners: number(COUNT)?,
+        partitions: number(PARTITIONS)?,
+    };
+    let cluster = shared.cluster(&named(name)?).await?;
+    let context = &shared.parts.context;
+    let located = context.owners(cluster, &request, shared.deadline()).await?;
+    let best = located.owners.into_iter().next().unwrap_or_default();
+    let owners = best.nodes.iter().map(|node| {
+        let known = located.nodes.iter().find(|known| known.id == *node);
+        let known = known.cloned().unwrap_or_default();
+        Owner {
+            node: NodeId(*node),
+            alias: known.alias,
+            addresses: known.addresses,
+        }
+    });
+    Ok(Json(Found {
+        owners: owners.collect(),
+        partition: (request.partitions > 0).then_some(best.partition),
+        revision: located.revision,
+    }))
+}

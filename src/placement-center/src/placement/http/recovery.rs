@@ -1,0 +1,284 @@
+//! Manual unclean leader election, for a shard with no complete replica left.
+
+use crate::server::http::Shared;
+use super::names::{Named, find_shard, missing, named};
+use super::shards::Transferred;
+use crate::server::http::ApiError;
+use crate::server::http::decode::Query;
+use crate::server::http::json_body;
+use crate::server::http::reference::{Api, about};
+use crate::error::ServiceError;
+use crate::placement::service::audit::accepted_loss;
+use axum::Json;
+use axum::extract::{Request, State};
+use scheduler::entity::{NodeId, NodeKey};
+use scheduler::{Command, LogReport, Recovery};
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+const HINT: &str = "send {\"accept_loss\": true} to elect the replica with the newest reported log, or \
+                    choose one: {\"copies\": [{\"node\": 3}], \"accept_loss\": true}; with several replicas, give the end of \
+                    each log: {\"node\": 3, \"last_epoch\": 7, \"end\": 1200}";
+
+pub(super) fn routes() -> Api<Shared> {
+    let text = "Elects a replica that may lack records (unclean election) when no complete replica is left.";
+    Api::section("shards").post(
+        "/v1/clusters/{cluster}/shards/{group}/{number}/recover",
+        recover,
+        about("recover_shard", text)
+            .takes::<RecoveryRequest>(HINT)
+            .returns::<Transferred>(200),
+    )
+}
+
+/// A request for an unclean leader election.
+#[derive(Clone, Debug, Deserialize, ToSchema)]
+#[schema(as = ShardRecovery)]
+#[serde(deny_unknown_fields)]
+struct RecoveryRequest {
+    /// The candidate replicas; by default all that have reported their log end. The one with the latest epoch, then the
+    /// most records, becomes leader.
+    #[serde(default)]
+    copies: Vec<Log>,
+    /// Accepts the loss of records that only other replicas have, including acknowledged ones.
+    #[serde(default)]
+    accept_loss: bool,
+    /// Precondition: the current shard epoch.
+    expected_shard_epoch: Option<u64>,
+}
+
+/// A replica and its log end.
+#[derive(Clone, Debug, Deserialize, ToSchema)]
+#[schema(as = CopyLog)]
+#[serde(deny_unknown_fields)]
+struct Log {
+    node: NodeId,
+    last_epoch: Option<u64>,
+    end: Option<u64>,
+}
+
+impl RecoveryRequest {
+    /// Rejects several candidates without log ends, and a request without `accept_loss`.
+    fn check(&self) -> Result<(), ApiError> {
+        let is_known = |log: &Log| log.last_epoch.is_some() && log.end.is_some();
+        if self.copies.len() > 1 && !self.copies.iter().all(is_known) {
+            let message = "choosing among several replicas requires last_epoch and end for each";
+            return Err(ApiError::bad_request(message, HINT));
+        }
+        if !self.accept_loss {
+            let message = "acknowledged records may be lost; set accept_loss to proceed";
+            return Err(ApiError::bad_request(message, HINT));
+        }
+        Ok(())
+    }
+
+    /// Builds the command. `reported` holds the log ends that the brokers reported.
+    fn command(
+        &self,
+        state: &scheduler::State,
+        (cluster, group, number): (&str, &str, u32),
+        reported: Vec<LogReport>,
+    ) -> Result<Command, ApiError> {
+        let (id, shard) = find_shard(state, cluster, group, number)?;
+        let cluster = state
+            .group(id.group)
+            .ok_or_else(|| ServiceError::internal("the shard has no group"))?
+            .cluster;
+        if self.copies.is_empty() && reported.is_empty() && shard.leader.is_none() {
+            let message = "no broker has reported its log end";
+            return Err(ApiError::bad_request(message, HINT));
+        }
+        let report = |log: &Log| {
+            let node = log.node;
+            let known = state.node(NodeKey { cluster, node });
+            let known = known.ok_or_else(|| missing(format!("there is no node {node}")))?;
+            Ok::<_, ApiError>(LogReport {
+                node,
+                node_epoch: known.epoch,
+                last_epoch: log.last_epoch.unwrap_or_default(),
+                end: log.end.unwrap_or_default(),
+            })
+        };
+        let reports = match self.copies.is_empty() {
+            true => reported,
+            false => self.copies.iter().map(report).collect::<Result<_, _>>()?,
+        };
+        Ok(Command::ApproveUnclean(Recovery {
+            shard: id,
+            expected: self.expected_shard_epoch.unwrap_or(shard.shard_epoch),
+            reports,
+            waited: self.accept_loss,
+            approved: self.accept_loss,
+        }))
+    }
+}
+
+async fn recover(
+    State(shared): State<Shared>,
+    name: Named<(String, String, u32)>,
+    request: Request,
+) -> Result<Json<Transferred>, ApiError> {
+    Query::parse(request.uri(), &[])?;
+    let (cluster, group, number) = named(name)?;
+    let body = json_body::read(request, &shared.limits).await?;
+    let decision: RecoveryRequest = json_body::parse(&body, HINT)?;
+    decision.check()?;
+    let target = (cluster.as_str(), group.as_str(), number);
+    let reported = match decision.copies.is_empty() {
+        true => {
+            let find =
+                |state: &scheduler::State| Ok(find_shard(state, target.0, target.1, target.2)?.0);
+            shared.all_log_ends(shared.read_state(find).await?).await?
+        }
+        false => Vec::new(),
+    };
+    let command = shared
+        .read_state(|state| decision.command(state, target, reported))
+        .await?;
+    let copies: Vec<u32> = decision.copies.iter().map(|log| log.node.0).collect();
+    let placed = shared
+        .change(&accepted_loss(target, &copies), command)
+        .await?;
+    Ok(Json(Transferred::of(&placed)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use scheduler::entity::{Caps, ClusterId, GroupId, Labels, Policy, ShardId};
+    use scheduler::{NewGroup, Registration, Reply, Session, State};
+
+    const CLUSTER: ClusterId = ClusterId(1);
+    const SHARD: ShardId = ShardId {
+        group: GroupId(1),
+        number: 0,
+    };
+
+    fn key(node: u32) -> NodeKey {
+        NodeKey {
+            cluster: CLUSTER,
+            node: NodeId(node),
+        }
+    }
+
+    fn session(state: &State, node: u32) -> Session {
+        let epoch = state.node(key(node)).expect("registered").epoch;
+        Session {
+            node: key(node),
+            epoch,
+        }
+    }
+
+    fn apply_ok(state: &mut State, command: Command) {
+        let outcome = state.apply(0, 0, command);
+        let is_refused = matches!(outcome.reply, Reply::Refused(_));
+        assert!(!is_refused, "{:?}", outcome.reply);
+    }
+
+    /// Registers incarnation `run` of a broker and makes it serve.
+    fn start(state: &mut State, node: u32, run: u128) {
+        let registration = Registration {
+            node: key(node),
+            incarnation: run,
+            alias: String::new(),
+            addresses: Vec::new(),
+            labels: Labels::default(),
+            weight: 100,
+            caps: Caps::default(),
+            clean_shutdown_of: None,
+            run: Default::default(),
+        };
+        apply_ok(state, Command::RegisterNode(registration));
+        let session = session(state, node);
+        apply_ok(state, Command::ServeNode(session));
+    }
+
+    /// Broker 2 fell behind, then broker 1 was lost with the only complete replica.
+    fn lost() -> State {
+        let mut state = State::default();
+        let (kind, name) = ("log".to_owned(), "main".to_owned());
+        apply_ok(&mut state, Command::CreateCluster { name, kind });
+        start(&mut state, 1, 1);
+        start(&mut state, 2, 1);
+        let group = NewGroup {
+            cluster: CLUSTER,
+            name: "orders".to_owned(),
+            policy: Policy {
+                replicas: 2,
+                min_isr: 1,
+                ..Policy::default()
+            },
+            shards: 1,
+            assignment: Some(vec![vec![NodeId(1), NodeId(2)]]),
+        };
+        apply_ok(&mut state, Command::CreateGroup(group));
+        for node in [2, 1] {
+            let fenced = session(&state, node);
+            apply_ok(&mut state, Command::FenceNode(fenced));
+            let (node, after) = (key(node), None);
+            apply_ok(&mut state, Command::ElectBatch { node, after });
+            apply_ok(&mut state, Command::ShrinkBatch { node, after: None });
+            if node == key(2) {
+                start(&mut state, 2, 2);
+            }
+        }
+        state
+    }
+
+    fn decision(body: &str) -> RecoveryRequest {
+        serde_json::from_str(body).expect("a decision")
+    }
+
+    #[test]
+    fn named_replica_becomes_leader() {
+        let mut state = lost();
+        assert_eq!(state.shard(SHARD).expect("a shard").leader, None);
+        let decision = decision(r#"{"copies":[{"node":2}],"accept_loss":true}"#);
+        decision.check().expect("one replica needs no log end");
+        let command = decision.command(&state, ("main", "orders", 0), Vec::new());
+        apply_ok(&mut state, command.expect("a command"));
+        let shard = state.shard(SHARD).expect("a shard");
+        assert!(shard.is_led_by(NodeId(2)) && shard.recovering);
+    }
+
+    #[test]
+    fn newest_log_wins_by_default() {
+        let mut state = lost();
+        let decision = decision(r#"{"accept_loss":true}"#);
+        decision.check().expect("the brokers report the log ends");
+        let target = ("main", "orders", 0);
+        let unreported = decision.command(&state, target, Vec::new());
+        assert_eq!(unreported.expect_err("none has").code(), "bad_request");
+        let reported = LogReport {
+            node: NodeId(2),
+            node_epoch: session(&state, 2).epoch,
+            last_epoch: 1,
+            end: 7,
+        };
+        let command = decision.command(&state, target, vec![reported]);
+        apply_ok(&mut state, command.expect("a command"));
+        assert!(state.shard(SHARD).expect("a shard").is_led_by(NodeId(2)));
+    }
+
+    #[test]
+    fn ambiguous_requests_are_rejected() {
+        for unclear in [
+            r#"{"copies":[{"node":2}]}"#,
+            r#"{"copies":[{"node":2}],"accept_loss":false}"#,
+            r#"{"copies":[{"node":1},{"node":2}],"accept_loss":true}"#,
+            r#"{"copies":[{"node":1,"last_epoch":1,"end":2},{"node":2,"end":9}],"accept_loss":true}"#,
+        ] {
+            let refused = decision(unclear).check().expect_err(unclear);
+            assert_eq!(refused.code(), "bad_request", "{unclear}");
+        }
+        let known = r#"{"copies":[{"node":1,"last_epoch":1,"end":2},{"node":2,"last_epoch":1,"end":9}],"accept_loss":true}"#;
+        decision(known).check().expect("all log ends are given");
+    }
+
+    #[test]
+    fn unknown_broker_is_not_found() {
+        let decision = decision(r#"{"copies":[{"node":9}],"accept_loss":true}"#);
+        let refused = decision.command(&lost(), ("main", "orders", 0), Vec::new());
+        assert_eq!(refused.expect_err("no broker 9").code(), "not_found");
+    }
+}

@@ -1,0 +1,82 @@
+//! Audit log descriptions of placement requests. The HTTP API logs the same texts.
+
+use super::names::cluster;
+use super::translate::{caps_from, labels_from, limits_from};
+use crate::audit::wording;
+use protocol::placement::v1::*;
+
+pub(crate) fn limits(request: &SetLimitsRequest) -> String {
+    let of = cluster(&request.cluster);
+    let limits = wording::value(&request.limits.as_ref().map(limits_from));
+    format!("set the limits of cluster {of:?} to {limits}")
+}
+
+pub(crate) fn balance(request: &SetBalanceRequest) -> String {
+    let of = cluster(&request.cluster);
+    let balance = request.balance().as_str_name().to_lowercase();
+    format!("make the balance of cluster {of:?} {balance:?}")
+}
+
+pub(crate) fn node(request: &UpdateNodeRequest) -> String {
+    let mut changes = Vec::new();
+    changes.extend(request.weight.map(|weight| format!("weight {weight}")));
+    let labels = request.labels.clone().map(labels_from);
+    changes.extend(labels.map(|labels| format!("labels ({})", wording::value(&labels))));
+    let caps = request.caps.map(caps_from);
+    changes.extend(caps.map(|caps| format!("caps ({})", wording::value(&caps))));
+    let marks = [
+        (request.cordoned, ["uncordon", "cordon"]),
+        (request.draining, ["undrain", "drain"]),
+    ];
+    for (mark, [off, on]) in marks {
+        changes.extend(mark.map(|is_on| if is_on { on } else { off }.to_owned()));
+    }
+    changes.extend(request.maintenance_ms.map(|time| match time {
+        0 => "end the maintenance".to_owned(),
+        time => format!("{} minutes of maintenance", time.div_ceil(60_000)),
+    }));
+    let (node, of) = (request.node, cluster(&request.cluster));
+    let changes = changes.join(", ");
+    format!("change node {node} of cluster {of:?}: {changes}")
+}
+
+/// Lists only the names, because values may be secrets.
+pub(crate) fn settings(request: &SetConfigRequest) -> String {
+    let mut names: Vec<&String> = request.set.keys().chain(&request.remove).collect();
+    names.sort_unstable();
+    let scope = match request.node {
+        0 => "all nodes".to_owned(),
+        node => format!("node {node}"),
+    };
+    let of = cluster(&request.cluster);
+    let names = wording::value(&names);
+    format!("change settings {names} for {scope} of cluster {of:?}")
+}
+
+pub(crate) fn transfer(request: &TransferLeaderRequest) -> String {
+    let target = match request.to {
+        0 => "its preferred node".to_owned(),
+        node => format!("node {node}"),
+    };
+    let (group, number) = (&request.group, request.number);
+    let of = cluster(&request.cluster);
+    format!("transfer leadership of shard {group}/{number} of cluster {of:?} to {target}")
+}
+
+pub(crate) fn recovery(request: &RecoverShardRequest) -> String {
+    let logs = request.ends.iter();
+    let nodes: Vec<u32> = logs.filter_map(|log| Some(log.node?.node)).collect();
+    let shard = (cluster(&request.cluster), &*request.group, request.number);
+    accepted_loss(shard, &nodes)
+}
+
+/// Describes an unclean election among the replicas on `nodes`; among all if empty.
+pub(crate) fn accepted_loss((of, group, number): (&str, &str, u32), nodes: &[u32]) -> String {
+    let copy = match nodes.is_empty() {
+        true => "the copy that goes furthest".to_owned(),
+        false => format!("a copy on {}", wording::nodes(nodes)),
+    };
+    format!(
+        "accept the loss of records of shard {group}/{number} of cluster {of:?} and go on with {copy}"
+    )
+}

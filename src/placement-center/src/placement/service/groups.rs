@@ -1,0 +1,157 @@
+//! RPCs that create, read, update and delete shard groups.
+
+use super::names::find_group;
+use super::translate;
+use crate::raft::Context;
+use crate::raft::deadline::Deadline;
+use crate::error::ServiceError;
+use protocol::placement::v1::*;
+use scheduler::entity::{GroupId, NodeId};
+use scheduler::{Command, GroupChange, NewGroup, Reply};
+
+/// Default page size.
+const PAGE: usize = 1_000;
+const PAGE_MAX: usize = 10_000;
+
+/// Validates a requested page size; 0 selects the default.
+pub(super) fn page(limit: u32) -> Result<usize, ServiceError> {
+    match usize::try_from(limit) {
+        Ok(0) => Ok(PAGE),
+        Ok(limit) if limit <= PAGE_MAX => Ok(limit),
+        _ => Err(ServiceError::Invalid("limit must be at most 10000")),
+    }
+}
+
+impl Context {
+    pub(crate) async fn create_group(
+        &self,
+        request: CreateGroupRequest,
+        deadline: Deadline,
+    ) -> Result<CreateGroupResponse, ServiceError> {
+        let policy = translate::policy_from(request.policy.as_ref())?;
+        let cluster = self.cluster(request.cluster, deadline).await?;
+        let assignment = request
+            .assignment
+            .into_iter()
+            .map(|copies| copies.nodes.into_iter().map(NodeId).collect());
+        let assignment: Vec<Vec<NodeId>> = assignment.collect();
+        let command = Command::CreateGroup(NewGroup {
+            cluster,
+            name: request.name.clone(),
+            policy: policy.clone(),
+            shards: request.shards,
+            assignment: (!assignment.is_empty()).then_some(assignment),
+        });
+        let placed = self.propose_placement(&command, deadline).await?;
+        let Reply::Group(id) = placed.reply else {
+            return Err(ServiceError::unexpected_reply());
+        };
+        Ok(CreateGroupResponse {
+            group: Some(Group {
+                name: request.name,
+                id: id.0,
+                policy: Some(translate::policy(&policy)),
+                shards: request.shards,
+            }),
+            revision: placed.revision,
+        })
+    }
+
+    pub(crate) async fn get_group(
+        &self,
+        request: GetGroupRequest,
+        deadline: Deadline,
+    ) -> Result<GetGroupResponse, ServiceError> {
+        let cluster = self.cluster(request.cluster, deadline).await?;
+        self.read_placement(deadline, |state| {
+            let group = find_group(state, cluster, &request.name)?;
+            Ok(GetGroupResponse {
+                group: Some(translate::group(state, group)),
+                revision: state.revision(),
+            })
+        })
+        .await?
+    }
+
+    pub(crate) async fn list_groups(
+        &self,
+        request: ListGroupsRequest,
+        deadline: Deadline,
+    ) -> Result<ListGroupsResponse, ServiceError> {
+        let limit = page(request.limit)?;
+        let cluster = self.cluster(request.cluster, deadline).await?;
+        self.read_placement(deadline, |state| {
+            let following = state.groups_by_name(cluster, &request.after);
+            let mut groups: Vec<_> = following
+                .take(limit + 1)
+                .map(|group| translate::group(state, group))
+                .collect();
+            let more = groups.len() > limit;
+            groups.truncate(limit);
+            ListGroupsResponse {
+                groups,
+                more,
+                revision: state.revision(),
+            }
+        })
+        .await
+    }
+
+    pub(crate) async fn update_group(
+        &self,
+        request: UpdateGroupRequest,
+        deadline: Deadline,
+    ) -> Result<UpdateGroupResponse, ServiceError> {
+        let policy = match &request.policy {
+            None => None,
+            policy => Some(translate::policy_from(policy.as_ref())?),
+        };
+        let cluster = self.cluster(request.cluster, deadline).await?;
+        let id = self
+            .read_placement(deadline, |state| {
+                find_group(state, cluster, &request.name).map(|group| group.id)
+            })
+            .await??;
+        let shards = request.shards;
+        let command = match &request.expected_policy {
+            None => Command::UpdateGroup {
+                group: id,
+                policy,
+                shards,
+            },
+            expected => Command::ReviseGroup(GroupChange {
+                group: id,
+                expected: translate::policy_from(expected.as_ref())?,
+                policy,
+                shards,
+                expected_shards: None,
+            }),
+        };
+        let revision = self.propose_placement(&command, deadline).await?.revision;
+        self.wait_for_placement(revision, deadline).await?;
+        let group = self.placement().read(|state| {
+            let group = state.group(id)?;
+            Some(translate::group(state, group))
+        });
+        Ok(UpdateGroupResponse { group, revision })
+    }
+
+    pub(crate) async fn delete_group(
+        &self,
+        request: DeleteGroupRequest,
+        deadline: Deadline,
+    ) -> Result<DeleteGroupResponse, ServiceError> {
+        let cluster = self.cluster(request.cluster, deadline).await?;
+        let group: GroupId = self
+            .read_placement(deadline, |state| {
+                find_group(state, cluster, &request.name).map(|group| group.id)
+            })
+            .await??;
+        let placed = self
+            .propose_placement(&Command::DeleteGroup { group }, deadline)
+            .await?;
+        Ok(DeleteGroupResponse {
+            revision: placed.revision,
+        })
+    }
+}

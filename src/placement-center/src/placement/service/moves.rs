@@ -1,0 +1,65 @@
+//! Manual replica moves.
+
+use super::names::{cluster, node_id};
+use crate::raft::Context;
+use crate::raft::deadline::Deadline;
+use crate::error::ServiceError;
+use protocol::placement::v1::{MoveReplicaRequest, MoveReplicaResponse};
+use scheduler::entity::{Kind, NodeId, OperatorId, ShardId};
+use scheduler::{Command, Missing, MoveRequest, Rejection, Reply, State};
+
+/// Describes the request for the audit log.
+pub(crate) fn audit_text(request: &MoveReplicaRequest) -> String {
+    let (group, number) = (&request.group, request.number);
+    let (of, from, to) = (cluster(&request.cluster), request.from, request.to);
+    format!("move shard {group}/{number} of cluster {of:?} from node {from} to node {to}")
+}
+
+impl Context {
+    pub(crate) async fn move_replica(
+        &self,
+        request: MoveReplicaRequest,
+        deadline: Deadline,
+    ) -> Result<MoveReplicaResponse, ServiceError> {
+        let nodes = (node_id(request.from)?, node_id(request.to)?);
+        let cluster = self.cluster(request.cluster, deadline).await?;
+        let shard = self.shard_named(cluster, &request.group, request.number, deadline);
+        let expected = request.expected_shard_epoch;
+        let started = self.start_replica_move(shard.await?, nodes, expected, deadline);
+        let (operator, revision) = started.await?;
+        Ok(MoveReplicaResponse {
+            operator: operator.0,
+            revision,
+        })
+    }
+
+    /// Starts an operator that moves a shard's replica between brokers, if the shard is still at the `expected` epoch.
+    ///
+    /// # Errors
+    /// The reason why the move is not possible; otherwise as for [`Context::propose_placement`].
+    pub(crate) async fn start_replica_move(
+        &self,
+        shard: ShardId,
+        (from, to): (NodeId, NodeId),
+        expected: Option<u64>,
+        deadline: Deadline,
+    ) -> Result<(OperatorId, u64), ServiceError> {
+        let current = |state: &State| state.shard(shard).map(|shard| shard.shard_epoch);
+        let expected = expected.or_else(|| self.placement().read(current));
+        let request = MoveRequest {
+            shard,
+            expected: expected.ok_or(Rejection::Unknown(Missing::Shard(shard)))?,
+            kind: Kind::Manual,
+            from: Some(from),
+            to: Some(to),
+            plan: None,
+        };
+        let placed = self
+            .propose_placement(&Command::StartMove(request), deadline)
+            .await?;
+        match placed.reply {
+            Reply::Operator(operator) => Ok((operator, placed.revision)),
+            _ => Err(ServiceError::unexpected_reply()),
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Tests over real sockets, against an in-process member.
+
+pub(crate) mod http;
+mod moves;
+pub(crate) mod grpc;
+

@@ -1,0 +1,101 @@
+//! Authentication and authorization of requests. With authentication disabled, a request costs one relaxed load here.
+//!
+//! Access is checked in three places. [`table`] gives each RPC's rule, which is checked when the headers arrive and
+//! again when the message does. A read declares the permissions it needs and is authorized when it takes its view of
+//! the store. A command carries its author and is authorized by every member on apply; this module only attaches the
+//! author.
+
+
+
+use state::auth::Rule;
+
+use super::Context;
+use crate::error::ServiceError;
+use state::auth::{AccessRequest, LeaseKeys, Need, Rejection, needs};
+use super::caller::Caller;
+use state::lease;
+use state::machine;
+use bytes::Bytes;
+use std::sync::Arc;
+use storage::View;
+
+/// The permissions that a read needs, and its caller. Built before the read and checked against the read's view.
+pub(crate) struct Claim(Option<Box<Claimed>>);
+
+struct Claimed {
+    caller: Option<Arc<Caller>>,
+    needs: Vec<Need>,
+}
+
+impl Context {
+    /// Users and roles.
+    pub(crate) fn auth(&self) -> &state::auth::AuthReader {
+        &self.published.auth
+    }
+
+    /// Returns the access rule of the RPC at `path` on this member.
+    pub(crate) fn rule(&self, path: &str) -> Rule {
+        if self.anonymous_status && path == crate::server::grpc::rules::STATUS {
+            return Rule::Public;
+        }
+        crate::server::grpc::rules::rule(path)
+    }
+
+    /// Returns the permissions that the current caller needs for `operation`.
+    pub(crate) fn claim(&self, operation: AccessRequest<'_>) -> Claim {
+        if !self.auth().is_enforced() {
+            return Claim(None);
+        }
+        let mut claimed = Claimed {
+            caller: Caller::current(),
+            needs: Vec::new(),
+        };
+        needs(operation, &mut claimed.needs);
+        Claim(Some(Box::new(claimed)))
+    }
+
+    /// Authorizes a read of `view`, against users and roles that are at least as new as the view.
+    pub(crate) fn authorize_read(&self, claim: &Claim, view: &View) -> Result<(), ServiceError> {
+        self.authorize_with(claim, &|id| lease::keys(view, id))
+    }
+
+    fn authorize_with(&self, claim: &Claim, keys_of: &LeaseKeys<'_>) -> Result<(), ServiceError> {
+        if !self.auth().is_enforced() {
+            return Ok(());
+        }
+        let state = self.auth().state().ok_or(Rejection::Loading)?;
+        if !state.is_enabled() {
+            return Ok(());
+        }
+        // The claim was built while authentication was disabled.
+        let claimed = claim.0.as_ref().ok_or(Rejection::UserEmpty)?;
+        let author = claimed
+            .caller
+            .as_ref()
+            .and_then(|caller| caller.author.as_ref());
+        let authorized = state.permit(author, &claimed.needs, keys_of);
+        authorized.map_err(state::kv::ReadFailure::from)??;
+        Ok(())
+    }
+
+    /// Authorizes an operation that does not read from a view.
+    pub(crate) fn authorize(&self, operation: AccessRequest<'_>) -> Result<(), ServiceError> {
+        if !self.auth().is_enforced() {
+            return Ok(());
+        }
+        let keys_of = |id| lease::keys(&self.state.view(), id);
+        self.authorize_with(&self.claim(operation), &keys_of)
+    }
+
+    /// Attaches the caller to a command as its author, if needed. Commands that are trusted when unsigned always get an
+    /// author, even an anonymous one, because this member may not know yet that authentication is enabled.
+    pub(super) fn signed(&self, command: Bytes) -> Bytes {
+        if !self.auth().is_enforced() && !machine::is_trusted_unsigned(&command) {
+            return command;
+        }
+        match Caller::current() {
+            Some(caller) => machine::signed(&command, caller.author.clone().unwrap_or_default()),
+            None => command,
+        }
+    }
+}

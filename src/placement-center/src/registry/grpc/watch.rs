@@ -1,0 +1,87 @@
+//! `WatchRegistry`: a snapshot of the registry, then every change, once and in order.
+//!
+//! A watcher pulls changes whenever its connection can send, so a slow one delays no others. One that falls too far
+//! behind gets a new snapshot.
+
+use crate::registry::service::filter::Filter;
+use crate::registry::service::translate;
+use state::registry::{Follower, Part, Payload};
+use crate::raft::Context;
+use crate::server::grpc::call::Call;
+use crate::server::grpc::feed::{Feed, Source, feed};
+use protocol::placement::v1::{RegistryEvent, WatchRegistryResponse, registry_event};
+use registry::entity::ClusterId;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// Approximate size limit of a message.
+const MESSAGE_BYTES: usize = 256 * 1024;
+/// Delay before a progress message after changes that the filter excludes, so that one message covers many.
+const PROGRESS_PAUSE: Duration = Duration::from_millis(20);
+
+struct Watcher {
+    context: Arc<Context>,
+    revisions: watch::Receiver<u64>,
+    filter: Filter,
+    follower: Follower,
+}
+
+/// Opens a stream of the matching changes after revision `after`.
+pub(super) fn watch(
+    context: Arc<Context>,
+    call: Call,
+    (cluster, filter, after): (ClusterId, Filter, u64),
+) -> Feed<WatchRegistryResponse> {
+    let watcher = Watcher {
+        revisions: context.coordination().subscribe(),
+        context: Arc::clone(&context),
+        filter,
+        follower: Follower::new(cluster, after, MESSAGE_BYTES),
+    };
+    feed(context, call, watcher)
+}
+
+impl Source for Watcher {
+    type Message = WatchRegistryResponse;
+
+    async fn message(&mut self) -> Option<WatchRegistryResponse> {
+        let (known, mut has_paused) = (self.follower.known(), false);
+        loop {
+            self.revisions.mark_unchanged();
+            let coordination = self.context.coordination();
+            if let Some(part) = self.follower.next(coordination, &self.filter) {
+                return Some(message(part));
+            }
+            if self.follower.known() == known {
+                self.revisions.changed().await.ok()?;
+            } else if has_paused {
+                return Some(message(self.follower.progress()));
+            } else {
+                tokio::time::sleep(PROGRESS_PAUSE).await;
+                has_paused = true;
+            }
+        }
+    }
+}
+
+fn message(part: Part) -> WatchRegistryResponse {
+    let events = match &part.told {
+        Payload::State(entries) => entries
+            .iter()
+            .map(|(place, entry)| RegistryEvent {
+                revision: 0,
+                event: Some(registry_event::Event::Set(translate::entry(
+                    &place.key, entry,
+                ))),
+            })
+            .collect(),
+        Payload::Changes(events) => events.iter().map(translate::event).collect(),
+    };
+    WatchRegistryResponse {
+        revision: part.revision,
+        reset: part.reset,
+        complete: part.complete,
+        events,
+    }
+}

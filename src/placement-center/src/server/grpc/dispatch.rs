@@ -1,0 +1,419 @@
+//! Routes requests to the gRPC services or the JSON gateway. Also turns a handler panic into an error of that request
+//! alone, and reports oversized messages with etcd's status.
+
+mod gzip;
+mod panics;
+mod status_text;
+
+use crate::raft::access;
+use crate::auth::authenticate::CallerBody;
+use super::connection::{Slot, Slots, Streams, own_task};
+use crate::registry::grpc::CoordinationService;
+use crate::auth::grpc::AuthService;
+use crate::members::grpc::ClusterService;
+use crate::concurrency::grpc::election::ElectionService;
+use crate::kv::grpc::KvService;
+use crate::lease::grpc::LeaseService;
+use crate::concurrency::grpc::lock::LockService;
+use crate::maintenance::grpc::MaintenanceService;
+use crate::watch::grpc::{UnauthenticatedWatch, WatchService};
+use crate::server::gateway::{Gateway, GatewayError};
+use super::health::HealthService;
+use super::metrics::Metrics;
+use super::rpc::Rpc;
+use crate::placement::grpc::PlacementService;
+use super::unary::FastKv;
+use crate::raft::{Context, session};
+use crate::raft::deadline::Deadline;
+use crate::error::ServiceError;
+use crate::kv::native;
+use crate::raft::caller::Client;
+use axum::Router;
+use futures::FutureExt;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Version, header};
+use hyper::body::Incoming;
+use panics::{PanicGuardBody, catch_panic};
+use protocol::etcdserverpb::auth_server::AuthServer;
+use protocol::etcdserverpb::cluster_server::ClusterServer;
+use protocol::etcdserverpb::kv_server::KvServer;
+use protocol::etcdserverpb::lease_server::LeaseServer;
+use protocol::etcdserverpb::maintenance_server::MaintenanceServer;
+use protocol::etcdserverpb::watch_server::WatchServer;
+use protocol::placement::v1::coordination_service_server::CoordinationServiceServer;
+use protocol::placement::v1::kv_service_server::KvServiceServer;
+use protocol::placement::v1::placement_service_server::PlacementServiceServer;
+use protocol::v3electionpb::election_server::ElectionServer;
+use protocol::v3lockpb::lock_server::LockServer;
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context as TaskContext, Poll, ready};
+use tokio::time::Instant;
+use tonic::body::Body;
+use tonic::service::Routes;
+use tonic_health::pb::health_server::HealthServer;
+use tower::Service;
+
+const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
+
+/// Prefix of the codec's error message for an oversized message.
+const CODEC_TOO_LARGE: &[u8] = b"Error, decoded message length too large";
+
+/// Path prefixes of the two high-traffic services.
+const KV_PATH: &str = "/etcdserverpb.KV/";
+const NATIVE_PATH: &str = "/placement.v1.KvService/";
+const WATCH_PATH: &str = "/etcdserverpb.Watch/Watch";
+
+/// All services of the listener; cheap to clone. The two high-traffic services bypass the router, which costs as much
+/// as all other work between the frame and the handler.
+#[derive(Clone)]
+pub(crate) struct Dispatch {
+    context: Arc<Context>,
+    kv: FastKv,
+    native: KvServiceServer<native::kv::KvService>,
+    routes: Routes,
+    gateway: Gateway,
+    /// The client of the connection that this clone serves.
+    client: Arc<Client>,
+    /// That connection's activity.
+    streams: Arc<Streams>,
+}
+
+/// The services cannot be built because the descriptors compiled into the binary are invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum ServicesError {
+    /// The descriptors for server reflection.
+    #[error("build the reflection service")]
+    Reflection(#[source] tonic_reflection::server::Error),
+    /// The descriptors for the JSON gateway.
+    #[error("build the JSON gateway")]
+    Gateway(#[source] GatewayError),
+}
+
+type BoxedResponse = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
+
+impl Dispatch {
+    pub(super) fn new(context: Arc<Context>, pages: Router) -> Result<Dispatch, ServicesError> {
+        let bytes_max = context.limits.message_bytes_max();
+        let service = KvService::new(Arc::clone(&context));
+        let kv = KvServer::new(service.clone()).max_decoding_message_size(bytes_max);
+        let auth = AuthServer::new(AuthService::new(Arc::clone(&context)));
+        let cluster = ClusterServer::new(ClusterService::new(Arc::clone(&context)));
+        let lease = LeaseServer::new(LeaseService::new(Arc::clone(&context)));
+        let maintenance = MaintenanceServer::new(MaintenanceService::new(Arc::clone(&context)));
+        let native = KvServiceServer::new(native::kv::KvService::new(Arc::clone(&context)))
+            .max_decoding_message_size(bytes_max);
+        let watch = WatchServer::new(WatchService::new(Arc::clone(&context)))
+            .max_decoding_message_size(bytes_max);
+        let lock = LockServer::new(LockService::new(Arc::clone(&context)))
+            .max_decoding_message_size(bytes_max);
+        let election = ElectionServer::new(ElectionService::new(Arc::clone(&context)))
+            .max_decoding_message_size(bytes_max);
+        let placement = PlacementServiceServer::new(PlacementService::new(Arc::clone(&context)))
+            .max_decoding_message_size(bytes_max);
+        let coordination = CoordinationService::new(Arc::clone(&context));
+        let coordination =
+            CoordinationServiceServer::new(coordination).max_decoding_message_size(bytes_max);
+        let health = HealthServer::new(HealthService::new(Arc::clone(&context)));
+        // Includes the high-traffic services, so that the router handles their unknown methods.
+        let routes = Routes::new(kv.clone())
+            .add_service(native.clone())
+            .add_service(watch)
+            .add_service(lease)
+            .add_service(auth)
+            .add_service(cluster)
+            .add_service(maintenance)
+            .add_service(lock)
+            .add_service(election)
+            .add_service(placement)
+            .add_service(coordination)
+            .add_service(health)
+            .add_service(reflection().build_v1().map_err(ServicesError::Reflection)?)
+            .add_service(
+                reflection()
+                    .build_v1alpha()
+                    .map_err(ServicesError::Reflection)?,
+            )
+            .prepare();
+        let gateway = Gateway::new(Arc::clone(&context), pages).map_err(ServicesError::Gateway)?;
+        Ok(Dispatch {
+            streams: Arc::new(Streams::new(&context.limits)),
+            context,
+            kv: FastKv::new(service, kv),
+            native,
+            routes,
+            gateway,
+            client: Arc::default(),
+        })
+    }
+
+    /// Specializes the services for one client connection.
+    pub(super) fn for_client(mut self, client: Client, streams: Arc<Streams>) -> Dispatch {
+        self.client = Arc::new(client);
+        self.streams = streams;
+        self
+    }
+
+    /// The client of this connection.
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Handles a gRPC request from the socket or from the gateway.
+    pub(crate) fn rpc(&self, request: Request<Body>) -> BoxedResponse {
+        let path = request.uri().path();
+        let context = Arc::clone(&self.context);
+        let client = || Arc::clone(&self.client);
+        let is_enforced = context.auth().is_enforced();
+        if path.starts_with(KV_PATH) {
+            let kv = self.kv.clone();
+            match is_enforced {
+                false => Box::pin(call_service(context, kv, request)),
+                true => Box::pin(call_authenticated(context, client(), kv, request)),
+            }
+        } else if path.starts_with(NATIVE_PATH) {
+            let native = self.native.clone();
+            match is_enforced {
+                false => Box::pin(call_service(context, native, request)),
+                true => Box::pin(call_authenticated(context, client(), native, request)),
+            }
+        } else {
+            // Always track the caller here: the audit log covers these services.
+            Box::pin(call_authenticated(
+                context,
+                client(),
+                self.routes.clone(),
+                request,
+            ))
+        }
+    }
+
+    /// Handles a gRPC request from the socket.
+    fn grpc(&self, request: Request<Body>) -> BoxedResponse {
+        if gzip::is_used(&request) {
+            let bytes_max = self.context.limits.message_bytes_max();
+            in_own_task(self.rpc(gzip::decompressed(request, bytes_max)))
+        } else if FastKv::has_fast_path(request.uri().path()) {
+            self.rpc(request)
+        } else {
+            in_own_task(self.rpc(request))
+        }
+    }
+
+    /// Waits for a free slot on the connection, then handles the gRPC request.
+    async fn queued(self, request: Request<Body>) -> Response<Body> {
+        let (started, uri) = (Instant::now(), request.uri().clone());
+        match self.streams.slots.wait(request).await {
+            Ok((_slot, request)) => self.grpc(request).await,
+            Err(failure) => reject(&self.context, uri.path(), started, failure),
+        }
+    }
+
+    /// Handles a non-gRPC request. The services catch their own panics; this catches those of the gateway.
+    fn plain(&self, request: Request<Body>) -> BoxedResponse {
+        let (context, gateway) = (Arc::clone(&self.context), self.gateway.clone());
+        let handler = gateway.handle(self.clone(), request);
+        Box::pin(async move {
+            let response = catch_panic(&context.metrics, handler).await;
+            response.unwrap_or_else(|| {
+                let mut broken = Response::new(Body::empty());
+                *broken.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
+                broken
+            })
+        })
+    }
+}
+
+/// Whether a request is gRPC. That requires HTTP/2, whatever the content type.
+fn is_grpc<B>(request: &Request<B>) -> bool {
+    let content = request.headers().get(header::CONTENT_TYPE);
+    request.version() == Version::HTTP_2
+        && content.is_some_and(|content| content.as_bytes().starts_with(b"application/grpc"))
+}
+
+fn reflection<'a>() -> tonic_reflection::server::Builder<'a> {
+    tonic_reflection::server::Builder::configure()
+        .register_encoded_file_descriptor_set(protocol::FILE_DESCRIPTOR_SET)
+        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+}
+
+impl hyper::service::Service<Request<Incoming>> for Dispatch {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = ResponseFuture;
+
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
+        self.streams.mark_used();
+        let request = request.map(Body::new);
+        let (handler, slot) = if !is_grpc(&request) {
+            (in_own_task(self.plain(request)), None)
+        } else if !Slots::are_needed_by(request.uri().path()) {
+            (self.grpc(request), None)
+        } else if let Some(slot) = self.streams.slots.try_take() {
+            (self.grpc(request), Some(slot))
+        } else {
+            (in_own_task(Box::pin(self.clone().queued(request))), None)
+        };
+        ResponseFuture { handler, slot }
+    }
+}
+
+/// A request until the head of its response is ready.
+pub(crate) struct ResponseFuture {
+    handler: BoxedResponse,
+    slot: Option<Slot>,
+}
+
+impl Future for ResponseFuture {
+    type Output = Result<Response<Body>, Infallible>;
+
+    fn poll(mut self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<Self::Output> {
+        let mut response = ready!(self.handler.as_mut().poll(task));
+        drop(self.slot.take());
+        status_text::unescape(response.headers_mut());
+        Poll::Ready(Ok(response))
+    }
+}
+
+/// Moves the request to its own task, so that it does not delay the rest of the connection.
+fn in_own_task(handler: BoxedResponse) -> BoxedResponse {
+    Box::pin(own_task().then(|()| handler))
+}
+
+/// Authenticates the request, then calls `service` as that caller.
+async fn call_authenticated<S>(
+    context: Arc<Context>,
+    client: Arc<Client>,
+    service: S,
+    request: Request<Body>,
+) -> Response<Body>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+{
+    let started = Instant::now();
+    let path = request.uri().path();
+    let what = Some(path).filter(|path| !super::rules::is_read_only(path));
+    let admission = context.authenticate((context.rule(path), what), request.headers(), &client);
+    match admission.await {
+        Ok(caller) => {
+            let handler = Arc::clone(&caller).serve(call_service(context, service, request));
+            CallerBody::wrap(caller, handler.await)
+        }
+        Err(ServiceError::Auth(refusal)) if path == WATCH_PATH => {
+            // Counts as a rejected call, even if the error is delivered inside the stream.
+            let failed = reject(&context, path, started, refusal.into());
+            let Some(watch) = UnauthenticatedWatch::new(&context, refusal, request.headers())
+            else {
+                return failed;
+            };
+            let bytes_max = context.limits.message_bytes_max();
+            let mut watch = WatchServer::new(watch).max_decoding_message_size(bytes_max);
+            let response = Box::pin(guarded(&context.metrics, watch.call(request))).await;
+            PanicGuardBody::wrap(context, response)
+        }
+        Err(failure) => reject(&context, path, started, failure),
+    }
+}
+
+async fn call_service<S>(
+    context: Arc<Context>,
+    mut service: S,
+    request: Request<Body>,
+) -> Response<Body>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+{
+    let started = Instant::now();
+    if let Err(failure) = wait_for_min_revision(&context, request.headers()).await {
+        return reject(&context, request.uri().path(), started, failure);
+    }
+    let response = guarded(&context.metrics, service.call(request)).await;
+    PanicGuardBody::wrap(context, response)
+}
+
+/// Rejects a call before it reaches its service, and records it in the RPC metrics.
+fn reject(
+    context: &Context,
+    path: &str,
+    started: Instant,
+    failure: ServiceError,
+) -> Response<Body> {
+    let status = failure.into_etcd_status();
+    if let Some(rpc) = Rpc::from_path(path) {
+        let calls = context.metrics.rpc(rpc);
+        calls.begin();
+        calls.end(status.code(), started.elapsed());
+    }
+    status.into_http()
+}
+
+/// Waits until this member has applied the request's minimum revision.
+async fn wait_for_min_revision(context: &Context, headers: &HeaderMap) -> Result<(), ServiceError> {
+    let Some(revision) = session::min_revision(headers)? else {
+        return Ok(());
+    };
+    let deadline = Deadline::of_headers(headers, context.limits.request_timeout);
+    context.reached(revision, deadline).await
+}
+
+/// Awaits a handler and turns a panic into an error response.
+async fn guarded<F>(metrics: &Metrics, handler: F) -> Response<Body>
+where
+    F: Future<Output = Result<Response<Body>, Infallible>>,
+{
+    match catch_panic(metrics, handler).await {
+        Some(Ok(mut response)) => {
+            translate_size_error(response.headers_mut());
+            response
+        }
+        Some(Err(never)) => match never {},
+        None => ServiceError::internal("the handler panicked")
+            .into_etcd_status()
+            .into_http(),
+    }
+}
+
+/// Rewrites the codec's OUT_OF_RANGE error for an oversized message to what etcd clients expect: RESOURCE_EXHAUSTED,
+/// "received message larger than max".
+fn translate_size_error(headers: &mut HeaderMap) {
+    let Some(message) = headers.get(GRPC_MESSAGE) else {
+        return;
+    };
+    let decoded: Vec<u8> = percent_decoded(message.as_bytes());
+    if decoded.starts_with(CODEC_TOO_LARGE) {
+        // The codec's text contains the message length, then the limit.
+        let decoded = String::from_utf8_lossy(&decoded);
+        let numbers = decoded
+            .split(' ')
+            .filter(|word| word.parse::<u64>().is_ok());
+        let numbers = numbers.collect::<Vec<_>>().join(" vs. ");
+        let text = format!("grpc: received message larger than max ({numbers})");
+        if let Ok(text) = HeaderValue::try_from(text) {
+            headers.insert(GRPC_MESSAGE, text);
+            headers.insert(
+                GRPC_STATUS,
+                HeaderValue::from(tonic::Code::ResourceExhausted as i32),
+            );
+        }
+    }
+}
+
+fn percent_decoded(text: &[u8]) -> Vec<u8> {
+    percent_encoding::percent_decode(text).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::Ordering::Relaxed;
+
+    #[tokio::test]
+    async fn handler_panic_fails_only_its_request() {
+        let metrics = Metrics::default();
+        let response = guarded(&metrics, async { panic!("injected panic") }).await;
+        assert_eq!(response.headers()[GRPC_STATUS], "13");
+        assert_eq!(response.headers()["placement-outcome"], "unknown");
+        assert_eq!(metrics.panics.load(Relaxed), 1);
+    }
+}

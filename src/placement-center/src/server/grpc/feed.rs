@@ -1,0 +1,93 @@
+//! Server streams of the native watch RPCs. A stream ends when the client disconnects or loses access, on shutdown, or
+//! when this member loses its leader.
+
+use super::call::Call;
+use crate::raft::Context;
+use crate::error::{Outcome, ServiceError};
+use futures::{Stream, stream};
+use std::pin::Pin;
+use std::sync::Arc;
+use tokio::time::timeout;
+use tonic::{Code, Status};
+
+/// A response stream.
+pub(crate) type Feed<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
+/// Produces the messages of a stream.
+pub(crate) trait Source: Send + 'static {
+    type Message: Send + 'static;
+
+    /// Waits for the next message; `None` on shutdown. Called only when the client can receive it.
+    fn message(&mut self) -> impl Future<Output = Option<Self::Message>> + Send;
+}
+
+struct Watch<T> {
+    context: Arc<Context>,
+    call: Call,
+    source: T,
+}
+
+impl<T> Drop for Watch<T> {
+    /// Disconnecting is the normal way for a client to end a watch.
+    fn drop(&mut self) {
+        self.call.end(Code::Ok);
+    }
+}
+
+/// Builds the response stream for `source`.
+pub(crate) fn feed<T: Source>(context: Arc<Context>, call: Call, source: T) -> Feed<T::Message> {
+    let watch = Watch {
+        context,
+        call,
+        source,
+    };
+    Box::pin(stream::unfold(Some(watch), next))
+}
+
+async fn next<T: Source>(
+    watch: Option<Watch<T>>,
+) -> Option<(Result<T::Message, Status>, Option<Watch<T>>)> {
+    let mut watch = watch?;
+    match watch.message().await {
+        Ok(message) => Some((Ok(message), Some(watch))),
+        Err(failure) => {
+            let status = failure.into_native_status();
+            watch.call.end(status.code());
+            Some((Err(status), None))
+        }
+    }
+}
+
+impl<T: Source> Watch<T> {
+    /// Returns the next message, or the error that ends the stream.
+    async fn message(&mut self) -> Result<T::Message, ServiceError> {
+        let context = &self.context;
+        let next_message = async {
+            let message = self.source.message().await;
+            // Wait for users and roles, which are unavailable while a snapshot is being installed.
+            context.auth().known().await;
+            context.reauthorize()?;
+            context.check_integrity()?;
+            message.ok_or(ServiceError::Stopping(Outcome::NotApplied))
+        };
+        tokio::select! {
+            biased;
+            () = context.draining.cancelled() => Err(ServiceError::Stopping(Outcome::NotApplied)),
+            result = next_message => result,
+            () = context.leader_lost() => Err(ServiceError::NoLeader),
+        }
+    }
+}
+
+impl Context {
+    /// Resolves once this member has had no leader for longer than an election takes. It may be partitioned and missing
+    /// updates.
+    pub(crate) async fn leader_lost(&self) {
+        loop {
+            let changed = timeout(self.leader_wait, self.handle.leader_changed()).await;
+            if changed.is_err() && self.handle.status().leader.is_none() {
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! `grpc.health.v1`. A service is SERVING while this member has a leader, is not shutting down and is not corrupt.
+//! Without a leader it could serve only serializable reads.
+
+use crate::raft::Context;
+use super::rpc::Rpc;
+use futures::stream::{self, Stream};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::{Request, Response, Status};
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_server::Health;
+use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
+
+/// How often a watch polls the status: a fraction of an election timeout, so that a lost leader is reported promptly.
+const WATCH_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Whether `service` exists; the empty name means the whole server.
+fn is_known(service: &str) -> bool {
+    service.is_empty() || Rpc::ALL.iter().any(|rpc| rpc.service() == service)
+}
+
+/// The service.
+#[derive(Clone)]
+pub(super) struct HealthService {
+    context: Arc<Context>,
+}
+
+impl HealthService {
+    pub(super) fn new(context: Arc<Context>) -> HealthService {
+        HealthService { context }
+    }
+}
+
+impl Context {
+    fn serving_status(&self) -> ServingStatus {
+        let has_leader = self.handle.status().leader.is_some();
+        if has_leader && !self.draining.is_cancelled() && self.corruption().is_none() {
+            ServingStatus::Serving
+        } else {
+            ServingStatus::NotServing
+        }
+    }
+}
+
+fn response(status: ServingStatus) -> HealthCheckResponse {
+    HealthCheckResponse {
+        status: status.into(),
+    }
+}
+
+type WatchStream = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> + Send>>;
+
+#[tonic::async_trait]
+impl Health for HealthService {
+    type WatchStream = WatchStream;
+
+    async fn check(
+        &self,
+        request: Request<HealthCheckRequest>,
+    ) -> Result<Response<HealthCheckResponse>, Status> {
+        if !is_known(&request.get_ref().service) {
+            return Err(Status::not_found("service is not known"));
+        }
+        Ok(Response::new(response(self.context.serving_status())))
+    }
+
+    async fn watch(
+        &self,
+        request: Request<HealthCheckRequest>,
+    ) -> Result<Response<WatchStream>, Status> {
+        let is_known = is_known(&request.get_ref().service);
+        let first = (Arc::clone(&self.context), is_known, None);
+        Ok(Response::new(Box::pin(stream::unfold(first, next))))
+    }
+}
+
+type Watch = (Arc<Context>, bool, Option<ServingStatus>);
+
+/// The next status that differs from the one sent last; the end when the listener drains.
+async fn next(
+    (context, is_known, sent): Watch,
+) -> Option<(Result<HealthCheckResponse, Status>, Watch)> {
+    let current = || {
+        if is_known {
+            context.serving_status()
+        } else {
+            ServingStatus::ServiceUnknown
+        }
+    };
+    while Some(current()) == sent {
+        tokio::select! {
+            () = context.draining.cancelled() => return None,
+            () = tokio::time::sleep(WATCH_INTERVAL) => {}
+        }
+    }
+    let status = current();
+    Some((Ok(response(status)), (context, is_known, Some(status))))
+}

@@ -1,0 +1,245 @@
+//! The gRPC listener: limits connections, owns their tasks, and drains them on shutdown.
+
+pub(crate) mod rules;
+pub(crate) mod call;
+mod connection;
+pub(crate) mod dispatch;
+pub(crate) mod feed;
+mod health;
+pub mod metrics;
+pub(crate) mod rpc;
+mod unary;
+
+use connection::{Ended, RequestExecutor, WRITE_TIME};
+use dispatch::{Dispatch, ServicesError};
+use crate::raft::Context;
+use crate::raft::deadline::Deadline;
+use crate::raft::caller::Client;
+use replica::guests::ConnectionLimiter;
+use crate::tls::{AcceptedClient, ClientAcceptor, Refused};
+use axum::Router;
+use replica::{accept_failed, prepare};
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinSet;
+use tokio_util::task::TaskTracker;
+
+/// Where this listener logs.
+pub(crate) const LOG_TARGET: &str = "grpc";
+
+/// Time for aborted requests to send their responses.
+const CLOSE_TIME: Duration = Duration::from_millis(500);
+
+/// Serves the gRPC services, the JSON gateway and `pages` until `shutdown` resolves. It then accepts no more
+/// connections or requests, and returns when those in flight are complete. Requests still running after
+/// `limits.shutdown_timeout`, or when [`crate::raft::Parts::cut`] is cancelled, fail with "server stopped".
+///
+/// # Errors
+/// The services cannot be built. Nothing has been served then.
+pub async fn serve(
+    listener: TcpListener,
+    door: ClientAcceptor,
+    context: Arc<Context>,
+    pages: Router,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), ServicesError> {
+    let requests = TaskTracker::new();
+    let mut connections = Connections {
+        door,
+        dispatch: Dispatch::new(Arc::clone(&context), pages)?,
+        requests: requests.clone(),
+        running: JoinSet::new(),
+        permits: Arc::new(Semaphore::new(context.limits.connections_max)),
+        guests: ConnectionLimiter::new(
+            context.limits.connections_max,
+            context.limits.connections_per_address_max,
+        ),
+        context: Arc::clone(&context),
+    };
+    {
+        let mut shutdown = pin!(shutdown);
+        let mut listener = Some(listener);
+        while let Some(open) = &listener {
+            tokio::select! {
+                () = shutdown.as_mut() => listener = None,
+                (accepted, permit) = accept(open, Arc::clone(&connections.permits)) => connections.serve(accepted, permit),
+                Some(ended) = connections.running.join_next() => connections.ended(ended),
+            }
+        }
+    }
+    context.draining.cancel();
+    requests.close();
+    let deadline = Deadline::after(context.limits.shutdown_timeout);
+    if deadline
+        .within(&context.abort, connections.join())
+        .await
+        .is_err()
+    {
+        context.abort.cancel();
+        if tokio::time::timeout(CLOSE_TIME, connections.join())
+            .await
+            .is_err()
+        {
+            log::warn!(target: LOG_TARGET, "{} connections did not close in time", connections.running.len());
+        }
+    }
+    connections.running.shutdown().await;
+    // A request whose client is gone may still wait for its reply. Aborting ends that, but also ends the HTTP API's
+    // requests, so try waiting first.
+    if tokio::time::timeout(CLOSE_TIME, requests.wait())
+        .await
+        .is_err()
+    {
+        context.abort.cancel();
+        if tokio::time::timeout(CLOSE_TIME, requests.wait())
+            .await
+            .is_err()
+        {
+            log::warn!(target: LOG_TARGET, "{} requests did not end in time", requests.len());
+        }
+    }
+    Ok(())
+}
+
+/// Accepts the next connection, with a permit for it. While no permit is free, clients wait in the kernel's bounded
+/// backlog. Cancel-safe.
+async fn accept(
+    listener: &TcpListener,
+    permits: Arc<Semaphore>,
+) -> ((TcpStream, SocketAddr), Option<OwnedSemaphorePermit>) {
+    // The semaphore is never closed, so this always yields a permit.
+    let permit = permits.acquire_owned().await.ok();
+    loop {
+        match listener.accept().await {
+            Ok((stream, address)) => match prepare(&stream, WRITE_TIME) {
+                Ok(()) => return ((stream, address), permit),
+                Err(error) => {
+                    log::debug!(target: LOG_TARGET, "a connection ended at once: {error}");
+                }
+            },
+            Err(error) => accept_failed(LOG_TARGET, &error).await,
+        }
+    }
+}
+
+struct Connections {
+    door: ClientAcceptor,
+    context: Arc<Context>,
+    dispatch: Dispatch,
+    requests: TaskTracker,
+    running: JoinSet<Ended>,
+    permits: Arc<Semaphore>,
+    guests: Arc<ConnectionLimiter>,
+}
+
+impl Connections {
+    fn serve(
+        &mut self,
+        (stream, address): (TcpStream, SocketAddr),
+        permit: Option<OwnedSemaphorePermit>,
+    ) {
+        let context = Arc::clone(&self.context);
+        // Close silently: no response is possible before the client has sent a request, and it will retry.
+        let guest = match self.guests.enter(address.ip()) {
+            Ok(guest) => guest,
+            Err(full) => {
+                context.metrics.connections_refused.fetch_add(1, Relaxed);
+                log::debug!(target: LOG_TARGET, "rejected a connection from {address}: {full}");
+                return;
+            }
+        };
+        context.metrics.connections_accepted.fetch_add(1, Relaxed);
+        context.metrics.connections.fetch_add(1, Relaxed);
+        let (executor, inline) = RequestExecutor::new(self.requests.clone(), &context.limits);
+        let builder = connection::builder(&context, &executor);
+        let (door, dispatch) = (self.door.clone(), self.dispatch.clone());
+        self.running.spawn(async move {
+            let _permits = (permit, guest);
+            let _open = OpenConnectionGuard(Arc::clone(&context));
+            let entered = tokio::select! {
+                entered = door.enter(stream) => entered,
+                () = context.draining.cancelled() => return Ended::Closed,
+            };
+            match entered {
+                Ok(AcceptedClient {
+                    socket,
+                    name,
+                    mut standing,
+                }) => {
+                    let client = Client {
+                        address: Some(address),
+                        certificate_name: name,
+                    };
+                    let dispatch = dispatch.for_client(client, executor.streams());
+                    let http = (builder, executor.streams(), inline);
+                    tokio::select! {
+                        ended = connection::serve(socket, http, dispatch, context) => ended,
+                        () = standing.revoked() => {
+                            log::info!(target: LOG_TARGET, "disconnected {address}: its certificate was revoked");
+                            Ended::Closed
+                        }
+                    }
+                }
+                Err(Refused::TimedOut) => Ended::HandshakeTimedOut,
+                Err(refused) => {
+                    log::debug!(target: LOG_TARGET, "rejected a client: {refused}");
+                    Ended::Closed
+                }
+            }
+        });
+    }
+
+    fn ended(&self, ended: Result<Ended, tokio::task::JoinError>) {
+        match ended {
+            Ok(Ended::Closed) => {}
+            Ok(Ended::HandshakeTimedOut) => {
+                self.context
+                    .metrics
+                    .handshakes_timed_out
+                    .fetch_add(1, Relaxed);
+            }
+            Err(error) => {
+                self.context.metrics.panics.fetch_add(1, Relaxed);
+                log::error!(target: LOG_TARGET, "a connection's task failed: {error}");
+            }
+        }
+    }
+
+    /// Waits until all connections have ended. Cancel-safe.
+    async fn join(&mut self) {
+        while let Some(ended) = self.running.join_next().await {
+            self.ended(ended);
+        }
+    }
+}
+
+/// Decrements the connection gauge on drop.
+struct OpenConnectionGuard(Arc<Context>);
+
+impl Drop for OpenConnectionGuard {
+    fn drop(&mut self) {
+        self.0.metrics.connections.fetch_sub(1, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn accepted_sockets_detect_dead_peers() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
+        let address = listener.local_addr().expect("an address");
+        let _client = TcpStream::connect(address).await.expect("connect");
+        let ((accepted, _), _) = accept(&listener, Arc::new(Semaphore::new(1))).await;
+        let socket = socket2::SockRef::from(&accepted);
+        assert!(socket.keepalive().expect("an option"));
+        let timeout = socket.tcp_user_timeout().expect("an option");
+        assert_eq!(timeout, Some(WRITE_TIME));
+    }
+}

@@ -1,0 +1,155 @@
+//! The OpenAPI 3.1 document of the HTTP API. Each route is registered together with its description, so none can be
+//! missed, and schemas are derived from the handlers' types.
+
+mod about;
+mod document;
+mod parameter;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use about::{RouteDoc, about};
+pub(crate) use parameter::{Parameter, Values};
+
+use super::condition;
+use axum::Router;
+use axum::handler::Handler;
+use axum::middleware::from_fn;
+use axum::routing::{MethodFilter, get, on};
+use bytes::Bytes;
+use http::{Method, header};
+
+/// The path of the document.
+const PATH: &str = "/v1/openapi.json";
+
+/// A router with the descriptions of its routes.
+pub(crate) struct Api<S = ()> {
+    /// The tag of newly added routes.
+    section: &'static str,
+    router: Router<S>,
+    operations: Vec<Operation>,
+}
+
+/// One route with one method.
+struct Operation {
+    section: &'static str,
+    method: Method,
+    path: String,
+    about: RouteDoc,
+}
+
+impl<S: Clone + Send + Sync + 'static> Api<S> {
+    /// An empty API. `section` must be one of the document's tags.
+    pub(crate) fn section(section: &'static str) -> Api<S> {
+        Api {
+            section,
+            router: Router::new(),
+            operations: Vec::new(),
+        }
+    }
+
+    pub(crate) fn get<T: 'static>(
+        self,
+        path: &str,
+        handler: impl Handler<T, S>,
+        about: RouteDoc,
+    ) -> Api<S> {
+        self.route(Method::GET, path, handler, about)
+    }
+
+    pub(crate) fn post<T: 'static>(
+        self,
+        path: &str,
+        handler: impl Handler<T, S>,
+        about: RouteDoc,
+    ) -> Api<S> {
+        self.route(Method::POST, path, handler, about)
+    }
+
+    pub(crate) fn put<T: 'static>(
+        self,
+        path: &str,
+        handler: impl Handler<T, S>,
+        about: RouteDoc,
+    ) -> Api<S> {
+        self.route(Method::PUT, path, handler, about)
+    }
+
+    pub(crate) fn patch<T: 'static>(
+        self,
+        path: &str,
+        handler: impl Handler<T, S>,
+        about: RouteDoc,
+    ) -> Api<S> {
+        self.route(Method::PATCH, path, handler, about)
+    }
+
+    pub(crate) fn delete<T: 'static>(
+        self,
+        path: &str,
+        handler: impl Handler<T, S>,
+        about: RouteDoc,
+    ) -> Api<S> {
+        self.route(Method::DELETE, path, handler, about)
+    }
+
+    fn route<T: 'static>(
+        mut self,
+        method: Method,
+        path: &str,
+        handler: impl Handler<T, S>,
+        about: RouteDoc,
+    ) -> Api<S> {
+        let filter = MethodFilter::try_from(method.clone()).expect("a method with a name");
+        let handler = on(filter, handler);
+        let is_conditional = about.takes_condition() || method == Method::GET;
+        let handler = match is_conditional {
+            true => handler,
+            false => handler.layer(from_fn(condition::refuse)),
+        };
+        self.router = self.router.route(path, handler);
+        self.operations.push(Operation {
+            section: self.section,
+            method,
+            path: path.to_owned(),
+            about,
+        });
+        self
+    }
+
+    /// Merges two APIs. Routes added afterwards get the section of `self`.
+    pub(crate) fn merge(mut self, other: Api<S>) -> Api<S> {
+        self.router = self.router.merge(other.router);
+        self.operations.extend(other.operations);
+        self
+    }
+
+    pub(crate) fn with_state(self, state: S) -> Api {
+        Api {
+            section: self.section,
+            router: self.router.with_state(state),
+            operations: self.operations,
+        }
+    }
+}
+
+impl Api {
+    /// The routes alone.
+    pub(crate) fn into_bare_router(self) -> Router {
+        self.router
+    }
+
+    /// The routes, plus one that serves the document.
+    pub(crate) fn into_router(mut self) -> Router {
+        let text = "Returns this OpenAPI document.";
+        self.operations.push(Operation {
+            section: "node",
+            method: Method::GET,
+            path: PATH.to_owned(),
+            about: about("get_openapi", text).returns_any(200, "application/json"),
+        });
+        let document = Bytes::from(document::write(&self.operations).to_string());
+        let kind = [(header::CONTENT_TYPE, "application/json")];
+        let serve = async move || (kind, document);
+        self.router.route(PATH, get(serve))
+    }
+}

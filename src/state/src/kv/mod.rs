@@ -1,0 +1,115 @@
+//! The MVCC key-value store with etcd's semantics, as a pure state machine: no clock, randomness, blocking channels or
+//! dependence on hash map order. Writes go through their command's [`storage::ApplyBatch`]; reads work on any
+//! [`storage::Read`].
+//!
+//! The latest version of each live key is one row in `CURRENT`, so a range is one sequential scan however many old
+//! versions exist. A version moves to `HISTORY` when it is overwritten or deleted. `REVISION` lists all changes in
+//! order, for compaction and watches. See `docs/decisions/0002-current-and-history.md`.
+
+mod cache;
+mod check;
+mod compare;
+mod counting;
+mod counts;
+mod delete;
+mod error;
+mod event;
+mod hash;
+mod intervals;
+mod key;
+mod meta;
+mod page;
+mod past;
+mod range;
+mod reader;
+mod record;
+mod rejection;
+mod replay;
+mod replicated;
+mod response_limit;
+mod select;
+mod skipped;
+mod snapshot;
+mod store;
+mod sweep;
+mod txn;
+mod write;
+
+pub use check::{
+    check_delete_range, check_put, check_range, check_txn, grows, is_read_only, is_serializable,
+};
+pub use error::ReadFailure;
+pub use event::{Event, Revision};
+pub use hash::HistoryHash;
+pub use page::{Page, PageRequest};
+pub use reader::KvReader;
+pub use rejection::Rejection;
+pub use replay::{Interest, ReplayRequest, Replayed, replay};
+pub use replicated::ReplicatedRows;
+pub use skipped::{REVISION_MAX, Skipped};
+pub use store::Store;
+
+use protocol::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
+use snapshot::Snapshot;
+use storage::{Family, Read};
+
+/// User key -> latest version. Live keys only.
+const CURRENT: Family = Family("kv_current");
+/// Escaped user key, inverted revision -> replaced version or tombstone.
+const HISTORY: Family = Family("kv_history");
+/// Main and sub-revision -> what changed, and what it replaced.
+const REVISION: Family = Family("kv_revision");
+/// Start key of a page -> live-key counts of its buckets.
+const COUNT: Family = Family("kv_count");
+/// The counters of the store.
+pub(crate) const META: Family = Family("kv_meta");
+
+/// The column families owned by this state machine.
+pub const FAMILIES: &[Family] = &[CURRENT, HISTORY, REVISION, COUNT, META];
+
+/// Serves a range request. Only the revision is set in the header.
+///
+/// # Errors
+/// Includes [`ReadFailure::TooLong`] when the response would exceed `bytes_max` of memory.
+pub fn range<R: Read>(
+    reader: &R,
+    request: &RangeRequest,
+    mut bytes_max: usize,
+) -> Result<RangeResponse, ReadFailure> {
+    skipped::check(reader, request.revision)?;
+    range::range(&Snapshot::open(reader)?, request, &mut bytes_max)
+}
+
+/// Reads one page of a range.
+pub fn page<R: Read>(reader: &R, request: &PageRequest) -> Result<Page, ReadFailure> {
+    skipped::check(reader, request.revision)?;
+    page::page(&Snapshot::open(reader)?, request)
+}
+
+/// Computes etcd's hash of the changes up to `revision` (0: latest). Returns `None` if `keep_going` returns false.
+pub fn history_hash<R: Read>(
+    reader: &R,
+    revision: i64,
+    keep_going: impl Fn() -> bool,
+) -> Result<Option<HistoryHash>, ReadFailure> {
+    skipped::check(reader, revision)?;
+    hash::hash(&Snapshot::open(reader)?, revision, keep_going)
+}
+
+/// Serves a read-only transaction. Only the revision is set in the header. `bytes_max` is as for [`range()`] and covers
+/// all ranges together.
+///
+/// # Panics
+/// When [`is_read_only`] is false for the request.
+pub fn txn_read<R: Read>(
+    reader: &R,
+    request: &TxnRequest,
+    bytes_max: usize,
+) -> Result<TxnResponse, ReadFailure> {
+    txn::read(&Snapshot::open(reader)?, request, bytes_max)
+}
+
+#[cfg(test)]
+mod testing;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,83 @@
+//! Placement and coordination commands. A broker's registry entries are removed by the same log entry that fences it.
+
+use ::registry::CommandContext;
+use super::{Machine, encode};
+use crate::auth::Author;
+use crate::registry::{self, RegistryReply};
+use crate::placement::Placed;
+use bytes::Bytes;
+use consensus::{ApplyContext, MachineError};
+use protocol::placement::internal::v1::command;
+use ::registry::entity::Presence;
+use storage::ApplyBatch;
+
+impl Machine {
+    pub(super) fn apply_placement(
+        &mut self,
+        (command, author): (&[u8], Option<&Author>),
+        context: ApplyContext,
+        batch: &mut ApplyBatch<'_>,
+    ) -> Result<Placed, MachineError> {
+        let placed = self.placement.apply(context, command, batch)?;
+        let leases = &self.leases;
+        let lives = |lease| leases.exists(lease);
+        let turn = turn(context, &lives);
+        for (node, status) in self.placement.take_nodes() {
+            let presence = status.map(|status| Presence {
+                epoch: status.epoch,
+                up: status.serves,
+                hidden: status.hidden,
+            });
+            let user = author.map(|author| author.user.as_str());
+            self.coordination
+                .update_presence(&turn, (node, presence, user), batch);
+        }
+        if let Some(cluster) = self.placement.take_deleted() {
+            self.coordination.remove_cluster(&turn, cluster, batch);
+        }
+        Ok(placed)
+    }
+
+    pub(super) fn apply_coordination(
+        &mut self,
+        (command, author): (&[u8], Option<&Author>),
+        context: ApplyContext,
+        batch: &mut ApplyBatch<'_>,
+    ) -> Result<RegistryReply, MachineError> {
+        let user = self.restricted_user(author);
+        let leases = &self.leases;
+        let lives = |lease| leases.exists(lease);
+        let turn = turn(context, &lives);
+        self.coordination.apply(&turn, (command, user), batch)
+    }
+
+    /// Whether `author` may do something that can cost a lease its registry entries (names, locks, instances). That
+    /// includes revoking it, and attaching a key that its owner may not write, which blocks renewal. Keys have their
+    /// own permissions.
+    pub(super) fn may_end_lease(&self, lease: i64, author: Option<&Author>) -> bool {
+        self.coordination
+            .may_end(lease, self.restricted_user(author))
+    }
+
+    /// The user whose commands are limited to their own owners. `None` for root, for commands of the members
+    /// themselves, and while authentication is disabled.
+    fn restricted_user<'a>(&self, author: Option<&'a Author>) -> Option<&'a str> {
+        let author = author.filter(|author| self.auth.is_enabled() && !self.auth.is_root(author));
+        author.map(|author| author.user.as_str())
+    }
+}
+
+fn turn<'a>(context: ApplyContext, lease_lives: &'a dyn Fn(i64) -> bool) -> CommandContext<'a> {
+    CommandContext {
+        index: context.index,
+        time: context.time_ms,
+        lease_lives,
+    }
+}
+
+/// Encodes a coordination command for the log.
+pub fn encode_registry(command: &::registry::Command) -> Bytes {
+    encode(command::Command::Registry(registry::encode_command(
+        command,
+    )))
+}

@@ -1,0 +1,104 @@
+//! Classifies an encoded command without decoding it: its priority in the proposal queue, and whether it is trusted
+//! without an author.
+
+use consensus::Priority;
+use prost::encoding::{WireType, decode_key, decode_varint};
+
+/// The `Command` fields that clients can send in bulk: key, lease and coordination changes.
+const ORDINARY: [u32; 6] = [1, 2, 3, 6, 7, 31];
+/// `Command.auth`, and within it the login, which every user performs.
+const AUTH: u32 = 21;
+const LOGIN: u32 = 11;
+/// `Command.placement` and `Command.registry`, which members also propose themselves.
+const CLUSTER_COMMANDS: [u32; 2] = [30, 31];
+
+/// The priority of an encoded command. A malformed one is ordinary; it is not rejected here.
+pub fn priority(command: &[u8]) -> Priority {
+    match kind(command) {
+        Some((AUTH, Some(LOGIN))) | None => Priority::Ordinary,
+        Some((kind, _)) if ORDINARY.contains(&kind) => Priority::Ordinary,
+        Some(_) => Priority::Urgent,
+    }
+}
+
+/// Whether a command without an author is treated as coming from a member. All others need a user once authentication
+/// is enabled.
+pub fn is_trusted_unsigned(command: &[u8]) -> bool {
+    kind(command).is_some_and(|(kind, _)| CLUSTER_COMMANDS.contains(&kind))
+}
+
+/// The number of the first field, which is the command kind, and of the first field nested in it.
+fn kind(command: &[u8]) -> Option<(u32, Option<u32>)> {
+    let mut body = command.get(1..)?;
+    let (kind, wire) = decode_key(&mut body).ok()?;
+    if wire != WireType::LengthDelimited {
+        return None;
+    }
+    decode_varint(&mut body).ok()?;
+    let within = decode_key(&mut body).ok();
+    Some((kind, within.map(|(field, _)| field)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::*;
+    use super::*;
+    use protocol::placement::internal::v1::Login;
+    use protocol::placement::internal::v1::auth_change::Change;
+
+    #[test]
+    fn client_commands_are_ordinary_and_admin_commands_urgent() {
+        let login = Login::default();
+        let ordinary = [
+            encode_put(PutRequest::default()),
+            encode_delete_range(DeleteRangeRequest::default()),
+            encode_txn(TxnRequest::default()),
+            encode_lease_grant(LeaseGrantRequest::default()),
+            encode_lease_revoke(LeaseRevokeRequest::default()),
+            encode_auth(Change::Login(login)),
+            Bytes::new(),
+            Bytes::from_static(&[COMMAND_V1, 0xff]),
+        ];
+        for command in ordinary {
+            assert_eq!(priority(&command), Priority::Ordinary, "{command:?}");
+            let signed = signed(&command, auth::Author::default());
+            assert_eq!(priority(&signed), Priority::Ordinary, "{command:?}");
+            assert!(!is_trusted_unsigned(&command), "{command:?}");
+        }
+        let count = encode_registry(&::registry::Command::Add {
+            cluster: ::registry::entity::ClusterId(1),
+            name: "n".to_owned(),
+            add: 1,
+            expected: None,
+        });
+        assert_eq!(priority(&count), Priority::Ordinary);
+        let urgent = [
+            encode_compact(CompactionRequest::default()),
+            encode_update_member(MemberUpdate::default()),
+            encode_announce(members::MemberRecord::default()),
+            encode_auth(Change::AddRole("readers".to_owned())),
+            encode_auth(Change::Enable(false)),
+            encode_placement(&scheduler::Command::CreateCluster {
+                name: "main".to_owned(),
+                kind: "mqtt".to_owned(),
+            }),
+        ];
+        for command in urgent {
+            assert_eq!(priority(&command), Priority::Urgent, "{command:?}");
+        }
+    }
+
+    #[test]
+    fn placement_and_registry_commands_are_trusted_unsigned() {
+        let cluster = encode_placement(&scheduler::Command::CreateCluster {
+            name: "main".to_owned(),
+            kind: "log".to_owned(),
+        });
+        let registry = encode_registry(&::registry::Command::StopRestart {
+            cluster: ::registry::entity::ClusterId(1),
+            restart: 1,
+            reason: String::new(),
+        });
+        assert!(is_trusted_unsigned(&cluster) && is_trusted_unsigned(&registry));
+    }
+}

@@ -1,0 +1,270 @@
+//! Journal entry texts. An entry is drafted before its command is applied (a deleted group's name is gone afterwards)
+//! and completed from the outcome.
+
+use super::Entry;
+use scheduler::entity::*;
+use scheduler::{Command, GroupChange, NewPlan, NodeLoad, Outcome, Reply, State};
+
+/// An entry whose command has not been applied yet.
+#[derive(Debug)]
+pub(crate) struct Draft {
+    cluster: ClusterId,
+    kind: &'static str,
+    text: String,
+    end: Suffix,
+}
+
+/// What to append once the outcome is known.
+#[derive(Clone, Copy, Debug)]
+enum Suffix {
+    Nothing,
+    Epoch,
+    /// How many shards got a new leader, and how many have none.
+    Elected,
+    /// The shard's new leader.
+    Leader(ShardId),
+    /// How the operator ended.
+    Operator(OperatorId),
+    /// Whether the plan has completed.
+    Plan(PlanId),
+    NewPlan,
+}
+
+impl Draft {
+    /// Drafts the entry for a command, or returns `None` if the command is not journaled.
+    pub(crate) fn of(state: &State, command: &Command) -> Option<Draft> {
+        use Command::*;
+        let broker = |node: &NodeKey, kind, text: &str| {
+            let text = format!("broker {} {text}", node.node);
+            Some(draft(node.cluster, kind, text))
+        };
+        match command {
+            RegisterNode(request) | RegisterIdentified(_, request) => {
+                broker(&request.node, "registered", "registered")
+                    .map(|draft| draft.with_suffix(Suffix::Epoch))
+            }
+            ServeNode(session) => broker(&session.node, "serving", "is serving"),
+            FenceNode(session) => {
+                let NodeLoad { leaders, .. } = state.node_load(session.node);
+                let is_stopping = state.node(session.node).is_some_and(|node| node.stopping);
+                let text = match leaders {
+                    0 if is_stopping => return broker(&session.node, "stopped", "has shut down"),
+                    0 => "is fenced".to_owned(),
+                    leaders => format!("is fenced; it led {}", shards(leaders)),
+                };
+                broker(&session.node, "fenced", &text)
+            }
+            RequestShutdown(session) => broker(&session.node, "stopping", "is shutting down"),
+            Unregister { node, force } => {
+                let how = if *force {
+                    "was removed by force"
+                } else {
+                    "was removed"
+                };
+                broker(node, "removed", how)
+            }
+            Cordon { node, on: true } => broker(node, "cordoned", "was cordoned"),
+            Cordon { node, on: false } => broker(node, "uncordoned", "was uncordoned"),
+            Drain { node, on: true } => broker(node, "draining", "is being drained"),
+            Drain { node, on: false } => broker(node, "undrained", "is no longer being drained"),
+            Maintenance { node, until } => match until {
+                Some(_) => broker(node, "maintenance", "is under maintenance"),
+                None => broker(node, "maintained", "is no longer under maintenance"),
+            },
+            ExpireMaintenance { node } => broker(
+                node,
+                "maintained",
+                "reached the end of its maintenance window",
+            ),
+            DescribeNode(request) => broker(
+                &request.node,
+                "described",
+                "had its weight, labels or caps changed",
+            ),
+            ElectBatch { node, .. } => broker(node, "elected", "was replaced as leader of")
+                .map(|draft| draft.with_suffix(Suffix::Elected)),
+            SetLimits { cluster, .. } => {
+                let text = "the move limits were changed".to_owned();
+                Some(draft(*cluster, "limits", text))
+            }
+            SetConfig(change) => {
+                let scope = change.scope.node.map(|node| format!("broker {node}"));
+                let scope = scope.unwrap_or_else(|| "all brokers".to_owned());
+                let text = format!("{scope}: {} settings were changed", change.values.len());
+                Some(draft(change.scope.cluster, "settings", text))
+            }
+            command => Draft::of_shards(state, command),
+        }
+    }
+
+    fn of_shards(state: &State, command: &Command) -> Option<Draft> {
+        use Command::*;
+        match command {
+            CreateGroup(group) => {
+                let text = format!(
+                    "group {} was created with {}",
+                    group.name,
+                    shards(group.shards)
+                );
+                Some(draft(group.cluster, "group", text))
+            }
+            RecoverGroup(_, group) => {
+                let text = format!("group {} was recovered from the brokers' logs", group.name);
+                Some(draft(group.cluster, "group", text))
+            }
+            UpdateGroup { group, .. } | ReviseGroup(GroupChange { group, .. }) => {
+                let group = state.group(*group)?;
+                let text = format!("group {} was changed", group.name);
+                Some(draft(group.cluster, "group", text))
+            }
+            DeleteGroup { group } => {
+                let group = state.group(*group)?;
+                let text = format!("group {} was deleted", group.name);
+                Some(draft(group.cluster, "group", text))
+            }
+            TransferLeader { shard, .. } => {
+                let (cluster, name) = shard_name(state, *shard)?;
+                Some(draft(cluster, "led", name).with_suffix(Suffix::Leader(*shard)))
+            }
+            ApproveUnclean(recovery) => {
+                let (cluster, name) = shard_name(state, recovery.shard)?;
+                let text = format!("{name} had an unclean election and may have lost records");
+                Some(draft(cluster, "unclean", text).with_suffix(Suffix::Leader(recovery.shard)))
+            }
+            StartMove(request) => {
+                let (cluster, name) = shard_name(state, request.shard)?;
+                let text = format!(
+                    "{name}: {} started",
+                    describe_move(request.from, request.to)
+                );
+                Some(draft(cluster, "move", text))
+            }
+            StepOperator { operator, .. }
+            | CancelOperator { operator, .. }
+            | ExpireOperator { operator } => {
+                let found = state.operator(*operator)?;
+                let (cluster, name) = shard_name(state, found.shard)?;
+                let text = format!("{name}: {}", describe_move(found.from, found.to));
+                Some(draft(cluster, "moved", text).with_suffix(Suffix::Operator(*operator)))
+            }
+            StorePlan(plan) => {
+                let text = format!("with {} is waiting for approval", moves(plan));
+                Some(draft(plan.cluster, "plan", text).with_suffix(Suffix::NewPlan))
+            }
+            Rebalance(plan) => {
+                let text = format!("with {} started rebalancing", moves(plan));
+                Some(draft(plan.cluster, "plan", text).with_suffix(Suffix::NewPlan))
+            }
+            ApprovePlan { plan } => of_plan(state, *plan, "was approved"),
+            CancelPlan { plan } => of_plan(state, *plan, "was cancelled"),
+            AdvancePlan { plan } => {
+                Some(of_plan(state, *plan, "is done")?.with_suffix(Suffix::Plan(*plan)))
+            }
+            _ => None,
+        }
+    }
+
+    fn with_suffix(self, end: Suffix) -> Draft {
+        Draft { end, ..self }
+    }
+
+    /// Completes the entry, or returns `None` if the command changed nothing. `state` is the state after the command.
+    pub(crate) fn finish(
+        self,
+        state: &State,
+        time_ms: u64,
+        outcome: &Outcome,
+    ) -> Option<Entry> {
+        if outcome.changes.is_empty() {
+            return None;
+        }
+        let text = match (self.end, &outcome.reply) {
+            (Suffix::Epoch, Reply::Registered { epoch, .. }) => {
+                format!("{}, epoch {epoch}", self.text)
+            }
+            (
+                Suffix::Elected,
+                Reply::Batch {
+                    changed,
+                    unavailable,
+                    ..
+                },
+            ) => match (changed, unavailable) {
+                (0, _) => return None,
+                (changed, 0) => format!("{} {}", self.text, shards(*changed)),
+                (changed, left) => format!(
+                    "{} {}; {left} of them are now leaderless",
+                    self.text,
+                    shards(*changed)
+                ),
+            },
+            (Suffix::Leader(shard), _) => {
+                let leader = state.shard(shard).and_then(|shard| shard.leader)?;
+                format!("{}: broker {} leads", self.text, leader.node)
+            }
+            (Suffix::Operator(operator), _) => match &state.operator(operator)?.progress {
+                Progress::Running => return None,
+                Progress::Done => format!("{} is done", self.text),
+                Progress::Expired => format!("{} timed out", self.text),
+                Progress::Cancelled(reason) | Progress::Obsolete(reason) => {
+                    format!("{} was cancelled: {reason}", self.text)
+                }
+            },
+            (Suffix::Plan(plan), _) if state.plan(plan)?.state != PlanState::Done => return None,
+            (Suffix::NewPlan, Reply::Plan(plan)) => format!("plan {} {}", plan.0, self.text),
+            _ => self.text,
+        };
+        let cluster = state.cluster(self.cluster)?;
+        Some(Entry {
+            revision: state.revision(),
+            time_ms,
+            cluster: format!("{}:{}", cluster.kind, cluster.name),
+            kind: self.kind,
+            text,
+        })
+    }
+}
+
+fn draft(cluster: ClusterId, kind: &'static str, text: String) -> Draft {
+    let end = Suffix::Nothing;
+    Draft {
+        cluster,
+        kind,
+        text,
+        end,
+    }
+}
+
+fn of_plan(state: &State, id: PlanId, text: &str) -> Option<Draft> {
+    let plan = state.plan(id)?;
+    Some(draft(plan.cluster, "plan", format!("plan {} {text}", id.0)))
+}
+
+fn shards(count: u32) -> String {
+    match count {
+        1 => "1 shard".to_owned(),
+        count => format!("{count} shards"),
+    }
+}
+
+fn moves(plan: &NewPlan) -> String {
+    match plan.moves.len() {
+        1 => "1 move".to_owned(),
+        count => format!("{count} moves"),
+    }
+}
+
+fn describe_move(from: Option<NodeId>, to: Option<NodeId>) -> String {
+    match (from, to) {
+        (Some(from), Some(to)) => format!("replica move from broker {from} to broker {to}"),
+        (None, Some(to)) => format!("replica addition on broker {to}"),
+        (Some(from), None) => format!("replica removal from broker {from}"),
+        (None, None) => "replica change".to_owned(),
+    }
+}
+
+/// Returns the cluster and the `group/number` name of a shard.
+fn shard_name(state: &State, id: ShardId) -> Option<(ClusterId, String)> {
+    let group = state.group(id.group)?;
+    Some((group.cluster, format!("{}/{}", group.name, id.number)))
+}

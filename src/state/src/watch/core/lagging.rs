@@ -1,0 +1,147 @@
+//! Catch-up scheduling: groups lagging watchers into steps and applies the results.
+
+use super::{Core, StreamId, SyncState, WatcherId};
+use crate::watch::catch_up::{LaggingWatcher, RevisionSpan, Source, Step, StepResult};
+use crate::watch::metrics::increment;
+use crate::watch::outbox::{Batch, Cause, Revisions};
+use crate::watch::recent::RevisionBuffer;
+use std::sync::Arc;
+
+/// Candidates examined per group slot. Keeps selection cheap when many watchers lag at distant revisions.
+const CANDIDATES_PER_SLOT: usize = 4;
+
+impl Core {
+    /// Whether any watcher is queued for catch-up.
+    pub(crate) fn has_lagging(&self) -> bool {
+        !self.behind.is_empty()
+    }
+
+    /// The next step, if any of the longest-waiting watchers can catch up. Those without room are parked, so the next
+    /// call considers others.
+    pub(crate) fn next_step(&mut self, recent: &RevisionBuffer) -> Option<Step> {
+        let group = self.choose()?;
+        let from = group.iter().map(|lagging| lagging.next).min()?;
+        let source = match recent.since(from, self.tuning.step_revisions_max) {
+            Some(revisions) => Source::Memory(revisions),
+            None => {
+                increment(&self.metrics.replays);
+                Source::Store
+            }
+        };
+        Some(Step {
+            group,
+            source,
+            tuning: self.tuning,
+        })
+    }
+
+    /// Groups the longest-waiting watcher with others that need the same revisions. Watchers whose outbox is full are
+    /// parked.
+    fn choose(&mut self) -> Option<Vec<LaggingWatcher>> {
+        let mut group: Vec<LaggingWatcher> = Vec::new();
+        let group_max = self.tuning.group_max;
+        let span = self.tuning.step_revisions_max as i64;
+        let candidates = self.behind.values().copied();
+        let candidates = candidates.take(CANDIDATES_PER_SLOT * group_max);
+        for id in candidates.collect::<Vec<WatcherId>>() {
+            let Some(watcher) = self.watchers.get(&id) else {
+                continue;
+            };
+            let anchor = group.first().map_or(watcher.next, |first| first.next);
+            let reach = anchor.saturating_add(span);
+            if !(anchor..reach).contains(&watcher.next) {
+                continue;
+            }
+            let stream = self.streams.get(&watcher.stream);
+            if !stream.is_some_and(|stream| stream.outbox.has_room()) {
+                self.set_state(id, SyncState::Parked);
+                continue;
+            }
+            group.push(LaggingWatcher {
+                id,
+                spec: Arc::clone(&watcher.spec),
+                next: watcher.next,
+            });
+            self.set_state(id, SyncState::CatchingUp);
+            if group.len() == group_max {
+                break;
+            }
+        }
+        (!group.is_empty()).then_some(group)
+    }
+
+    /// Applies the result of a step.
+    pub(crate) fn finish_step(&mut self, result: StepResult) {
+        match result.read {
+            Ok(read) => {
+                self.newest = self.newest.max(read.newest);
+                let bytes = read.revisions.iter().map(|revision| revision.bytes()).sum();
+                for (lagging, is_hit) in result.group {
+                    self.advance(&lagging, is_hit, (&read, bytes));
+                }
+            }
+            Err(error) => {
+                log::error!("read history for watches: {error}");
+                for (lagging, _) in result.group {
+                    self.cancel_for(lagging.id, Cause::Unreadable);
+                }
+            }
+        }
+    }
+
+    /// Delivers the revisions read to one watcher and advances it.
+    fn advance(
+        &mut self,
+        lagging: &LaggingWatcher,
+        is_hit: bool,
+        (read, bytes): (&RevisionSpan, usize),
+    ) {
+        let id = lagging.id;
+        let Some(watcher) = self.watchers.get_mut(&id) else {
+            return;
+        };
+        // A watcher that started before the skipped revisions has seen none of them, and may pass over them.
+        if let Some(revision) = read.skipped.next_after(watcher.spec.start) {
+            let revision = revision.max(read.compacted);
+            return self.cancel_for(id, Cause::Compacted { revision });
+        }
+        if watcher.next < read.compacted {
+            let revision = read.compacted;
+            return self.cancel_for(id, Cause::Compacted { revision });
+        }
+        if is_hit {
+            let Some(stream) = self.streams.get(&watcher.stream) else {
+                return;
+            };
+            let batch = Batch {
+                watch_id: watcher.watch_id,
+                revision: self.newest.max(watcher.header),
+                revisions: Revisions::Many(Arc::clone(&read.revisions)),
+                from: watcher.next,
+                bytes,
+                spec: Arc::clone(&watcher.spec),
+            };
+            watcher.header = batch.revision;
+            if stream.outbox.push(batch).is_err() {
+                return self.set_state(id, SyncState::Parked);
+            }
+            watcher.is_idle = false;
+        }
+        watcher.next = watcher.next.max(read.upto + 1);
+        match watcher.next > self.distributed {
+            true => self.set_state(id, SyncState::Synced),
+            false => self.fall_behind(id),
+        }
+    }
+
+    /// Requeues a stream's parked watchers now that its outbox has room.
+    pub(crate) fn unpark(&mut self, stream: StreamId) {
+        let Some(open) = self.streams.get(&stream) else {
+            return;
+        };
+        let parked: Vec<WatcherId> = open.parked.iter().copied().collect();
+        for id in parked {
+            self.fall_behind(id);
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Hub edge cases that randomized tests rarely reach.
+
+use super::core::{StreamId, WatcherId};
+use super::dispatcher::Dispatcher;
+use super::hub::Command;
+use super::outbox::{Outbox, Revisions};
+use super::*;
+use crate::machine::{self, Machine};
+use std::sync::Arc;
+use std::task::{Context, Waker};
+use std::time::Duration;
+use tokio::task::{JoinSet, yield_now};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+const NO_TIME: Duration = Duration::ZERO;
+/// A generous timeout.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The dependencies of a hub over an empty store.
+fn parts(tuning: Tuning) -> Parts {
+    let stores = storage::memory_stores(machine::FAMILIES);
+    let (_machine, published) = Machine::open(&stores.state).expect("an empty state");
+    Parts {
+        state: stores.state,
+        published: published.kv,
+        recent: published.recent,
+        limits: Limits { watchers_per_stream_max: 10_000, watchers_max: 200_000, key_bytes_max: 16 * 1024, progress_interval: Duration::from_secs(600) },
+        tuning,
+    }
+}
+
+/// A watcher that starts at a past revision.
+fn spec() -> Spec {
+    Spec::new(Keys::One("k".into()), 1)
+}
+
+fn open(dispatcher: &mut Dispatcher, stream: u64, outbox_batches_max: usize) {
+    let stream = StreamId(stream);
+    let tuning = Tuning {
+        outbox_batches_max,
+        ..Tuning::default()
+    };
+    let outbox = Arc::new(Outbox::new(stream, &tuning, Default::default()));
+    let opening = Command::Open {
+        stream,
+        outbox,
+        needs_leader: false,
+    };
+    dispatcher.command(opening, NO_TIME);
+}
+
+fn create(dispatcher: &mut Dispatcher, stream: u64) {
+    let request = Command::Create {
+        stream: StreamId(stream),
+        watch_id: None,
+        spec: Ok(spec()),
+    };
+    dispatcher.command(request, NO_TIME);
+}
+
+#[test]
+fn parked_watchers_do_not_starve_catch_up() {
+    let (_hub, mut dispatcher, _commands_rx) = Hub::with_dispatcher(parts(Tuning {
+        group_max: 1,
+        ..Tuning::default()
+    }));
+    open(&mut dispatcher, 1, 0);
+    open(&mut dispatcher, 2, 1);
+    // More than one step examines.
+    (0..20).for_each(|_| create(&mut dispatcher, 1));
+    create(&mut dispatcher, 2);
+    let step = loop {
+        let mut turn = dispatcher.turn(1);
+        if let Some(step) = turn.steps.pop() {
+            break step;
+        }
+        assert!(turn.has_more, "the hub would wait");
+    };
+    let chosen: Vec<WatcherId> = step.group.iter().map(|follower| follower.id).collect();
+    assert_eq!(chosen, [WatcherId(21)]);
+}
+
+#[test]
+fn shared_revisions_are_charged_once() {
+    let tuning = Tuning::default();
+    let outbox = Outbox::new(StreamId(1), &tuning, Default::default());
+    let batch = |revisions: &Revisions| Batch {
+        watch_id: 1,
+        revision: 1,
+        revisions: revisions.clone(),
+        from: 1,
+        bytes: tuning.outbox_bytes_max,
+        spec: Arc::new(spec()),
+    };
+    let take = || {
+        let mut task = Context::from_waker(Waker::noop());
+        assert!(outbox.poll(&mut task).is_ready());
+    };
+    let read = || Revisions::Many(Vec::new().into());
+    let (one, other) = (read(), read());
+    assert!((0..100).all(|_| outbox.push(batch(&one)).is_ok()));
+    assert!(outbox.push(batch(&other)).is_err());
+    (0..99).for_each(|_| take());
+    assert!(!outbox.has_room(), "the last batch holds all the memory");
+    take();
+    assert!(outbox.has_room() && outbox.push(batch(&other)).is_ok());
+}
+
+#[tokio::test]
+async fn pending_watch_fails_when_hub_stops() {
+    let (hub, runner) = Hub::new(parts(Tuning::default()));
+    let mut tasks = JoinSet::new();
+    tasks.spawn(async move { hub.watch(spec()).await.map(drop) });
+    // Let the task send its request and wait.
+    yield_now().await;
+    let stop = CancellationToken::new();
+    stop.cancel();
+    let Ok(()) = runner.run(stop).await;
+    let result = timeout(TIMEOUT, tasks.join_next()).await;
+    let result = result.expect("a result in time").expect("one task");
+    assert_eq!(result.expect("no panic"), Err(WatchError::Stopping));
+}
